@@ -14,7 +14,7 @@ const FORM: [(&str, &str); 1] = [("content-type", "application/x-www-form-urlenc
 
 /// Asks CMQ for something that must succeed.
 #[track_caller]
-fn cmq(client: &Client, parameters: &str) -> Value {
+pub(crate) fn cmq(client: &Client, parameters: &str) -> Value {
     let answer = client.send("POST", "/v2/index.php", &FORM, parameters.as_bytes());
     let answer = answer.with(200).json();
     assert_eq!(answer["code"], 0, "{parameters}: {answer}");

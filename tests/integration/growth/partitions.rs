@@ -62,7 +62,9 @@ fn counters_peek_rewind_and_purge_cover_all_partitions() {
     assert_eq!(ready(&client, "q"), 30);
     eventually("the metric", PATIENCE, || {
         client.get("/metrics/objects").text().lines().any(|it| {
-            it.starts_with("millrace_queue_entries{") && it.contains("ready") && it.ends_with(" 30")
+            it.starts_with("millrace_queue_entries{")
+                && it.contains("ready")
+                && it.ends_with(" 30.0")
         })
     });
     let page = get(&client, "queues/q/messages?limit=25");
@@ -331,4 +333,52 @@ fn what_partitions_rule_out_is_refused_by_name() {
     refused("other", json!({"dead_letter": rule("q")}), "dead letters");
     queue_with(&client, "f", &json!({"kind": "fifo"}));
     refused("f", fifo(json!({"rewind_seconds": 60})), "rewind_seconds");
+}
+
+#[test]
+fn cmq_sees_one_queue() {
+    let broker = three_groups();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"partitions": 3, "max_entries": 6}));
+    let cmq = |action: &str| crate::by_hand::cmq(&client, &format!("queueName=q&Action={action}"));
+    cmq("SetQueueAttributes&visibilityTimeout=600");
+    let sent = [0; 6].map(|_| cmq("SendMessage&msgBody=m")["msgId"].to_string());
+    assert_eq!(cmq("GetQueueAttributes")["activeMsgNum"], 6);
+    let mut left = BTreeSet::from(sent);
+    for _ in 0..6 {
+        let message = cmq("ReceiveMessage");
+        assert!(left.remove(&message["msgId"].to_string()));
+        let handle = message["receiptHandle"].as_str().unwrap();
+        cmq(&format!("DeleteMessage&receiptHandle={handle}"));
+    }
+    assert_eq!(counter(&client, "q", "leased"), 0);
+    assert_eq!(get(&client, "queues/q")["partitions"], 3);
+}
+
+#[test]
+fn prepares_and_the_diagnosis_use_the_limit_of_a_partition() {
+    let broker = three_groups();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"partitions": 3, "max_entries": 6}));
+    queue_with(&client, "tx", &json!({"transactions": {}}));
+    let prepare = |count| {
+        let messages = (0..count).map(|it| json!({"to": {"queue": "q"}, "event": numbered(it)}));
+        client.post(
+            "/v1/queues/tx/transactions",
+            &json!({"messages": Vec::from_iter(messages)}),
+        )
+    };
+    prepare(3).refused(422, "out_of_range");
+    prepare(2).expect(201);
+    client
+        .post("/v1/queues/tx/transactions/1/commit", &json!({}))
+        .expect(200);
+    let finding = &get(&client, "queues/q/diagnosis")["findings"][0];
+    assert!(
+        finding["text"]
+            .as_str()
+            .unwrap()
+            .contains("is full: it has 1/3"),
+        "{finding}"
+    );
 }

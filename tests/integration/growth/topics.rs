@@ -1,13 +1,15 @@
 //! Topics that move between groups.
 
+use std::process::Command;
 use std::thread;
 
-use millrace_tests::Client;
+use millrace_tests::{Broker, Client, millrace};
 use serde_json::json;
+use tempfile::TempDir;
 
 use super::{
-    PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all, relocate,
-    three_groups,
+    BALANCING, PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all,
+    relocate, three_groups,
 };
 use crate::scene::{eventually, queue, queue_with, subscribe, topic};
 
@@ -176,5 +178,48 @@ fn a_move_is_refused_with_its_reason() {
         (json!({"group": 2}), 400, "missing_field"),
     ] {
         client.post("/v1/cluster/move", &body).refused(status, code);
+    }
+}
+
+#[test]
+fn a_backup_during_moves_restores_the_topic_and_the_partitions() {
+    let (broker, folder) = (three_groups(), TempDir::new().unwrap());
+    let client = broker.client();
+    client.post(BALANCING, &json!({"groups": 3})).expect(200);
+    topic(&client, "t");
+    let config = json!({"kind": "fifo", "partitions": 3, "deduplication_by_key": true});
+    queue_with(&client, "q", &config);
+    subscribe(
+        &client,
+        "t",
+        "s",
+        &json!({"run": "from_events", "to": {"queue": "q"}}),
+    );
+    let cli = |args: &[&str]| {
+        let output = Command::new(millrace())
+            .args(args)
+            .current_dir(&folder)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    for (count, group) in [(500, 2), (1_000, 3)] {
+        let (backup, data) = (format!("backup-{group}"), format!("data-{group}"));
+        post_all(
+            &client,
+            "topics/t",
+            None,
+            (count - 500..count).map(numbered),
+        );
+        thread::scope(|scope| {
+            scope.spawn(|| move_topic(&client, "t", group));
+            cli(&["backup", "--to", &backup, "--server", broker.url()]);
+        });
+        cli(&["restore", &backup, "--data", &data]);
+        let mut restored = Broker::start_in(&folder.path().join(data));
+        let client = restored.client();
+        post_all(&client, "topics/t", None, [numbered(count)]);
+        assert_in_key_order(numbers(&consume(&client, "q", count as usize + 1)));
+        audit(&mut restored);
     }
 }

@@ -205,7 +205,7 @@ pub const CODES: &[Code] = &[
     code(409, "message_leased", "The message is leased to a consumer.")
         .fix("Wait until the lease ends, or acknowledge the message with its receipt."),
     code(409, "move_in_progress", "The change is not possible while a queue or topic is moving to another group.")
-        .fix("Wait for the move to finish: `millrace queue show NAME` shows `moving` until then."),
+        .fix("Wait until the queue or topic shows neither `moving` nor `partitioning.raised_from`."),
     code(409, "no_transactions", "Transactions are not enabled for the queue.")
         .fix("Set `transactions` on the queue."),
     code(409, "other_account", "The request refers to a resource of another account, which is not allowed here.")

@@ -56,7 +56,7 @@ impl Observe<'_> {
         let catalog = self.context.log().catalog();
         let now = self.context.clock().now().0 / 1_000;
         let flow = Throughput::read(&*self.state.watch, Thing::Queue(queue.id), now);
-        let mut counters = QueueCounters::default();
+        let (mut counters, mut partitions) = (QueueCounters::default(), Vec::new());
         for index in 0..queue.partition_count() {
             let partition = queue.partition(index);
             let Ok(Ok(own)) = self
@@ -67,6 +67,7 @@ impl Observe<'_> {
                 return vec![findings::no_leader(partition)];
             };
             counters.add(&own);
+            partitions.push(own);
         }
         let sources = detach::sources(&catalog, &queue.name);
         let has_letters = !sources.is_empty();
@@ -90,6 +91,7 @@ impl Observe<'_> {
             queue,
             account: self.context.account(),
             counters,
+            partitions,
             receives: self.receives_of_first(queue).await,
             has_letters,
             letters_of,

@@ -222,12 +222,22 @@ fn check_capacity(
         };
         let queue = lookup::queue(catalog, name.as_str())?;
         let config = &queue.settings.config;
-        let refuses = config.overflow == Overflow::Refuse && queue.target() == home.target();
+        let refuses = config.overflow == Overflow::Refuse
+            && queue.partitions().any(|it| it.target() == home.target());
+        // All of them may go to one partition.
+        let most = config
+            .max_entries
+            .map(|it| it.div_ceil(queue.partition_count().into()));
         let count = messages.iter().filter(|(other, _)| other == to).count() as u64;
-        if let Some(most) = config.max_entries.filter(|most| refuses && count > *most) {
+        if let Some(most) = most.filter(|most| refuses && count > *most) {
+            let each = if queue.is_partitioned() {
+                " per partition"
+            } else {
+                ""
+            };
             let detail = format!(
-                "{count} events are routed to queue {name}, which holds at most {most}: raise its \
-                 `max_entries`"
+                "{count} events are routed to queue {name}, which holds at most {most}{each}: \
+                 raise its `max_entries`"
             );
             return Err(ServiceError::problem("/messages", "out_of_range", detail));
         }

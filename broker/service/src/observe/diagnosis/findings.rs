@@ -26,6 +26,8 @@ const AGAIN: (f64, u64) = (0.2, 10);
 /// A queue is nearly full from this share on, and full from the second.
 const FULL: (f64, f64) = (0.8, 0.98);
 
+const MAKE_SPACE: &str = "Consume messages, or raise `max_entries` or `max_bytes` of the queue.";
+
 /// Where to look when an endpoint takes nothing.
 const ENDPOINT: &str = "Check the broker's log for the endpoint's responses.";
 
@@ -35,6 +37,8 @@ pub(super) struct Facts<'q> {
     /// The account that short names belong to.
     pub(super) account: Account,
     pub(super) counters: QueueCounters,
+    /// The counters of each partition.
+    pub(super) partitions: Vec<QueueCounters>,
     /// How often the first message was received.
     pub(super) receives: u32,
     /// Whether dead letters come here.
@@ -72,7 +76,7 @@ impl Facts<'_> {
     /// All findings, the worst first. There is always one.
     pub(super) fn findings(&self) -> Vec<Finding> {
         let all = [
-            self.room(),
+            self.full_partition().or_else(|| self.room()),
             self.receivers(),
             self.leased_limit(),
             self.letters(),
@@ -107,6 +111,24 @@ impl Facts<'_> {
         self.counters.oldest_ready_age_seconds.unwrap_or(0)
     }
 
+    /// A partition has only its share of the limits, so it can be full while the queue is not.
+    fn full_partition(&self) -> Option<Finding> {
+        let (config, count) = (&self.queue.settings.config, self.partitions.len() as u64);
+        let reaches = |has: u64, most: Option<u64>| {
+            most.is_some_and(|it| number(has) >= FULL.1 * number(it.div_ceil(count)))
+        };
+        let is_full = |it: &QueueCounters| {
+            reaches(it.entries(), config.max_entries) || reaches(it.bytes, config.max_bytes)
+        };
+        let index = self
+            .partitions
+            .iter()
+            .position(is_full)
+            .filter(|_| count > 1)?;
+        let text = format!("Partition {index} is full: it has 1/{count} of the queue's limits.");
+        Some(finding(Cause::Full, Severity::Bad, text, Evidence::default()).with(MAKE_SPACE))
+    }
+
     fn room(&self) -> Option<Finding> {
         let config = &self.queue.settings.config;
         let share = |has: u64, most: Option<u64>| most.map_or(0.0, |it| number(has) / number(it));
@@ -139,8 +161,7 @@ impl Facts<'_> {
                 (Cause::Full, Severity::Bad, text)
             }
         };
-        let fix = "Consume messages, or raise `max_entries` or `max_bytes` of the queue.";
-        Some(finding(code, severity, text, evidence).with(fix))
+        Some(finding(code, severity, text, evidence).with(MAKE_SPACE))
     }
 
     /// Nobody takes what is ready.

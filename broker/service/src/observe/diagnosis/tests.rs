@@ -42,6 +42,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
             oldest_ready_age_seconds: (ready > 0).then_some(age),
             ..QueueCounters::default()
         },
+        partitions: Vec::new(),
         receives: 0,
         has_letters: false,
         letters_of: Vec::new(),
