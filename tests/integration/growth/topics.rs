@@ -4,7 +4,7 @@ use std::process::Command;
 use std::thread;
 
 use millrace_tests::{Broker, Client, millrace};
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
@@ -25,6 +25,19 @@ fn follow(client: &Client, name: &str) {
         name,
         &json!({"run": "from_events", "to": {"queue": name}}),
     );
+}
+
+/// What must be the same after a move.
+fn view(client: &Client) -> [Value; 6] {
+    [
+        "events?limit=1000",
+        "events?from_sequence=900&limit=1000",
+        "events?id=7",
+        "subscriptions/paused/parked?limit=1000",
+        "subscriptions/cursor/cursor",
+        "subscriptions/cursor/state?prefix=2&limit=1000",
+    ]
+    .map(|path| get(client, &format!("topics/t/{path}")))
 }
 
 #[test]
@@ -63,17 +76,6 @@ fn a_topic_takes_everything_along_there_and_back() {
         publish(&client, at)
     });
     assert_in_key_order(numbers(&consume(&client, "cursor", 1_500)));
-    let view = |client: &Client| {
-        [
-            "events?limit=1000",
-            "events?from_sequence=900&limit=1000",
-            "events?id=7",
-            "subscriptions/paused/parked?limit=1000",
-            "subscriptions/cursor/cursor",
-            "subscriptions/cursor/state?prefix=2&limit=1000",
-        ]
-        .map(|path| get(client, &format!("topics/t/{path}")))
-    };
     let before = view(&client);
     for group in [2, 3, 1, 2] {
         broker
