@@ -50,7 +50,8 @@ before(async () => {
   for (const [at, address] of clients.entries()) {
     const log = openSync(`${folder}/${at + 1}.log`, 'w')
     const words = ['serve', '--data', `${folder}/${at + 1}`, '--node', String(at + 1)]
-    words.push('--listen', address, '--peer-listen', peers[at], '--cluster', members, '--groups', '1')
+    words.push('--listen', address, '--peer-listen', peers[at], '--cluster', members)
+    words.push('--groups', '1')
     nodes.push(spawn(binary, words, { stdio: ['ignore', log, log] }))
   }
   for (const [at, address] of clients.entries()) {

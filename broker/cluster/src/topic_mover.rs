@@ -139,7 +139,7 @@ impl Mover {
         groups.into_iter().filter(|it| *it != moving.from).collect()
     }
 
-    /// Commits a part in the target, and returns the next stage.
+    /// Commits one part of the topic in the target group, and returns the next stage.
     async fn send(
         &self,
         moving: Moving,

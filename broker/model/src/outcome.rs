@@ -360,9 +360,9 @@ pub struct Imported {
 /// What the target of a topic's move needs next. Variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicStage {
-    /// Time to delete what an earlier stay has left of the topic and these subscriptions.
+    /// Waits until the target has deleted stale rows of the topic and these subscriptions.
     Ask(Vec<SubscriptionId>),
-    /// The sequence, the cursors and the bounds of the parked lists. Publishes work after this.
+    /// Copies the next sequence, cursors and parked ranges. The target then accepts publishes.
     Begin,
     /// The idempotency keys after this one.
     Keys(Option<[u8; 16]>),
@@ -370,7 +370,7 @@ pub enum TopicStage {
     Rows(Vec<u8>),
     /// The retained events before this sequence, newest first.
     Events(u64),
-    /// The source's word that its deliveries have arrived, so that cursors may continue.
+    /// Confirms that the source's deliveries have arrived, so that cursors may continue.
     Finish,
     /// Nothing.
     Done,

@@ -65,7 +65,7 @@ pub struct Partition {
     pub all: Vec<(QueueId, GroupId)>,
     /// The count for which no partition has entries or keys that belong to a later one.
     pub settled: u32,
-    /// A group that has the dead-letter queue, or forwards to it.
+    /// The dead-letter queue's group, or an earlier group that forwards to it.
     pub dead_letter_group: Option<GroupId>,
 }
 
@@ -91,7 +91,7 @@ pub enum Handover {
     Entries(u64),
     /// No entry is left. The deduplication keys up to this one have expired at this time.
     Keys(Option<[u8; 16]>, Timestamp),
-    /// All deduplication keys from before expire within so many milliseconds.
+    /// Milliseconds until all earlier deduplication keys have expired.
     EndsIn(u64),
 }
 

@@ -256,7 +256,7 @@ impl Inventory {
     }
 }
 
-/// A FIFO queue cannot move during a raise, so the others come to it.
+/// A FIFO queue cannot move during a raise, so tied resources move to its group.
 fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
     let queue = catalog
         .queues

@@ -12,7 +12,7 @@ use super::state::{State, reserve, step};
 
 /// A group keeps all its resources below this load, in bytes a second.
 pub(super) const BUSY: u64 = 1 << 20;
-/// So many stored bytes weigh as much as one byte a second.
+/// The number of stored bytes that count as a load of one byte per second.
 pub(super) const STORED_PER_LOAD: u64 = 1 << 10;
 /// A queue gets more partitions when one of them has this load.
 const PARTITION_BUSY: u64 = 4 * BUSY;

@@ -16,7 +16,7 @@ const SEPARATORS: [char; 3] = ['-', '.', '_'];
 pub(super) fn place(catalog: &Catalog, name: &Name, among: &[GroupId]) -> Option<GroupId> {
     let family = namesake(catalog, name).or_else(|| follower(catalog, name));
     if catalog.layout.balancing.is_some() && !among.is_empty() {
-        // Nothing shows yet what it must stay with. The controller moves it once it has load.
+        // A new resource has no known ties yet. The controller moves it once it has load.
         let transactions = catalog
             .transaction_queues(name)
             .next()

@@ -160,7 +160,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether a FIFO lane has an entry that is ready, leased or resting.
+    /// Whether a FIFO lane has a ready, leased or delayed entry.
     pub(super) fn is_lane_in_use(&self, tables: &dyn Tables, lane: Lane) -> Result<bool, Fault> {
         Ok(self.lanes.locks.contains_key(&lane) || self.opened(tables, lane)?.is_some())
     }

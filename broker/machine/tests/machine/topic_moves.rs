@@ -196,7 +196,7 @@ impl Run {
         }
     }
 
-    /// Finishes the move, and returns all that the topic has.
+    /// Completes the move, and returns the topic's stored state.
     fn end(mut self) -> Vec<String> {
         for _ in 0..12 {
             (1..=3).for_each(|it| self.all.adopt(it));

@@ -17,7 +17,7 @@ use crate::receipt::Receipt;
 pub struct Queue {
     /// Its id.
     pub id: QueueId,
-    /// The data group that takes all requests: it holds the entries, or they come to it.
+    /// The data group that serves the queue. During a move, entries may still be in transit.
     pub group: GroupId,
     /// Its name.
     pub name: Name,

@@ -14,7 +14,7 @@ fn is_limited(queue: &Queue) -> bool {
     config.overflow == Overflow::Refuse && config.max_entries.or(config.max_bytes).is_some()
 }
 
-/// `start`, and all that `next` leads to from there.
+/// The transitive closure of `next`, including `start`.
 fn closure(start: Movable, next: impl Fn(&Movable) -> Vec<Movable>) -> BTreeSet<Movable> {
     let (mut all, mut open) = (BTreeSet::from([start.clone()]), vec![start]);
     while let Some(resource) = open.pop() {
@@ -66,7 +66,7 @@ impl Catalog {
             }
             Movable::Queue(_) => Vec::new(),
         };
-        // The account's first queue with transactions stands for all, which keeps the work linear.
+        // Tying everything to the account's first transaction queue avoids quadratic work.
         match self
             .transaction_queues(name)
             .next()
@@ -95,7 +95,7 @@ impl Catalog {
         ties
     }
 
-    /// The resource with all that [`Self::ties`] and dead letters connect it to.
+    /// The resource and those connected to it by [`Self::ties`] or dead-letter settings.
     #[must_use]
     pub fn tied(&self, resource: Movable) -> BTreeSet<Movable> {
         closure(resource, |it| {
@@ -103,7 +103,7 @@ impl Catalog {
         })
     }
 
-    /// The resource with all that it exchanges events with inside its group. Separating them would
+    /// The resource and those in its group that it exchanges events with. Separating them would
     /// store each event twice.
     #[must_use]
     pub fn connected(&self, resource: Movable) -> BTreeSet<Movable> {

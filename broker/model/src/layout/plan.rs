@@ -25,7 +25,7 @@ pub struct ClusterPlan {
     pub moves: Vec<ResourceMove>,
 }
 
-/// A topic, queue or partition on its way to another group.
+/// A topic, queue or partition that is moving to another group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ResourceMove {
     /// Its kind and name, such as `topic orders`.

@@ -14,7 +14,7 @@ use crate::base::lookup;
 use crate::messaging::transactions::transaction_queue;
 use crate::{CatalogApi, Principal, Put, ServiceError};
 
-/// Where a resource is, or how its move stands.
+/// The location of a resource, or the progress of its move.
 #[derive(Debug)]
 pub struct MoveStatus {
     /// The resource, by its full name.
@@ -30,7 +30,7 @@ pub struct MoveStatus {
 }
 
 impl CatalogApi<'_> {
-    /// Moves a resource to a data group. The same request again asks how the move stands.
+    /// Moves a resource to a data group. Repeating the request returns the progress.
     ///
     /// # Errors
     /// `queue_not_found`, `topic_not_found`, `single_group`, `unknown_group`, `move_in_progress`,

@@ -58,7 +58,7 @@ impl Partitions {
 }
 
 impl Messaging<'_> {
-    /// The number of partitions, including a raise that this node has not heard of yet.
+    /// The number of partitions, including a raise that this node has not applied yet.
     pub(super) async fn partition_count(self, queue: &str) -> Result<u32, ServiceError> {
         self.context.fresh().await?;
         Ok(self.context.queue(queue).await?.partition_count())

@@ -151,7 +151,7 @@ impl Sending<'_> {
         }
     }
 
-    /// Whether none of the events has a deduplication id that is still on its way to the queue.
+    /// Whether none of the events has a deduplication id that is still in transit to the queue.
     async fn ids_have_arrived(
         &self,
         queue: &Queue,

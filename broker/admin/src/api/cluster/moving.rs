@@ -73,7 +73,7 @@ pub(crate) struct MoveView {
 pub(crate) struct PartitioningView {
     /// The data group of each partition.
     groups: Vec<u32>,
-    /// The count before a raise, while keys still pass through their old partitions.
+    /// The previous partition count. Present until an increase has completed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     raised_from: Option<u32>,
@@ -109,7 +109,7 @@ impl MoveView {
     }
 }
 
-/// Moves a resource: 202 while it is on the way, 200 when it is there.
+/// Moves a resource: 202 while the move is in progress, 200 once it is complete.
 pub(crate) async fn start(mut call: Call) -> Reply {
     let body: MoveBody = json::body(&mut call).await?;
     let resource = match (body.queue, body.topic) {

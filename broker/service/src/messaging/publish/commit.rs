@@ -57,7 +57,7 @@ impl Publishing<'_> {
         if self.options.deduplication.is_none() {
             return Ok(results);
         }
-        // The topic may have moved since this node last heard of it.
+        // The local catalog may predate a move of the topic.
         let catalog = self.messaging.context.fresh().await?;
         let topic = catalog
             .topics
@@ -126,7 +126,7 @@ impl Publishing<'_> {
         }
     }
 
-    /// Commits in the new group of a moving topic, unless a key of the request is still under way.
+    /// Commits in the new group of a moving topic, unless a key of the request is still in transit.
     async fn commit_arriving(
         &self,
         groups: (GroupId, GroupId),

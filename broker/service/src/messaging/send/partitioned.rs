@@ -26,7 +26,7 @@ struct Item {
     marks: Marks,
     /// `None` if any partition will do.
     key: Option<u64>,
-    /// Whether its deduplication key stands for the request's idempotency key.
+    /// Whether its deduplication key is derived from the request's idempotency key.
     has_request_key: bool,
     /// The partition to try next; `None` when the result is final.
     next: Option<u32>,
