@@ -13,7 +13,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::frame::{self, BODY_BYTES_MAX, Frame, HELLO_BYTES_MAX, Kind, Outgoing, Parts};
 use crate::guard::{Encryption, Guard, Halves, Secured};
+use crate::liveness::{Liveness, PING_EVERY};
 use crate::net::TcpStream;
+use crate::tick::next_tick;
 
 /// How long both sides may take to know each other.
 pub(crate) const HELLO_MAX: Duration = Duration::from_secs(2);
@@ -26,13 +28,6 @@ const FRAMES_WAITING_MAX: usize = 256;
 
 /// Most frames that are written together.
 const FRAMES_AT_ONCE: usize = 64;
-
-/// How often a connection asks whether the peer is there. A busy connection asks too: its requests
-/// may be long polls, whose answers come late.
-const PING_EVERY: Duration = Duration::from_millis(500);
-
-/// A peer from which nothing came for so long is taken for gone, and the connection is closed.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Bytes left to write above which writing counts as a sign of life: what is smaller fits into the
 /// socket's own buffer.
@@ -60,6 +55,9 @@ pub struct Greeted {
     pub welcome: Bytes,
     /// Why the connection is not encrypted, although this side tried to encrypt it.
     pub unencrypted: Option<String>,
+    /// Whether the connection may ping rarely while no request is open. It then takes longer to
+    /// notice that the peer is gone.
+    pub may_rest: bool,
 }
 
 #[derive(Debug)]
@@ -111,6 +109,7 @@ async fn greet_plain(address: &str, hello: Bytes) -> Result<Greeted, NoConnectio
         stream: Stream::Plain(stream),
         welcome,
         unencrypted: None,
+        may_rest: false,
     })
 }
 
@@ -128,6 +127,7 @@ async fn greet_encrypted(
         stream: Stream::Secured(stream),
         welcome,
         unencrypted: None,
+        may_rest: false,
     })
 }
 
@@ -278,8 +278,8 @@ impl Connection {
         });
         tokio::spawn(async move {
             let ended = match greeted.stream {
-                Stream::Plain(stream) => run(stream, outgoing, &waiting).await,
-                Stream::Secured(stream) => run(stream, outgoing, &waiting).await,
+                Stream::Plain(stream) => run(stream, outgoing, &waiting, greeted.may_rest).await,
+                Stream::Secured(stream) => run(stream, outgoing, &waiting, greeted.may_rest).await,
             };
             if let Err(error) = ended {
                 tracing::debug!(%error, "a peer connection closed");
@@ -338,54 +338,26 @@ impl Connection {
     }
 }
 
-/// When something was last heard of the peer, in milliseconds since the connection began.
-struct LastHeard {
-    start: Instant,
-    ms: AtomicU64,
-}
-
-impl LastHeard {
-    fn note(&self) {
-        let ms = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.ms.store(ms, Ordering::Relaxed);
-    }
-
-    fn limit(&self) -> Instant {
-        self.start + Duration::from_millis(self.ms.load(Ordering::Relaxed)) + SILENCE_MAX
-    }
-}
-
 async fn run(
     stream: impl Halves,
     outgoing: mpsc::Receiver<Outgoing>,
     waiting: &Waiting,
+    may_rest: bool,
 ) -> io::Result<()> {
     let (reader, writer) = stream.halves();
-    let heard = LastHeard {
-        start: Instant::now(),
-        ms: AtomicU64::new(0),
-    };
+    let heard = Liveness::new();
+    let is_idle = || may_rest && waiting.lock().as_ref().is_some_and(BTreeMap::is_empty);
     tokio::select! {
-        ended = write_all(writer, outgoing, &heard) => ended,
+        ended = write_all(writer, outgoing, &heard, is_idle) => ended,
         ended = read_all(BufReader::with_capacity(READ_BYTES, reader), waiting, &heard) => ended,
-        silent = silence(&heard) => silent,
+        silent = heard.silence() => silent,
     }
-}
-
-async fn silence(heard: &LastHeard) -> io::Result<()> {
-    while heard.limit() > Instant::now() {
-        tokio::time::sleep_until(heard.limit()).await;
-    }
-    Err(io::Error::new(
-        io::ErrorKind::TimedOut,
-        "the peer is not responding",
-    ))
 }
 
 async fn read_all<R: AsyncRead + Unpin>(
     mut reader: R,
     waiting: &Waiting,
-    heard: &LastHeard,
+    heard: &Liveness,
 ) -> io::Result<()> {
     while let Some(frame) = frame::read(&mut reader, BODY_BYTES_MAX).await? {
         heard.note();
@@ -410,16 +382,22 @@ async fn read_all<R: AsyncRead + Unpin>(
 async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: W,
     mut outgoing: mpsc::Receiver<Outgoing>,
-    heard: &LastHeard,
+    heard: &Liveness,
+    is_idle: impl Fn() -> bool,
 ) -> io::Result<()> {
     let mut frames = Vec::with_capacity(FRAMES_AT_ONCE);
     let mut parts = Parts::default();
-    let mut pings = tokio::time::interval_at(Instant::now() + PING_EVERY, PING_EVERY);
-    pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pings = tokio::time::interval_at(next_tick(PING_EVERY), PING_EVERY);
+    pings.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         tokio::select! {
             biased;
-            _ = pings.tick() => parts.push(Outgoing::new(Kind::Ping, 0, Bytes::new())),
+            _ = pings.tick() => {
+                if is_idle() && heard.skip_ping() {
+                    continue;
+                }
+                parts.push(Outgoing::new(Kind::Ping, 0, Bytes::new()));
+            }
             count = outgoing.recv_many(&mut frames, FRAMES_AT_ONCE) => {
                 if count == 0 {
                     return Ok(());
@@ -427,6 +405,7 @@ async fn write_all<W: AsyncWrite + Unpin>(
                 frames.drain(..).for_each(|frame| parts.push(frame));
             }
         }
+        heard.note_sent();
         loop {
             match parts.write_some(&mut writer).await? {
                 0 => break,
@@ -441,13 +420,31 @@ async fn write_all<W: AsyncWrite + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::liveness::SILENCE_MAX;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_pings_rarely_and_still_notices_a_dead_peer() {
+        let (writer, mut reader) = tokio::io::duplex(1 << 16);
+        let ((_frames, outgoing), heard, began) =
+            (mpsc::channel(1), Liveness::new(), Instant::now());
+        tokio::select! {
+            ended = write_all(writer, outgoing, &heard, || true) => panic!("{ended:?}"),
+            silent = heard.silence() => assert!(silent.is_err()),
+        }
+        assert!((5..=6).contains(&began.elapsed().as_secs()));
+        let mut pings = 0;
+        while frame::read(&mut reader, 0).await.unwrap().is_some() {
+            pings += 1;
+        }
+        assert!((3..=5).contains(&pings), "{pings}");
+    }
 
     #[tokio::test]
     async fn a_connection_that_sends_all_the_time_still_pings() {
         let (writer, mut reader) = tokio::io::duplex(1 << 16);
         let (frames, outgoing) = mpsc::channel(1);
-        let (start, ms) = (Instant::now(), AtomicU64::new(0));
-        tokio::spawn(async move { write_all(writer, outgoing, &LastHeard { start, ms }).await });
+
+        tokio::spawn(async move { write_all(writer, outgoing, &Liveness::new(), || false).await });
         for id in 0..20 {
             let poll = Outgoing::new(Kind::Request(0), id, Bytes::new());
             assert!(frames.send(poll).await.is_ok());

@@ -20,7 +20,9 @@ mod frame;
 mod guard;
 mod link;
 mod listener;
+mod liveness;
 mod requests;
+mod tick;
 
 #[cfg(not(simulation))]
 use tokio::net;
@@ -33,3 +35,4 @@ pub use guard::{Duplex, Encryption, Guard, Handshake, Secured};
 pub use link::Link;
 pub use listener::{Admission, Admitted, Caller, Handler, Listener, Request};
 pub use requests::{Answer, Answers, Requests};
+pub use tick::{next_tick, tick_after};

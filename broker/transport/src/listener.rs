@@ -30,7 +30,7 @@ const ANSWERS_WAITING_MAX: usize = 1_024;
 /// Most answers that are written together.
 const ANSWERS_AT_ONCE: usize = 64;
 
-/// A connection on which nothing came for so long is closed: its owner pings twice a second.
+/// A connection on which nothing came for so long is closed: its owner pings more often.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// Bytes that are read from the socket at once.

@@ -153,7 +153,9 @@ async fn connect(
     if let Err(refused @ NoConnection::Refused(_)) = &greeted {
         membership.object(node, &refused.to_string());
     }
-    let (greeted, welcome) = greeted?;
+    let (mut greeted, welcome) = greeted?;
+    // Readiness depends on the connection for requests.
+    greeted.may_rest = !matches!(purpose, Purpose::Requests);
     if let Some(why) = &greeted.unencrypted {
         membership.object(node, &format!("connected without encryption: {why}"));
     }
