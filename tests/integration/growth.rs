@@ -1,6 +1,7 @@
 //! Joining, balancing and draining, and features of a cluster in which no node has all the data.
 
 mod automatic;
+mod dissolution;
 mod partitions;
 mod raises;
 mod topics;
@@ -252,7 +253,11 @@ fn impossible_changes_are_refused_with_their_reasons() {
     ] {
         client.post(BALANCING, &body).refused(422, "out_of_range");
     }
-    conflict(BALANCING, json!({"groups": 1}), "cannot be removed");
+    conflict(
+        "/v1/cluster/balancing/cancel",
+        json!({"group": 1}),
+        "no replica of group 1",
+    );
     conflict("/v1/cluster/members/1/drain", json!({}), "balancing is off");
     assert!(client.get("/v1/cluster/plan").with(200).json()["balancing"].is_null());
     client.post(BALANCING, &json!({"groups": 2})).expect(200);

@@ -1,4 +1,4 @@
-//! Clusters with balancing on: nodes join, drain and lose their disks, groups are added, and a
+//! Clusters with balancing on: nodes join, drain and lose their disks, groups come and go, and a
 //! changing replica count makes replicas leave nodes and return.
 
 use std::collections::BTreeSet;
@@ -168,17 +168,22 @@ impl Client {
         };
         let node = 1 + below(self.scene.next_number.get() - 1);
         match (self.phase(), below(20)) {
-            (Phase::Drain, _) => update.replicas = Some(self.scene.final_replicas()),
+            (Phase::Drain, _) => {
+                update.replicas = Some(self.scene.final_replicas());
+                // A dead node or a raise can keep a group from being emptied.
+                update.groups = self.cluster.catalog().layout.retiring.map(|_| 4);
+            }
             _ if self.cluster.catalog().layout.balancing.is_none() => {}
             (Phase::Load, 0..=1) => {
                 update.replicas = Some(if risk == Risk::SingleReplica { 1 } else { 3 })
             }
             (Phase::Load, 2..=3) => update.replicas = Some(if percent(60) { 5 } else { 3 }),
-            (Phase::Load, 4) => update.groups = Some(3 + u32::from(percent(50))),
+            (Phase::Load, 4 | 8) => update.groups = Some(1 + below(4) as u32),
             (Phase::Load, 5) => update.paused = Some(percent(30)),
             (Phase::Load, 6) if self.scene.may_lose(node) => {
                 return Some(LayoutChange::Drain(node));
             }
+            (Phase::Load, 9) => return Some(LayoutChange::CancelMove(self.any_group())),
             (Phase::Load, 7) => return Some(LayoutChange::CancelDrain(node)),
             _ => return None,
         }

@@ -15,7 +15,7 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
     }
     let audits = scene.audits.borrow();
     let (members, growth) = (scene.members.borrow(), scene.growth.borrow());
-    let mut holders = vec![members.clone(); scene.groups as usize + 1];
+    let mut holders = Vec::from_iter((0..=scene.groups).map(|it| (members.clone(), GroupId(it))));
     if growth.risk.is_some() {
         let Some(plan) = growth.plan.as_ref().filter(|it| scene.is_placed(it)) else {
             return false;
@@ -24,23 +24,20 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
         holders.extend(
             plan.groups[1..]
                 .iter()
-                .map(|it| it.nodes.iter().copied().collect()),
+                .map(|it| (it.nodes.iter().copied().collect(), GroupId(it.group))),
         );
     }
-    holders
-        .iter()
-        .zip((0..).map(GroupId))
-        .all(|(holders, group)| {
-            let found: BTreeMap<u64, &Audited> = members
-                .iter()
-                .filter_map(|node| Some((*node, audits.get(&(*node, group))?)))
-                .collect();
-            let applied = found.values().next().map(|it| it.applied);
-            found.keys().eq(holders)
-                && found
-                    .values()
-                    .all(|it| Some(it.applied) == applied && it.under_way == 0)
-        })
+    holders.iter().all(|(holders, group)| {
+        let found: BTreeMap<u64, &Audited> = members
+            .iter()
+            .filter_map(|node| Some((*node, audits.get(&(*node, *group))?)))
+            .collect();
+        let applied = found.values().next().map(|it| it.applied);
+        found.keys().eq(holders)
+            && found
+                .values()
+                .all(|it| Some(it.applied) == applied && it.under_way == 0)
+    })
 }
 
 /// What does not hold, in words.

@@ -170,6 +170,7 @@ fn operating() -> Vec<Route> {
         post("/v1/cluster/transfer", "transfer_leadership", members::transfer).never_held_back().takes::<TransferBody>(true).gives_nothing(204).refuses(MEMBERS),
         get("/v1/cluster/plan", "get_cluster_plan", placement::show).gives::<ClusterPlan>(200).refuses(REMOVE),
         post("/v1/cluster/balancing", "set_balancing", placement::balance).never_held_back().takes::<BalancingBody>(true).gives::<ClusterPlan>(200).refuses(MEMBERS),
+        post("/v1/cluster/balancing/cancel", "cancel_replica_move", placement::cancel_move).never_held_back().takes::<placement::CancelMoveBody>(true).gives::<ClusterPlan>(200).refuses(MEMBERS),
         post("/v1/cluster/members/{node}/drain", "drain_member", placement::drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
         delete("/v1/cluster/members/{node}/drain", "cancel_drain", placement::cancel_drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
         post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),

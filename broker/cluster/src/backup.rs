@@ -1,8 +1,8 @@
 //! Backups of all groups, taken while they are used, and new clusters made of them.
 //!
 //! A backup is the snapshots of all groups ([`millrace_store::snapshot`]), one right behind the
-//! other: the last data group first, group 0 last. So a reader knows from the first chunk how many
-//! there are, and from the last one that nothing is missing.
+//! other: the last data group first, group 0 last. So a reader knows from the last chunk that
+//! nothing is missing.
 //!
 //! # One moment
 //! Groups carry deliveries to each other: the outbox of one and the inbox of the other must fit, or
@@ -58,7 +58,7 @@ pub(crate) async fn take(
 ) -> Result<Box<dyn Pieces>, Unavailable> {
     request::fresh(node, node.meta_route()).await?;
     if !node.is_balanced() {
-        for route in node.data_routes() {
+        for route in &node.data_routes() {
             request::fresh(node, route).await?;
         }
     }
@@ -122,7 +122,7 @@ fn fit(marks: &[Marks]) -> bool {
             .unwrap_or(&(1..=1))
             .contains(&next)
     };
-    meta.data_groups as usize <= data.len()
+    (meta.groups.is_empty() || marks.iter().map(|it| &it.group).eq(&meta.groups))
         && data.iter().all(|group| group.revision == meta.revision)
         && data
             .iter()
@@ -131,11 +131,17 @@ fn fit(marks: &[Marks]) -> bool {
 
 fn marks(applier: &Applier) -> Marks {
     let machine = &applier.machine;
+    let layout = &machine.catalog().layout;
     let outboxes = machine.outboxes().map(|(to, it)| (to, it.first..=it.next));
     Marks {
         group: applier.group,
         revision: machine.revision(),
-        data_groups: machine.catalog().layout.data_groups(),
+        groups: layout
+            .replicas
+            .keys()
+            .copied()
+            .filter(|it| it.0 <= layout.last_group())
+            .collect(),
         outboxes: outboxes.collect(),
         inboxes: machine.inboxes().collect(),
     }

@@ -68,7 +68,7 @@ fn news(meta: &Group, after: Revision, group: millrace_model::GroupId) -> Result
 /// [`Unavailable::OutcomeUnknown`] when that takes too long: the change is committed, and will be
 /// adopted later.
 pub(crate) async fn adopted(
-    data: &[Arc<Route>],
+    data: Vec<Arc<Route>>,
     revision: Revision,
     patience: Duration,
 ) -> Result<(), Unavailable> {

@@ -53,7 +53,7 @@ pub(crate) async fn change_members(
     node: &Node,
     change: MemberChange,
 ) -> Result<(), GroupChangeError> {
-    let mut groups = node.routes().to_vec();
+    let mut groups = node.routes();
     let layout = Arc::clone(&node.catalog().layout);
     let change = match change {
         MemberChange::Add { node: new, address } => {

@@ -5,7 +5,7 @@ mod log;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, select_all};
+use futures::future::join_all;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::layout::{ClusterPlan, LayoutChange};
@@ -39,6 +39,7 @@ use crate::{
 
 /// Longest time that a leader that stops takes to hand over one group.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The Raft layer of this node: its log, its tables, its groups and its peers. It implements
 /// [`ReplicatedLog`], [`ClusterAdmin`] and [`NodeReports`].
@@ -162,7 +163,7 @@ impl Cluster {
         tasks.spawn(balance::run(Arc::clone(node)));
         let own = Arc::clone(node);
         tasks.spawn(catalog::forget(Arc::clone(node.meta()), move || {
-            own.data_routes().to_vec()
+            own.data_routes()
         }));
         let is_new = self.membership.own.cluster_now().is_none();
         tasks.spawn(Arc::clone(&self.controller).run(is_new));
@@ -250,10 +251,24 @@ impl Cluster {
     /// Ready when a group has failed, with the reason. The process must end then: it never serves
     /// on without agreement.
     pub fn failed(&self) -> BoxFuture<'_, Fault> {
-        let routes = self.node.possible_routes().iter();
-        let began = Instant::now();
-        let failed = select_all(routes.map(|route| Box::pin(route.failed(began))));
-        Box::pin(async move { failed.await.0 })
+        // Raft's metrics change with every batch, so this polls.
+        Box::pin(async move {
+            loop {
+                let routes = self
+                    .node
+                    .possible_routes()
+                    .iter()
+                    .filter(|it| it.replica().is_some());
+                // A group that waits for its disk must not hide the failure of another.
+                let failures =
+                    join_all(routes.map(|it| tokio::time::timeout(FAILURE_INTERVAL, it.failure())))
+                        .await;
+                if let Some(fault) = failures.into_iter().flatten().flatten().next() {
+                    return fault;
+                }
+                tokio::time::sleep_until(millrace_transport::next_tick(FAILURE_INTERVAL)).await;
+            }
+        })
     }
 
     /// Hands every group that this node leads to another voter that is up to date, if there is one;
@@ -335,11 +350,8 @@ async fn hand_over(group: Arc<Group>) {
 impl ClusterAdmin for Cluster {
     fn cluster_status(&self) -> BoxFuture<'_, Status> {
         Box::pin(async move {
-            let groups = self
-                .node
-                .routes()
-                .iter()
-                .map(|group| change::status(&self.node, group));
+            let routes = self.node.routes();
+            let groups = routes.iter().map(|group| change::status(&self.node, group));
             Status {
                 groups: join_all(groups).await,
                 nodes: self.formats(),

@@ -10,6 +10,7 @@ mod leader_spread;
 mod observer;
 mod policy;
 mod report;
+mod retirement;
 mod spread;
 mod state;
 #[cfg(test)]
@@ -24,6 +25,7 @@ use millrace_model::layout::{
     ClusterPlan, Forming, Layout, LayoutChange, PlacementStep, StepAction,
 };
 use millrace_model::ports::ChangeError;
+use millrace_model::ports::Relay;
 use millrace_model::{Command, GroupId, Outcome, Proposal, Unavailable};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -31,6 +33,7 @@ use tokio::time::{Instant, sleep};
 use crate::forward::placement::{Control, PlacementReply, PlacementRequest};
 use crate::members::GroupChange;
 use crate::node::Node;
+use crate::{catalog, relayed};
 use crate::{change, request};
 use observer::Observer;
 use state::State;
@@ -114,7 +117,9 @@ impl Controller {
             Control::Plan(None) => {
                 return Ok(PlacementReply::Plan(Ok(self.report(&layout, state).await)));
             }
-            Control::Plan(Some(change)) => edit::change(&mut layout, &state, change),
+            Control::Plan(Some(change)) => {
+                edit::change(&mut layout, &state, change, self.node.meta().now())
+            }
             Control::Evict(node) => edit::evict(&mut layout, &state, node),
             Control::Reserve(wanted) => {
                 let number = edit::reserve(&mut layout, wanted);
@@ -135,9 +140,21 @@ impl Controller {
 
     async fn report(&self, layout: &Layout, state: State) -> ClusterPlan {
         let mut inventory = self.inventory.lock().await;
-        let next = spread::next_step(&state, inventory.resources(&self.node, &state).await);
+        let resources = inventory.resources(&self.node, &state).await;
+        let (next, warning) = (
+            spread::next_step(&state, resources),
+            spread::warning(&state, resources),
+        );
         let mut plan = report::plan(layout, state);
-        plan.steps.extend(next.map(|(step, _)| step));
+        let dissolution = plan
+            .steps
+            .iter()
+            .position(|it| it.action == StepAction::DissolveGroup);
+        if let Some((step, _)) = next {
+            plan.steps
+                .insert(dissolution.unwrap_or(plan.steps.len()), step);
+        }
+        plan.warnings.extend(warning);
         plan.moves = report::moves(&self.node.catalog());
         plan
     }
@@ -232,6 +249,9 @@ impl Controller {
         let change = match step.action {
             StepAction::TransferLeader => GroupChange::Transfer(step.to[0]),
             StepAction::RemoveNode => GroupChange::Remove(step.from[0]),
+            StepAction::DissolveGroup if layout.retiring == Some(group) => {
+                return self.await_deliveries(group).await.map_err(unavailable);
+            }
             StepAction::CreateGroup => {
                 let founders: BTreeMap<_, _> = step
                     .to
@@ -246,6 +266,18 @@ impl Controller {
         };
         let route = self.node.route(group).map_err(unavailable)?;
         Ok(change::change_once(&self.node, route, change, Instant::now() + CHANGE_MAX).await?)
+    }
+
+    /// Waits until no delivery can pass through an empty group any more. At the current revision no
+    /// group starts one, so only those in the outboxes are left.
+    async fn await_deliveries(&self, group: GroupId) -> Result<(), Unavailable> {
+        catalog::adopted(
+            self.node.data_routes(),
+            self.node.catalog().revision,
+            CHANGE_MAX,
+        )
+        .await?;
+        relayed::wait(&self.node, group, Relay::All).await
     }
 
     async fn commit(&self, mut layout: Layout) -> Result<(), Unavailable> {

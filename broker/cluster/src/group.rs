@@ -82,7 +82,11 @@ impl Group {
         };
         let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
         let stores = (LogStore(log.clone()), StateMachine(applier.clone()));
-        let network = Network { group: id.0, peers };
+        let network = Network {
+            group: id.0,
+            peers,
+            catalog: Arc::clone(&view.catalog),
+        };
         let raft = Raft::new(options.node, config, network, stores.0, stores.1)
             .await
             .map_err(|error| fault(&error))?;
@@ -416,13 +420,14 @@ fn state(state: ServerState) -> &'static str {
 
 /// Timers are slower than openraft's defaults, which flap under stalls of the disk (25 to 110 ms
 /// here). They make the time of a fail-over: a follower waits for the lease, which is the longest
-/// election timeout, **and then** for its own timeout, so it stands for election 1.5 to 1.8 s after
+/// election timeout, **and then** for its own timeout, so it stands for election 1.5 to 1.9 s after
 /// the last heartbeat of a leader that died; the target is 3 s. Sizes are ours: the log and the
 /// batcher count bytes, where openraft counts entries.
 fn config(id: GroupId) -> Config {
     Config {
         cluster_name: format!("millrace-{id}"),
-        heartbeat_interval: 200,
+        // Every second tick of `platform::Runtime`.
+        heartbeat_interval: 190,
         election_timeout_min: 600,
         election_timeout_max: 900,
         enable_pre_vote: Some(true),

@@ -2,13 +2,14 @@
 //!
 //! A replica is deleted only if the layout excludes this node and the group's leader, confirmed by
 //! a majority, does too. The deletion is recorded in the identity first, so a restart finishes it.
+//! A dissolved group needs no confirmation, because the catalog has checked that it is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::layout::Layout;
-use millrace_model::{Fault, GroupId, Unavailable};
+use millrace_model::{Fault, GroupId, Revision, Unavailable};
 use tokio::task::JoinSet;
 
 use crate::apply::{Applier, ApplyLane};
@@ -53,6 +54,7 @@ impl Replicas {
         let mut slots = BTreeMap::from([(GroupId::CATALOG, meta)]);
         let stored = node.membership().own.stored();
         let mut known: BTreeSet<_> = (1..=stored.data_groups).map(GroupId).collect();
+        known.retain(|it| !node.is_dissolved(*it));
         known.extend(node.log().groups().iter().chain(stored.dropped.keys()));
         for route in node.possible_routes()[1..]
             .iter()
@@ -93,6 +95,15 @@ impl Replicas {
     async fn adjust(&mut self, route: &Arc<Route>) -> Result<bool, Fault> {
         let (node, id) = (&self.node, route.id());
         let layout = Arc::clone(&node.catalog().layout);
+        if layout.dissolved.contains(&id) {
+            // Catalog changes that began before the dissolution may still wait for this group.
+            route.note_adopted(Revision(u64::MAX));
+            route.mirror.store(None);
+            return match self.slots.get_mut(&id) {
+                Some(slot) => slot.dissolve(node).await,
+                None => Ok(true),
+            };
+        }
         let Some(is_assigned) = layout.assigns(id, node.options().node) else {
             return Ok(true);
         };
@@ -130,7 +141,6 @@ impl Replicas {
 
 /// Follows the layout. Never ends.
 pub(crate) async fn run(node: Arc<Node>, replicas: Arc<tokio::sync::Mutex<Replicas>>) {
-    node.balanced().await;
     let mut layouts = node.meta().view().layout.subscribe();
     loop {
         layouts.mark_unchanged();
@@ -265,6 +275,16 @@ impl Slot {
             tracing::info!(group = %self.route.id(), "deleting a replica that has moved away");
         }
         Ok(())
+    }
+
+    /// Deletes the replica of a dissolved group, unless a backup still reads it.
+    async fn dissolve(&mut self, node: &Node) -> Result<bool, Fault> {
+        if Arc::strong_count(&self.route.readers) > 1 {
+            return Ok(false);
+        }
+        self.stop().await?;
+        self.erase(node).await?;
+        Ok(true)
     }
 
     async fn exclusion(&self, node: &Node) -> Option<Fence> {

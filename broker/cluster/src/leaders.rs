@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, timeout};
+use millrace_model::GroupId;
+use millrace_transport::next_tick;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::forward::placement::{Claim, PlacementReply, PlacementRequest};
 use crate::forward::{self, Reply, Request};
@@ -18,7 +20,7 @@ use crate::group::Group;
 use crate::node::Node;
 use crate::route::Route;
 
-/// A poll returns after this time without a change, which refreshes the groups' progress.
+/// A poll returns within this time without a change, which refreshes the groups' progress.
 const POLL_MAX: Duration = Duration::from_secs(1);
 const RESPONSE_MAX: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_millis(100);
@@ -39,32 +41,39 @@ pub(crate) async fn run(node: Arc<Node>) {
         }
         tokio::select! {
             Some(peer) = polls.next() => polled.retain(|it| *it != peer),
-            () = sleep(MEMBERS_INTERVAL) => {}
+            () = sleep_until(next_tick(MEMBERS_INTERVAL)) => {}
         }
     }
 }
 
 /// Follows the claims of `peer`, and returns its number when it has left the cluster.
 async fn poll(node: &Node, peer: u64) -> u64 {
-    let mut seen = None;
+    let (mut seen, mut claimed) = (None, Vec::new());
     while node.membership().members.get().contains_key(&peer) {
         let request = Request::Placement(PlacementRequest::Claims { seen: seen.take() });
         let reply =
             forward::ask_safely(node.peers(), peer, &request, Instant::now() + RESPONSE_MAX).await;
         if let Ok((Reply::Placement(PlacementReply::Claims { counter, claims }), _)) = reply {
             seen = Some(counter);
-            record(node, peer, &claims);
+            record(node, peer, &mut claimed, &claims);
         } else {
-            record(node, peer, &[]);
+            record(node, peer, &mut claimed, &[]);
             sleep(RETRY).await;
         }
     }
-    record(node, peer, &[]);
+    record(node, peer, &mut claimed, &[]);
     peer
 }
 
-fn record(node: &Node, peer: u64, claims: &[Claim]) {
-    for route in node.possible_routes() {
+/// `claimed` holds the groups of the peer's previous claims.
+fn record(node: &Node, peer: u64, claimed: &mut Vec<GroupId>, claims: &[Claim]) {
+    let mut lost = std::mem::replace(claimed, claims.iter().map(|it| it.status.id).collect());
+    lost.retain(|it| !claimed.contains(it));
+    for route in claimed
+        .iter()
+        .chain(&lost)
+        .filter_map(|it| node.possible_routes().get(it.0 as usize))
+    {
         route.set_claim(
             peer,
             claims.iter().find(|it| it.status.id == route.id()).cloned(),
@@ -75,7 +84,11 @@ fn record(node: &Node, peer: u64, claims: &[Claim]) {
 /// Responds to a peer's poll.
 pub(crate) async fn claims(node: &Node, seen: Option<u64>) -> PlacementReply {
     let mut changes = node.claim_changes.subscribe();
-    let _ = timeout(POLL_MAX, changes.wait_for(|now| Some(*now) != seen)).await;
+    let _ = timeout_at(
+        next_tick(POLL_MAX),
+        changes.wait_for(|now| Some(*now) != seen),
+    )
+    .await;
     let counter = *changes.borrow();
     let claim = |group: Arc<Group>| {
         let mut status = group.status();

@@ -159,7 +159,10 @@ fn outboxes(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let outboxes = || {
         let of_group = |group: Arc<Group>| {
             let from = group.id();
-            let others = node.data_routes().iter().filter(move |to| to.id() != from);
+            let others = node
+                .data_routes()
+                .into_iter()
+                .filter(move |to| to.id() != from);
             others.map(move |to| {
                 let outbox = group.view().outbox(to.id());
                 (

@@ -33,7 +33,8 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut mirrors = BTreeMap::new();
     loop {
         let routes = node.data_routes();
-        for route in routes {
+        mirrors.retain(|id, _| routes.iter().any(|it| it.id() == *id));
+        for route in &routes {
             mirrors.entry(route.id()).or_insert(None);
         }
         let began = Instant::now();

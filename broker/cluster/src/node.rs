@@ -84,7 +84,7 @@ impl Node {
             let view = View::new(Arc::clone(&waiters), Arc::clone(&catalog));
             Arc::new(Route::new(GroupId(id), view))
         };
-        let routes: Vec<_> = (0..=limit::DATA_GROUPS_MAX).map(route).collect();
+        let routes: Vec<_> = (0..=limit::GROUP_ID_MAX).map(route).collect();
         let (id, view) = (GroupId::CATALOG, Arc::clone(&routes[0].view));
         let rows = tables.group(id)?;
         check_whole(&rows, &log)?;

@@ -3,6 +3,10 @@
 //! Under `cfg(simulation)` all of it comes from the simulation and its seed: see
 //! `millrace_store::simulation`.
 
+mod runtime;
+
+pub(crate) use runtime::Runtime;
+
 #[cfg(not(simulation))]
 mod real {
     use std::time::SystemTime;
@@ -12,8 +16,6 @@ mod real {
     use tokio::sync::mpsc;
     use tokio::task::JoinHandle;
     use uuid::Uuid;
-
-    pub(crate) use openraft_rt_tokio::TokioRuntime as Runtime;
 
     /// Milliseconds since 1970.
     pub(crate) fn time_of_day_ms() -> u64 {

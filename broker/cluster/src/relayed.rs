@@ -19,7 +19,7 @@ use crate::request;
 
 /// See [`millrace_model::ReplicatedLog::relayed`].
 pub(crate) async fn wait(node: &Node, home: GroupId, relay: Relay) -> Result<(), Unavailable> {
-    if node.data_routes().len() == 1 {
+    if node.data_routes().len() == 1 || node.is_dissolved(home) {
         return Ok(());
     }
     let arrived = async {
@@ -76,7 +76,14 @@ async fn flush_all(node: &Node, groups: &BTreeSet<GroupId>) -> Result<(), Unavai
 
 /// Waits until the groups `to` have taken in all that is in the outboxes of `from` now.
 async fn flush(node: &Node, from: GroupId, to: &BTreeSet<GroupId>) -> Result<(), Unavailable> {
-    let to: Vec<_> = to.iter().copied().filter(|to| *to != from).collect();
+    if node.is_dissolved(from) {
+        return Ok(());
+    }
+    let to: Vec<_> = to
+        .iter()
+        .copied()
+        .filter(|to| *to != from && !node.is_dissolved(*to))
+        .collect();
     if node.is_balanced() && !to.is_empty() {
         let request = PlacementRequest::Flush {
             group: from,
@@ -138,7 +145,10 @@ async fn changed(
     }
     let mut revisions = node.meta().view().revision.subscribe();
     for group in groups {
-        let adopted = *node.route(*group)?.view.revision.borrow();
+        let adopted = *node.possible_routes()[group.0 as usize]
+            .view
+            .revision
+            .borrow();
         let known = revisions.wait_for(|revision| *revision >= adopted).await;
         known.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
     }

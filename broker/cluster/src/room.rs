@@ -61,7 +61,7 @@ fn kept_on(node: &Node, member: u64) -> u64 {
     let catalog = node.catalog();
     let held = node
         .data_routes()
-        .iter()
+        .into_iter()
         .filter(|it| catalog.layout.assigns(it.id(), member) != Some(false));
     held.map(|route| route.kept_bytes()).sum()
 }

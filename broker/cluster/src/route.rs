@@ -10,7 +10,7 @@ use millrace_model::board::Board;
 use millrace_model::ports::{GroupStatus, MemberStatus};
 use millrace_model::{Fault, GroupId, Revision};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use crate::apply::View;
 use crate::forward::placement::Claim;
@@ -139,21 +139,12 @@ impl Route {
         local.unwrap_or_else(|| self.leaderless())
     }
 
-    /// Waits until a local replica fails. Raft's metrics change with every batch, so this polls,
-    /// in step with all routes that have the same `start`.
-    pub(crate) async fn failed(&self, start: Instant) -> Fault {
-        let mut ticks = tokio::time::interval_at(start, Duration::from_secs(1));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        loop {
-            ticks.tick().await;
-            // A replica that was stopped on purpose has left the route before.
-            if let Some(group) = self.replica()
-                && let Some(fault) = group.failure().await
-                && self.replica().is_some_and(|it| Arc::ptr_eq(&it, &group))
-            {
-                return fault;
-            }
-        }
+    /// Why the local replica has failed, if it has.
+    pub(crate) async fn failure(&self) -> Option<Fault> {
+        let group = self.replica()?;
+        let fault = group.failure().await?;
+        // A replica that was stopped on purpose has left the route before.
+        Arc::ptr_eq(&self.replica()?, &group).then_some(fault)
     }
 
     fn leaderless(&self) -> GroupStatus {

@@ -68,7 +68,11 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
             }
         }
         let is_open = if elected == Leader::Here {
-            let changed = tokio::time::timeout(LOOK_EVERY, metrics.changed()).await;
+            let changed = tokio::time::timeout_at(
+                millrace_transport::next_tick(LOOK_EVERY),
+                metrics.changed(),
+            )
+            .await;
             !matches!(changed, Ok(Err(_)))
         } else {
             let is_open = metrics.changed().await.is_ok();

@@ -37,14 +37,28 @@ pub struct Layout {
     pub forming: Option<Forming>,
     /// The last [`crate::limit::PLACEMENT_HISTORY_MAX`] steps, oldest first.
     pub history: Vec<(Timestamp, PlacementStep)>,
+    /// The group that is being emptied. Once it is empty, nothing is placed in it.
+    pub retiring: Option<GroupId>,
+    /// The groups that no longer exist. Their numbers are never used again, because the remaining
+    /// groups still hold the positions of the deliveries that they exchanged.
+    #[serde(default)]
+    pub dissolved: BTreeSet<GroupId>,
 }
 
 impl Layout {
-    /// The number of open data groups; 0 while balancing is off.
+    /// The highest number of an open group; 0 while balancing is off.
     #[must_use]
-    pub fn data_groups(&self) -> u32 {
-        let newest = self.replicas.keys().next_back().map_or(0, |group| group.0);
-        newest.saturating_sub(u32::from(self.forming.is_some()))
+    pub fn last_group(&self) -> u32 {
+        let mut groups = self.replicas.keys();
+        groups
+            .nth_back(usize::from(self.forming.is_some()))
+            .map_or(0, |group| group.0)
+    }
+
+    /// Whether `group` is retiring or dissolved.
+    #[must_use]
+    pub fn is_closed(&self, group: GroupId) -> bool {
+        self.retiring == Some(group) || self.dissolved.contains(&group)
     }
 
     /// Whether `node` should vote in `group`; `None` if the layout does not cover the group.
@@ -65,6 +79,10 @@ pub struct Balancing {
     pub dead_after_seconds: u32,
     /// Whether the controller starts no new moves.
     pub paused: bool,
+    /// The limit of each copy of a replica's data to another node, in MiB a second; 0 for none.
+    #[serde(default)]
+    #[schema(required)]
+    pub copy_mib_per_second: u32,
 }
 
 /// A change of the controller's settings. Absent fields keep their values.
@@ -78,6 +96,8 @@ pub struct BalancingUpdate {
     pub dead_after_seconds: Option<u32>,
     /// See [`Balancing::paused`].
     pub paused: Option<bool>,
+    /// See [`Balancing::copy_mib_per_second`].
+    pub copy_mib_per_second: Option<u32>,
 }
 
 /// An operator's change of the layout.
@@ -89,6 +109,8 @@ pub enum LayoutChange {
     Drain(u64),
     /// Ends a drain that has not finished.
     CancelDrain(u64),
+    /// Abandons the move of a replica of this group.
+    CancelMove(GroupId),
 }
 
 /// The facts about a member that must survive its failure.
@@ -105,7 +127,7 @@ pub struct NodeEntry {
 /// A new data group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forming {
-    /// One more than the highest open group.
+    /// One more than the highest number so far.
     pub group: GroupId,
     /// The first Raft membership, encoded by `cluster`. All founders must write the same one.
     pub founders: String,

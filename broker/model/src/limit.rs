@@ -407,6 +407,12 @@ pub const FORMER_SUBSCRIPTIONS_MAX: u64 = 1_000;
 /// no more than one per two cores.
 pub const DATA_GROUPS_MAX: u32 = 32;
 
+/// The highest number of a data group. The numbers of dissolved groups are not used again.
+pub const GROUP_ID_MAX: u32 = 255;
+
+/// The highest limit for the copy of a replica, in MiB a second.
+pub const COPY_MIB_PER_SECOND_MAX: u32 = 100_000;
+
 /// Steps of the placement controller that the catalog keeps.
 pub const PLACEMENT_HISTORY_MAX: usize = 100;
 

@@ -131,6 +131,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("remove_member", &["cluster:remove_member cluster"]),
     ("transfer_leadership", &["cluster:transfer cluster"]),
     ("get_cluster_plan", &["cluster:get cluster"]),
+    ("cancel_replica_move", &["cluster:add_member cluster", "cluster:remove_member cluster", "cluster:get cluster"]),
     ("set_balancing", &["cluster:add_member cluster", "cluster:remove_member cluster", "cluster:get cluster"]),
     ("drain_member", &["cluster:remove_member cluster", "cluster:get cluster"]),
     ("cancel_drain", &["cluster:add_member cluster", "cluster:get cluster"]),

@@ -92,6 +92,7 @@ const BODIES: &[(&str, &str)] = &[
     ("put_topic_policy", r#"{"statements": []}"#),
     ("add_member", r#"{"node": 2, "address": "127.0.0.1:1"}"#),
     ("set_balancing", "{}"),
+    ("cancel_replica_move", r#"{"group": 1}"#),
     ("transfer_leadership", r#"{"node": 1}"#),
     ("move_queue", r#"{"queue": "work", "group": 1}"#),
 ];

@@ -24,7 +24,7 @@ pub(crate) struct BalanceArgs {
     /// Replicas of each data group: 1, 3 or 5 [initially: 3]
     #[arg(long, value_name = "N")]
     replicas: Option<u32>,
-    /// Raise the number of data groups, up to 32; 0 follows the nodes' cores [initially: 0]
+    /// Number of data groups, up to 32; 0 follows the nodes' cores [initially: 0]
     #[arg(long, value_name = "N")]
     groups: Option<u32>,
     /// Silence after which a node's replicas are rebuilt elsewhere, 10 to 604800 [initially: 900]
@@ -36,6 +36,12 @@ pub(crate) struct BalanceArgs {
     /// End a pause
     #[arg(long)]
     resume: bool,
+    /// Limit of each copy of a replica's data to another node; 0 for none [initially: 0]
+    #[arg(long, value_name = "MIB")]
+    copy_mib_per_second: Option<u32>,
+    /// Abandon the move of this group's replica, and keep the old one
+    #[arg(long, value_name = "GROUP")]
+    cancel_move: Option<u32>,
 }
 
 #[derive(Debug, Args)]
@@ -167,8 +173,13 @@ pub(super) async fn balance(client: &mut Client, out: Output, args: BalanceArgs)
     let body = Fields::default()
         .with("replicas", args.replicas)
         .with("groups", args.groups)
+        .with("copy_mib_per_second", args.copy_mib_per_second)
         .with("dead_after_seconds", args.dead_after_seconds)
         .with("paused", (args.pause || args.resume).then_some(args.pause));
+    if let Some(group) = args.cancel_move {
+        let endpoint = Endpoint::of(["v1", "cluster", "balancing", "cancel"]);
+        client.post(endpoint, &json!({ "group": group })).await?;
+    }
     let endpoint = Endpoint::of(["v1", "cluster", "balancing"]);
     print(out, &client.post(endpoint, &body).await?)
 }

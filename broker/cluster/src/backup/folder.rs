@@ -76,7 +76,7 @@ pub struct BackupWriter {
     /// Bytes that make no whole chunk yet.
     carry: BytesMut,
     open: Option<GroupFile>,
-    /// The group that comes next; `None` before the first one.
+    /// The highest group that may come next; `None` before the first one.
     next: Option<u32>,
     /// The groups of the backup, the last one first.
     groups: Vec<GroupBackup>,
@@ -192,7 +192,7 @@ impl BackupWriter {
         reader.check(chunk).map_err(damaged)?;
         let group = reader.group().map_or(0, |group| group.0);
         let is_over = !self.groups.is_empty() && self.next.is_none();
-        if is_over || self.next.is_some_and(|next| next != group) {
+        if is_over || self.next.is_some_and(|next| next < group) {
             return Err(damaged(format!("unexpected group {group}")));
         }
         self.next = Some(group);
@@ -272,7 +272,7 @@ pub(super) fn manifest(folder: &Path) -> Result<Manifest, BackupError> {
         )));
     }
     let numbers = manifest.groups.iter().map(|group| group.group);
-    if manifest.groups.len() < 2 || !numbers.eq(0..manifest.groups.len() as u32) {
+    if !numbers.clone().take(2).eq(0..2) || !numbers.is_sorted_by(|a, b| a < b) {
         return Err(damaged("its manifest does not list all groups"));
     }
     Ok(manifest)

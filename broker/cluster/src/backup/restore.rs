@@ -32,6 +32,7 @@ pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Manifest, Back
     };
     let (log, tables) = node::open(options, false)?;
     let mut version = FormatVersion::MIN;
+    let data_groups = manifest.groups.last().map_or(0, |it| it.group);
     for group in &manifest.groups {
         let mut tables = tables.group(GroupId(group.group))?;
         fill(folder, &mut tables)?;
@@ -39,12 +40,24 @@ pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Manifest, Back
         found(&mut tables, (options.node, &own))?;
         check_whole(&tables, &log)?;
         if tables.id() == GroupId::CATALOG {
-            version = Machine::open(GroupId::CATALOG, tables)?.catalog().version;
+            let catalog = Machine::open(GroupId::CATALOG, tables)?.catalog();
+            version = catalog.version;
+            let exists = |id: &u32| !catalog.layout.dissolved.contains(&GroupId(*id));
+            if !(0..=data_groups)
+                .filter(exists)
+                .eq(manifest.groups.iter().map(|it| it.group))
+            {
+                return Err(Fault::new(
+                    "restore the backup",
+                    "its manifest does not list all groups",
+                )
+                .into());
+            }
         }
     }
     drop(tables);
     close(&log)?;
-    let data_groups = manifest.groups.len() as u32 - 1;
+
     IdentityFile::restored(&options.dir, (options.node, own), version, data_groups)?;
     Ok(manifest)
 }

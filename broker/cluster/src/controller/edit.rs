@@ -6,7 +6,7 @@ use millrace_model::layout::{
 use millrace_model::ports::ChangeError;
 use millrace_model::{GroupId, Timestamp, limit};
 
-use super::state::State;
+use super::state::{State, step};
 
 fn conflict<T>(reason: impl Into<String>) -> Result<T, ChangeError> {
     Err(ChangeError::Conflict(reason.into()))
@@ -16,12 +16,44 @@ pub(super) fn change(
     layout: &mut Layout,
     state: &State,
     change: LayoutChange,
+    now: Timestamp,
 ) -> Result<(), ChangeError> {
     match change {
         LayoutChange::Balance(update) => balance(layout, state, update),
         LayoutChange::Drain(node) => drain(layout, state, node),
         LayoutChange::CancelDrain(node) => set_draining(layout, node, false),
+        LayoutChange::CancelMove(group) => cancel_move(layout, state, group, now),
     }
+}
+
+fn cancel_move(
+    layout: &mut Layout,
+    state: &State,
+    id: GroupId,
+    now: Timestamp,
+) -> Result<(), ChangeError> {
+    let group = state
+        .groups
+        .get(&id)
+        .filter(|it| layout.balancing.is_some() && !it.nodes.is_subset(&it.voters));
+    let Some(group) = group else {
+        return conflict(format!("no replica of group {id} is being copied"));
+    };
+    let (joining, kept) = (
+        Vec::from_iter(&group.nodes - &group.voters),
+        Vec::from_iter(&group.voters - &group.nodes),
+    );
+    record(
+        layout,
+        step(
+            StepAction::CancelMove,
+            id,
+            (&joining, &kept),
+            "an operator cancelled the move",
+        ),
+        now,
+    );
+    Ok(())
 }
 
 fn set_draining(layout: &mut Layout, node: u64, is_draining: bool) -> Result<(), ChangeError> {
@@ -34,13 +66,7 @@ fn set_draining(layout: &mut Layout, node: u64, is_draining: bool) -> Result<(),
 }
 
 fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Result<(), ChangeError> {
-    let count = state.data_groups().count();
     let fixed = update.groups.filter(|it| *it > 0);
-    if fixed.is_some_and(|it| (it as usize) < count) {
-        return conflict(format!(
-            "the cluster has {count} data groups, and groups cannot be removed"
-        ));
-    }
     if layout.balancing.is_none() {
         for (id, group) in &state.groups {
             if group.leader.is_none() {
@@ -60,6 +86,9 @@ fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Resul
         groups: fixed.unwrap_or(old.groups),
         dead_after_seconds: update.dead_after_seconds.unwrap_or(old.dead_after_seconds),
         paused: update.paused.unwrap_or(old.paused),
+        copy_mib_per_second: update
+            .copy_mib_per_second
+            .unwrap_or(old.copy_mib_per_second),
     });
     Ok(())
 }
@@ -131,13 +160,22 @@ pub(super) fn reserve(layout: &mut Layout, wanted: Option<u64>) -> Result<u64, C
 
 /// Applies a step to the replica sets, and adds it to the history.
 pub(super) fn record(layout: &mut Layout, step: PlacementStep, at: Timestamp) {
-    if !matches!(
-        step.action,
-        StepAction::TransferLeader | StepAction::RemoveNode
-    ) {
-        let nodes = layout.replicas.entry(GroupId(step.group)).or_default();
-        nodes.retain(|it| !step.from.contains(it));
-        nodes.extend(&step.to);
+    let id = GroupId(step.group);
+    match step.action {
+        StepAction::TransferLeader | StepAction::RemoveNode => {}
+        StepAction::RetireGroup => layout.retiring = Some(id),
+        StepAction::KeepGroup => layout.retiring = None,
+        StepAction::DissolveGroup => {
+            layout.retiring.take_if(|it| *it == id);
+            layout.forming.take_if(|it| it.group == id);
+            layout.replicas.remove(&id);
+            layout.dissolved.insert(id);
+        }
+        _ => {
+            let nodes = layout.replicas.entry(id).or_default();
+            nodes.retain(|it| !step.from.contains(it));
+            nodes.extend(&step.to);
+        }
     }
     if layout.history.len() >= limit::PLACEMENT_HISTORY_MAX {
         layout.history.remove(0);

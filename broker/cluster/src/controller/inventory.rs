@@ -68,7 +68,9 @@ impl Inventory {
             && state
                 .data_groups()
                 .any(|(_, it)| it.bytes_per_second * 16 + it.bytes / STORED_PER_LOAD >= BUSY);
-        let may_change = is_loaded
+        let is_measured = is_loaded || state.retiring.is_some();
+        let may_change = is_measured
+            || !self.resources.leaving.is_empty()
             || !self.samples.is_empty()
             || !self.refused.is_empty()
             || !self.resources.strays.is_empty();
@@ -83,11 +85,11 @@ impl Inventory {
             let (scan, own) = (
                 Scan {
                     catalog,
-                    boards: node.routes().iter().map(|it| it.board()).collect(),
+                    boards: node.possible_routes().iter().map(|it| it.board()).collect(),
                 },
                 std::mem::take(self),
             );
-            *self = platform::blocking(move || own.scan(&scan, is_loaded.then_some(gap)))
+            *self = platform::blocking(move || own.scan(&scan, is_measured.then_some(gap)))
                 .await
                 .unwrap_or_default();
         }
@@ -117,6 +119,8 @@ impl Inventory {
         if placement.groups().nth(1).is_some() {
             self.resources.strays = self.strays(scan);
         }
+        let is_still =
+            placement.topic_moves().is_empty() && placement.queue_moves().next().is_none();
         let Some(seconds) = gap.map(|it| it.as_secs_f64().max(0.001)) else {
             return self;
         };
@@ -136,8 +140,15 @@ impl Inventory {
             sample.is_pinned |= sample.redriven != earlier.redriven;
             self.samples.insert(resource, sample);
         }
-        if placement.topic_moves().is_empty() && placement.queue_moves().next().is_none() {
-            self.resources.bundles = self.bundles(&scan.catalog);
+        if is_still {
+            // Only a second sample shows a running redrive.
+            if !before.is_empty() || self.samples.is_empty() {
+                self.resources.leaving = self.leaving(scan);
+            }
+            self.resources.bundles =
+                self.bundles(&scan.catalog, self.samples.keys().cloned(), |it| {
+                    self.is_resting(it)
+                });
             self.resources.growable = scan
                 .catalog
                 .queues
@@ -172,7 +183,7 @@ impl Inventory {
             }
             let group = sizes
                 .into_iter()
-                .min_by_key(|(_, size)| Reverse(*size))
+                .min_by_key(|(group, size)| (catalog.layout.is_closed(*group), Reverse(*size)))
                 .unwrap_or_default()
                 .0;
             let apart = places
@@ -195,13 +206,29 @@ impl Inventory {
         strays
     }
 
-    fn bundles(&self, catalog: &Catalog) -> Vec<Bundle> {
+    fn leaving(&self, scan: &Scan) -> Vec<Bundle> {
+        let catalog = &scan.catalog;
+        let Some(retiring) = catalog.layout.retiring else {
+            return Vec::new();
+        };
+        let held = scan
+            .all()
+            .filter(|it| it.place(catalog).is_ok_and(|(group, _)| group == retiring));
+        self.bundles(catalog, held, |it| self.refused.contains_key(it))
+    }
+
+    fn bundles(
+        &self,
+        catalog: &Catalog,
+        resources: impl Iterator<Item = Movable>,
+        stays: impl Fn(&Movable) -> bool,
+    ) -> Vec<Bundle> {
         let (mut seen, mut bundles) = (BTreeSet::new(), Vec::new());
-        for resource in self.samples.keys() {
+        for resource in resources {
             let Some((group, _)) = resource
                 .place(catalog)
                 .ok()
-                .filter(|_| !seen.contains(resource))
+                .filter(|_| !seen.contains(&resource))
             else {
                 continue;
             };
@@ -209,13 +236,13 @@ impl Inventory {
                 group,
                 ..Bundle::default()
             };
-            for member in catalog.connected(resource.clone()) {
+            for member in catalog.connected(resource) {
                 let sample = self.samples.get(&member).copied().unwrap_or_default();
                 bundle.bytes += sample.bytes;
                 bundle.bytes_per_second += sample.bytes_per_second;
                 bundle.is_pinned = bundle.is_pinned
                     || sample.is_pinned
-                    || self.is_resting(&member)
+                    || stays(&member)
                     || !catalog.ties(&member).is_empty();
                 seen.insert(member.clone());
                 bundle.members.push(member);

@@ -131,7 +131,11 @@ impl Observer {
                 *rate += now.written.saturating_sub(before.written) as f64 / TRAFFIC_SECONDS;
             }
         }
+        let has_shrunk = layout.nodes.keys().any(|it| !self.nodes.contains_key(it));
         self.update_entries(layout);
+        if has_shrunk {
+            self.shrink_groups(layout);
+        }
         self.size_groups(layout);
         Ok(())
     }
@@ -164,6 +168,19 @@ impl Observer {
         }
     }
 
+    /// Lowers an automatic number of groups once the nodes can lead only half of them. The margin
+    /// keeps the replacement of a node from moving topics and queues.
+    fn shrink_groups(&self, layout: &mut Layout) {
+        let groups = self.capacity(layout);
+        if let Some(balancing) = &mut layout.balancing
+            && layout.is_automatic
+            && (1..=balancing.groups / 2).contains(&groups)
+            && self.nodes.values().all(|it| it.silent_since.is_none())
+        {
+            balancing.groups = groups;
+        }
+    }
+
     fn capacity(&self, layout: &Layout) -> u32 {
         let staying = self
             .nodes
@@ -183,6 +200,7 @@ impl Observer {
             groups: open.max(self.capacity(layout)),
             dead_after_seconds: DEFAULT_DEAD_AFTER_SECONDS,
             paused: false,
+            copy_mib_per_second: 0,
         });
         let dead_after = Duration::from_secs(settings.dead_after_seconds.into());
         let planned = |(number, record): (&u64, &NodeRecord)| {
@@ -205,9 +223,12 @@ impl Observer {
             });
             recent.flat_map(|(_, step)| step.from.iter().map(|it| (GroupId(step.group), *it)))
         };
-        let ids = (0..=open)
-            .map(GroupId)
+        let routes = node.routes();
+        let ids = routes
+            .iter()
+            .map(|it| it.id())
             .chain(layout.replicas.keys().copied());
+        let last = ids.clone().chain(layout.dissolved.last().copied()).max();
         State {
             settings,
             nodes: self.nodes.iter().map(planned).collect(),
@@ -215,6 +236,11 @@ impl Observer {
             vacated: left_within(QUIET_MS).collect(),
             relieved: left_within(RELIEF_MS).map(|(_, node)| node).collect(),
             is_forming: layout.forming.is_some(),
+            retiring: layout.retiring,
+            is_emptied: layout
+                .retiring
+                .is_some_and(|it| node.catalog().placement.load(it) == 0),
+            last_group: last.map_or(0, |it| it.0),
         }
     }
 

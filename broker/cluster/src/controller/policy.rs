@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 
 use millrace_model::GroupId;
 use millrace_model::layout::{NodeHealth, PlacementStep, StepAction};
+use millrace_model::limit;
 
 use super::leader_spread;
+use super::retirement;
 use super::state::{GroupState, State, reserve, step};
 
 /// Most groups that copy data at the same time.
@@ -39,6 +41,7 @@ pub(super) fn next_step(state: &State) -> Option<PlacementStep> {
     concerns
         .iter()
         .find_map(|concern| settled().find_map(|(id, it)| concern(&policy, *id, it)))
+        .or_else(|| retirement::next_step(state))
         .or_else(|| policy.create_group())
         .or_else(|| policy.even_out())
         .or_else(|| leader_spread::next_step(state))
@@ -303,10 +306,11 @@ impl<'a> Policy<'a> {
 
     fn create_group(&self) -> Option<PlacementStep> {
         let (count, wanted) = (self.weights.len() as u32, self.state.settings.groups);
-        if count >= wanted || self.state.is_forming {
+        if count >= wanted || self.state.is_forming || self.state.last_group >= limit::GROUP_ID_MAX
+        {
             return None;
         }
-        let (id, mut group) = (GroupId(count + 1), GroupState::default());
+        let (id, mut group) = (GroupId(self.state.last_group + 1), GroupState::default());
         for _ in 0..self.state.wanted_replicas(id) {
             group
                 .nodes
@@ -327,10 +331,9 @@ impl<'a> Policy<'a> {
         if self.state.is_forming {
             return None;
         }
-        let movable = self
-            .state
-            .data_groups()
-            .filter(|(_, it)| it.is_settled() && self.is_healthy(it));
+        let movable = self.state.data_groups().filter(|(id, it)| {
+            it.is_settled() && self.is_healthy(it) && self.state.retiring != Some(*id)
+        });
         let replicas =
             movable.flat_map(|(id, group)| group.nodes.iter().map(move |from| (id, group, *from)));
         let moves = replicas.filter_map(|(id, group, from)| {

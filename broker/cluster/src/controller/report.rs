@@ -8,6 +8,7 @@ use millrace_model::catalog::Movable;
 use millrace_model::layout::{ClusterPlan, Layout, NodeHealth, PlannedGroup, ResourceMove};
 
 use super::policy;
+use super::retirement;
 use super::state::{GroupState, State};
 
 /// Most steps that a plan lists.
@@ -124,6 +125,9 @@ fn warnings(state: &State) -> Vec<String> {
         warnings.push(format!(
             "{count} of {wanted} data groups exist: too few nodes are up and have disk space"
         ));
+    } else if count > wanted && !retirement::has_spare_numbers(state) {
+        warnings
+            .push("surplus data groups stay, because too few group numbers are left".to_owned());
     } else if count * (state.settings.replicas as usize) < state.nodes.len() {
         warnings.push(
             "some nodes hold no data: add groups with `millrace cluster balance --groups N`"

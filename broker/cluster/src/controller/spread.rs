@@ -48,6 +48,8 @@ pub(super) struct Resources {
     /// Empty while no group is busy, or something moves.
     pub(super) bundles: Vec<Bundle>,
     pub(super) growable: Vec<Growable>,
+    /// What the retiring group holds. Empty while something moves.
+    pub(super) leaving: Vec<Bundle>,
 }
 
 type Step = (PlacementStep, CatalogCommand);
@@ -80,7 +82,63 @@ pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
     if !is_calm {
         return None;
     }
-    add_partitions(state, &resources.growable).or_else(|| even_out(state, &resources.bundles))
+    evacuate(state, &resources.leaving)
+        .or_else(|| add_partitions(state, &resources.growable))
+        .or_else(|| even_out(state, &resources.bundles))
+}
+
+/// Why the retiring group cannot be emptied, if so.
+pub(super) fn warning(state: &State, resources: &Resources) -> Option<String> {
+    let stuck = resources
+        .leaving
+        .first()
+        .filter(|_| evacuate(state, &resources.leaving).is_none())?;
+    let (group, first) = (stuck.group, stuck.members.first()?);
+    let remedy = if stuck.is_pinned {
+        "a move would interrupt it, so use `millrace cluster move` at a suitable time"
+    } else {
+        "no other group has the disk space"
+    };
+    Some(format!(
+        "group {group} cannot be dissolved while it holds {first}: {remedy}"
+    ))
+}
+
+/// The data groups that may get resources.
+fn open_groups(state: &State) -> impl Iterator<Item = GroupId> {
+    state
+        .data_groups()
+        .map(|(id, _)| id)
+        .filter(|it| state.retiring != Some(*it))
+}
+
+/// Moves resources out of the retiring group, into the lightest group that will stay.
+fn evacuate(state: &State, bundles: &[Bundle]) -> Option<Step> {
+    let (from, weights) = (state.retiring?, state.weights());
+    let mut movable = bundles
+        .iter()
+        .filter(|it| !it.is_pinned && it.group == from);
+    let Bundle {
+        mut members,
+        mut bytes,
+        ..
+    } = movable.next()?.clone();
+    members.truncate(limit::MOVE_QUEUES_MAX);
+    let staying = open_groups(state).take(state.settings.groups as usize);
+    let to = staying
+        .filter(|it| has_space(state, *it, bytes))
+        .min_by_key(|it| weights[it])?;
+    for bundle in movable {
+        bytes += bundle.bytes;
+        if members.len() + bundle.members.len() > limit::MOVE_QUEUES_MAX
+            || bytes > STEP_BYTES_MAX
+            || !has_space(state, to, bytes)
+        {
+            break;
+        }
+        members.extend_from_slice(&bundle.members);
+    }
+    Some(move_to(to, members, &format!("group {from} is retiring")))
 }
 
 fn has_space(state: &State, group: GroupId, bytes: u64) -> bool {
@@ -103,7 +161,7 @@ fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
 }
 
 fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
-    let among: Vec<_> = state.data_groups().map(|(id, _)| id).collect();
+    let among: Vec<_> = open_groups(state).collect();
     let count = |it: &Growable| (it.partitions * 2).min(it.most).min(among.len() as u32);
     let queue = queues
         .iter()
@@ -129,7 +187,9 @@ fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
     }
     let mut groups: Vec<_> = loads.into_iter().collect();
     groups.sort_by_key(|(_, load)| *load);
-    let &(to, lightest) = groups.iter().find(|(id, _)| has_space(state, *id, BUSY))?;
+    let &(to, lightest) = groups
+        .iter()
+        .find(|(id, _)| state.retiring != Some(*id) && has_space(state, *id, BUSY))?;
     groups
         .iter()
         .rev()

@@ -21,6 +21,11 @@ pub(super) struct State {
     /// Nodes whose disks may not yet show the space that a move has freed.
     pub(super) relieved: BTreeSet<u64>,
     pub(super) is_forming: bool,
+    pub(super) retiring: Option<GroupId>,
+    /// Whether the retiring group has no topics or queues left.
+    pub(super) is_emptied: bool,
+    /// The highest number that any group has had.
+    pub(super) last_group: u32,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -161,9 +166,16 @@ impl State {
     /// Predicts the state right after `step` has started.
     pub(super) fn start(&mut self, step: &PlacementStep) {
         let id = GroupId(step.group);
+        self.last_group = self.last_group.max(id.0);
         let group = self.groups.entry(id).or_default();
         match step.action {
             StepAction::TransferLeader => group.leader = step.to.first().copied(),
+            StepAction::RetireGroup => self.retiring = Some(id),
+            StepAction::KeepGroup => self.retiring = None,
+            StepAction::DissolveGroup => {
+                self.groups.remove(&id);
+                self.retiring.take_if(|it| *it == id);
+            }
             StepAction::RemoveNode => self.nodes.retain(|it, _| !step.from.contains(it)),
             _ => {
                 group.nodes.retain(|it| !step.from.contains(it));
@@ -177,6 +189,7 @@ impl State {
     /// Predicts the state after all moves in progress.
     pub(super) fn finish_moves(&mut self) {
         self.is_forming = false;
+        self.is_emptied = true;
         self.relieved.clear();
         for group in self.groups.values_mut().filter(|it| it.is_moving()) {
             for (number, node) in &mut self.nodes {

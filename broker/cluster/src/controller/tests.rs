@@ -52,12 +52,16 @@ fn cluster(nodes: u64, groups: u32, zones: u64) -> State {
             groups,
             dead_after_seconds: 900,
             paused: false,
+            copy_mib_per_second: 0,
         },
         nodes: (1..=nodes).map(node).collect(),
         groups: (0..=groups).map(group).collect(),
         vacated: BTreeSet::new(),
         relieved: BTreeSet::new(),
         is_forming: false,
+        retiring: None,
+        is_emptied: true,
+        last_group: groups,
     }
 }
 
@@ -115,7 +119,7 @@ fn generated(seed: u64) -> State {
     };
     let mut state = cluster(nodes, 1 + below(24) as u32, below(6));
     state.settings.replicas = [1, 3, 3, 5][below(4) as usize];
-    state.settings.groups += below(9) as u32;
+    state.settings.groups = 1 + below(32) as u32;
     for group in state.groups.values_mut() {
         group.nodes = (0..=below(6)).map(|_| 1 + below(nodes)).collect();
         group.bytes *= below(5).pow(2);
@@ -304,4 +308,37 @@ fn a_new_group_keeps_its_nodes_if_a_founder_fails() {
     state.start(&next_step(&state).unwrap());
     node(&mut state, 3).health = NodeHealth::Silent;
     assert_eq!(next_step(&state), None);
+}
+
+#[test]
+fn a_surplus_group_is_dissolved_only_when_empty_and_its_number_is_not_reused() {
+    let mut state = cluster(3, 3, 0);
+    converge(&mut state);
+    let mut resize = |groups, is_emptied| {
+        (state.settings.groups, state.is_emptied) = (groups, is_emptied);
+        let steps = converge(&mut state)
+            .into_iter()
+            .filter(|it| it.action != StepAction::TransferLeader);
+        steps
+            .map(|it| format!("{:?} {}", it.action, it.group))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(resize(2, false), ["RetireGroup 3"]);
+    assert_eq!(resize(3, false), ["KeepGroup 3"]);
+    assert_eq!(resize(2, true), ["RetireGroup 3", "DissolveGroup 3"]);
+    assert_eq!(resize(3, true), ["CreateGroup 4"]);
+    (state.settings.groups, state.last_group) = (1, 224);
+    assert!(warnings(&state).contains("too few group numbers"));
+}
+
+#[test]
+fn a_new_group_whose_founders_are_dead_is_dissolved() {
+    let mut state = cluster(7, 2, 0);
+    state.is_forming = true;
+    state.groups.get_mut(&GroupId(2)).unwrap().leader = None;
+    node(&mut state, 1).health = NodeHealth::Dead;
+    assert_eq!(super::retirement::next_step(&state), None);
+    node(&mut state, 2).health = NodeHealth::Dead;
+    let step = super::retirement::next_step(&state).unwrap();
+    assert_eq!((step.action, step.group), (StepAction::DissolveGroup, 2));
 }

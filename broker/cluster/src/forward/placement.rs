@@ -107,8 +107,8 @@ pub(crate) struct GroupSurvey {
 pub(crate) struct Marks {
     pub(crate) group: GroupId,
     pub(crate) revision: Revision,
-    /// The number of data groups in the layout; only group 0 has one.
-    pub(crate) data_groups: u32,
+    /// The open groups in the layout; only group 0 has one.
+    pub(crate) groups: Vec<GroupId>,
     /// By target, the sequences at which the target may continue.
     pub(crate) outboxes: BTreeMap<GroupId, RangeInclusive<u64>>,
     /// By source, the last accepted sequence.

@@ -17,14 +17,27 @@ impl Node {
     }
 
     /// The routes to all open groups, group 0 first.
-    pub(crate) fn routes(&self) -> &[Arc<Route>] {
-        let grown = self.catalog.load().layout.data_groups();
-        &self.routes[..=grown.max(self.membership().own.data_groups) as usize]
+    pub(crate) fn routes(&self) -> Vec<Arc<Route>> {
+        self.routes_from(GroupId::CATALOG)
     }
 
     /// The routes to the open data groups.
-    pub(crate) fn data_routes(&self) -> &[Arc<Route>] {
-        &self.routes()[1..]
+    pub(crate) fn data_routes(&self) -> Vec<Arc<Route>> {
+        self.routes_from(GroupId::DATA)
+    }
+
+    fn routes_from(&self, first: GroupId) -> Vec<Arc<Route>> {
+        let layout = &self.catalog.load().layout;
+        let last = layout.last_group().max(self.membership().own.data_groups);
+        let routes = self.routes[first.0 as usize..=last as usize].iter();
+        routes
+            .filter(|it| !layout.dissolved.contains(&it.id()))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn is_dissolved(&self, group: GroupId) -> bool {
+        self.catalog.load().layout.dissolved.contains(&group)
     }
 
     /// The routes to all groups that may exist, even if the local catalog lacks them so far.

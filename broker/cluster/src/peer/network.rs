@@ -11,8 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
+use millrace_model::Catalog;
 use millrace_transport::{Connection, NoAnswer, Sent};
 use openraft::RPCTypes;
 use openraft::base::{BoxFuture, BoxStream};
@@ -57,6 +59,7 @@ static STREAMS: AtomicU64 = AtomicU64::new(1);
 pub(crate) struct Network {
     pub(crate) group: u32,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) catalog: Arc<ArcSwap<Catalog>>,
 }
 
 /// The way to one member of one group.
@@ -64,6 +67,7 @@ pub(crate) struct Peer {
     group: u32,
     peers: Arc<Peers>,
     links: Arc<Links>,
+    catalog: Arc<ArcSwap<Catalog>>,
     /// Whether it is for heartbeats, which must not wait behind entries.
     is_control: bool,
 }
@@ -90,6 +94,7 @@ impl Network {
             group: self.group,
             peers: Arc::clone(&self.peers),
             links: self.peers.to(target, member),
+            catalog: Arc::clone(&self.catalog),
             is_control,
         }
     }
@@ -397,10 +402,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let rate = || {
+            self.catalog
+                .load()
+                .layout
+                .balancing
+                .map_or(0, |it| it.copy_mib_per_second)
+        };
         // The deadlines of `option` are for the whole; ours are for each chunk, however many there
         // are.
         tokio::select! {
-            sent = snapshot::send(&self.links, self.group, &vote, &snapshot) => sent,
+            sent = snapshot::send(&self.links, self.group, &vote, &snapshot, rate) => sent,
             closed = cancel => Err(closed.into()),
         }
     }

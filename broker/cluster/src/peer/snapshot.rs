@@ -64,6 +64,7 @@ pub(crate) async fn send(
     group: u32,
     vote: &Vote,
     snapshot: &Snapshot,
+    mib_per_second: impl Fn() -> u32,
 ) -> Result<SnapshotResponse<TypeConfig>, Error> {
     let _turn = links.snapshot_turn.lock().await;
     let connection = links.snapshots.connection();
@@ -88,9 +89,13 @@ pub(crate) async fn send(
     let mut chunks = snapshot.snapshot.stream().map_err(unreadable)?;
     while let Some(chunk) = chunks.recv().await {
         let parts = vec![chunk.map_err(unreadable)?];
+        let (began, mib) = (Instant::now(), parts[0].len() as f64 / f64::from(1 << 20));
         sender
             .call(Verb::SnapshotChunk, parts, CHUNK_WAIT_MAX)
             .await?;
+        if let Some(least) = Duration::from_secs_f64(mib).checked_div(mib_per_second()) {
+            tokio::time::sleep_until(began + least).await;
+        }
     }
     let answer = sender
         .call(Verb::SnapshotEnd, head(), INSTALL_WAIT_MAX)

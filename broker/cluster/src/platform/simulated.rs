@@ -1,19 +1,12 @@
 //! The platform of a simulated node.
 
 use std::convert::Infallible;
-use std::fmt::{Debug, Formatter};
-use std::future::{Future, Ready, ready};
-use std::time::Duration;
+use std::future::{Ready, ready};
 
 use millrace_model::command::Verb;
 use millrace_model::{Batch, Command, GroupId};
 use millrace_store::log::GroupLog;
 use millrace_store::simulation;
-use openraft::OptionalSend;
-use openraft::rt::AsyncRuntime;
-use openraft_rt_tokio::TokioRuntime;
-use rand::SeedableRng as _;
-use rand::rngs::SmallRng;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
@@ -85,77 +78,4 @@ pub(crate) fn feed<T: Send + 'static>(
             }
         }
     });
-}
-
-/// Tokio's, with randomness from the seed.
-pub(crate) struct Runtime(TokioRuntime);
-
-impl Debug for Runtime {
-    fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        Debug::fmt(&self.0, f)
-    }
-}
-
-impl AsyncRuntime for Runtime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
-    type Instant = <TokioRuntime as AsyncRuntime>::Instant;
-    type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> =
-        <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = SmallRng;
-    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
-    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
-    type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
-
-    fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
-    where
-        T: Future + OptionalSend + 'static,
-        T::Output: OptionalSend + 'static,
-    {
-        TokioRuntime::spawn(future)
-    }
-
-    fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
-    }
-
-    fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
-    }
-
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
-    }
-
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: Self::Instant,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
-    }
-
-    fn is_panic(error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(error)
-    }
-
-    fn thread_rng() -> SmallRng {
-        SmallRng::seed_from_u64(simulation::random())
-    }
-
-    fn new(threads: usize) -> Self {
-        Self(TokioRuntime::new(threads))
-    }
-
-    fn block_on<F, T>(&mut self, future: F) -> T
-    where
-        F: Future<Output = T>,
-    {
-        self.0.block_on(future)
-    }
 }

@@ -370,7 +370,7 @@ async fn snapshots_of_two_groups_reach_a_node_at_once() {
             loop {
                 // A connection that a slow machine has lost is made again. The fault looked for is
                 // two snapshots that mix on one connection: the first one's chunks belong to none.
-                match snapshot::send(&links, group.id().0, &metrics.vote, &snapshot).await {
+                match snapshot::send(&links, group.id().0, &metrics.vote, &snapshot, || 0).await {
                     Err(error) if !is_mixed(&error.to_string()) && Instant::now() < until => {
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }

@@ -62,7 +62,14 @@ async fn a_replica_is_deleted_and_its_successor_refuses_the_old_membership() {
     rig.start(other).await;
     let peers = rig.running[&holder].node.peers().clone();
     let member = peers.membership.members.get()[&other].clone();
-    let mut peer = Network { group: 1, peers }.new_client(other, &member).await;
+    let catalog = std::sync::Arc::default();
+    let mut peer = Network {
+        group: 1,
+        peers,
+        catalog,
+    }
+    .new_client(other, &member)
+    .await;
     let (start, option) = (Instant::now(), || RPCOption::new(Duration::from_secs(5)));
     loop {
         let candidacy = VoteRequest::new(Vote::new(1_000, holder), Some(position(1, 1)));
@@ -90,5 +97,57 @@ async fn a_replica_is_deleted_and_its_successor_refuses_the_old_membership() {
     rig.kill(holder).await;
     let messages = receive_some(&rig.running[&other], orders, 10).await;
     assert_eq!(events(&messages), [&b"before"[..], b"without a replica"]);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limited_copy_takes_its_time_and_can_be_cancelled() {
+    let rig = Rig::formed(2).await;
+    let node = &rig.running[&set_replicas(&rig, 1).await[0]];
+    let orders = queue(node, "orders", QueueConfig::default()).await;
+    for _ in 0..64 {
+        send_text(node, orders, &"x".repeat(1 << 19)).await;
+    }
+    rig.wait("the purge", || {
+        node.node.log().group(GroupId::DATA).purged().is_some()
+    })
+    .await;
+    let start = Instant::now();
+    let change = async |change| loop {
+        match node.plan(Some(change)).await {
+            Ok(plan) => return plan,
+            Err(error) => pause(start, error).await,
+        }
+    };
+    let balance = |paused, mib| {
+        LayoutChange::Balance(BalancingUpdate {
+            replicas: Some(3),
+            paused: Some(paused),
+            copy_mib_per_second: Some(mib),
+            ..BalancingUpdate::default()
+        })
+    };
+    while change(balance(false, 1)).await.groups[1].joining.is_empty() {
+        pause(start, "no move").await;
+    }
+    change(balance(true, 1)).await;
+    assert_eq!(
+        change(LayoutChange::CancelMove(GroupId::DATA)).await.groups[1]
+            .nodes
+            .len(),
+        1
+    );
+    set_replicas(&rig, 1).await;
+
+    let resumed = Instant::now();
+    loop {
+        let group = change(balance(false, 8)).await.groups.remove(1);
+        if group.nodes.len() == 2 && group.joining.is_empty() {
+            break;
+        }
+        pause(start, group).await;
+    }
+    assert!(resumed.elapsed() >= Duration::from_secs(4));
+    rig.assert_equal().await;
     rig.stop().await;
 }

@@ -16,6 +16,15 @@ impl Changing<'_> {
         if layout.version != stored + 1 {
             return Err(Refusal::PreconditionFailed(Some(Revision(stored))));
         }
+        if let Some(group) = layout
+            .dissolved
+            .iter()
+            .find(|it| self.catalog.placement.load(**it) > 0)
+        {
+            return Err(Refusal::MoveInProgress(format!(
+                "group {group} is not empty"
+            )));
+        }
         self.tables.put(keys::LAYOUT, row::encode_json(&layout));
         Arc::make_mut(self.catalog).layout = Arc::new(layout);
         Ok(Outcome::Adopted(self.state.revision))
@@ -30,11 +39,21 @@ pub(super) fn open(tables: &dyn Tables) -> Result<Layout, Fault> {
 }
 
 /// Deletes the layout from restored tables, since it describes the nodes of another cluster.
+/// Dissolved groups stay dissolved.
 ///
 /// # Errors
 /// A [`Fault`] if the row cannot be read.
 pub fn forget_layout(tables: &mut dyn Tables) -> Result<(), Fault> {
-    if tables.get(keys::LAYOUT)?.is_some() {
+    let dissolved = open(tables)?.dissolved;
+    if !dissolved.is_empty() {
+        tables.put(
+            keys::LAYOUT,
+            row::encode_json(&Layout {
+                dissolved,
+                ..Layout::default()
+            }),
+        );
+    } else if tables.get(keys::LAYOUT)?.is_some() {
         tables.remove(keys::LAYOUT);
     }
     Ok(())

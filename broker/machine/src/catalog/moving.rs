@@ -19,12 +19,22 @@ use super::{Changed, Changing};
 impl Changing<'_> {
     /// Begins to move a queue and its family; confirms when it is there, or on the way there.
     pub(super) fn move_queue(&mut self, name: &Name, to: GroupId) -> Changed {
+        self.check_open(to)?;
         self.move_partition(name, 0, to)?;
         let queue = self.queue(name)?;
         Ok(Outcome::Queue {
             queue,
             created: false,
         })
+    }
+
+    fn check_open(&self, group: GroupId) -> Result<(), Refusal> {
+        if self.catalog.layout.is_closed(group) {
+            return Err(Refusal::MoveInProgress(format!(
+                "group {group} is being dissolved: choose another group"
+            )));
+        }
+        Ok(())
     }
 
     fn move_partition(&mut self, name: &Name, index: u32, to: GroupId) -> Result<(), Refusal> {
@@ -40,6 +50,7 @@ impl Changing<'_> {
 
     /// Begins all of these moves, or none.
     pub(super) fn move_all(&mut self, resources: &[Movable], to: GroupId) -> Changed {
+        self.check_open(to)?;
         for resource in resources {
             match (resource.place(self.catalog)?, resource) {
                 ((_, Some(it)), _) if it.to != to && (it.leaves || it.from != to) => {
@@ -183,6 +194,7 @@ impl Changing<'_> {
         if !queues.is_empty() {
             self.revise();
         }
+        let names: Vec<_> = queues.iter().map(|(it, _)| it.name.clone()).collect();
         for (queue, moving) in queues {
             let (id, revision) = (queue.id, of);
             self.tell(moving.from, Change::QueueLeft { id, revision });
@@ -194,6 +206,14 @@ impl Changing<'_> {
                 left,
                 ..(*queue).clone()
             });
+        }
+        // Partitions deliver to each other and to their dead-letter queue, which is in their family.
+        // They must not depend on the old group, since that may be dissolved.
+        for name in names {
+            let queue = Arc::clone(&self.catalog.queues[&name]);
+            if queue.is_partitioned() {
+                self.tell_queue(&queue);
+            }
         }
         Outcome::Adopted(self.state.revision)
     }

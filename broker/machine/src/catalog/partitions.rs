@@ -75,6 +75,7 @@ impl Changing<'_> {
             let emptiest = among
                 .iter()
                 .copied()
+                .filter(|it| !catalog.layout.is_closed(*it))
                 .min_by_key(|it| (siblings(*it), catalog.placement.load(*it)));
             self.state.queue += 1;
             let (id, group) = (QueueId(self.state.queue), emptiest.unwrap_or(queue.group));

@@ -15,6 +15,7 @@ const SEPARATORS: [char; 3] = ['-', '.', '_'];
 /// The group of `among` for a new topic or queue.
 pub(super) fn place(catalog: &Catalog, name: &Name, among: &[GroupId]) -> Option<GroupId> {
     let family = namesake(catalog, name).or_else(|| follower(catalog, name));
+    let family = family.filter(|it| !catalog.layout.is_closed(*it));
     if catalog.layout.balancing.is_some() && !among.is_empty() {
         // A new resource has no known ties yet. The controller moves it once it has load.
         let transactions = catalog

@@ -37,6 +37,11 @@ impl Changing<'_> {
                 created: false,
             });
         }
+        let group = if self.catalog.layout.is_closed(group) {
+            GroupId::DATA
+        } else {
+            group
+        };
         let group = match &before {
             Some(queue) => queue.group,
             None => self.place_queue(&name, &config, among).unwrap_or(group),

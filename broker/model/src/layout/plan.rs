@@ -121,7 +121,7 @@ pub enum StepAction {
     RemoveReplica,
     /// Adds a replica, and removes another once the new one votes.
     MoveReplica,
-    /// Abandons a move whose target has failed.
+    /// Abandons the move of a replica.
     CancelMove,
     /// Makes another voter the leader.
     TransferLeader,
@@ -133,4 +133,10 @@ pub enum StepAction {
     MoveResources,
     /// Gives a busy queue of the group more partitions.
     AddPartitions,
+    /// Starts to empty a surplus group.
+    RetireGroup,
+    /// Keeps a retiring group, because it is needed again.
+    KeepGroup,
+    /// Deletes an empty group.
+    DissolveGroup,
 }

@@ -82,7 +82,9 @@ impl Admin<'_> {
         let actions: &[Action] = match change {
             None => &[],
             // The controller adds and removes the members of groups.
-            Some(LayoutChange::Balance(_)) => &[Action::AddMember, Action::RemoveMember],
+            Some(LayoutChange::Balance(_) | LayoutChange::CancelMove(_)) => {
+                &[Action::AddMember, Action::RemoveMember]
+            }
             Some(LayoutChange::Drain(_)) => &[Action::RemoveMember],
             Some(LayoutChange::CancelDrain(_)) => &[Action::AddMember],
         };
@@ -131,6 +133,11 @@ fn check_balancing(update: &BalancingUpdate) -> Result<(), ServiceError> {
         ));
     }
     let ranges = [
+        (
+            "/copy_mib_per_second",
+            update.copy_mib_per_second,
+            0..=limit::COPY_MIB_PER_SECOND_MAX,
+        ),
         ("/groups", update.groups, 0..=limit::DATA_GROUPS_MAX),
         (
             "/dead_after_seconds",

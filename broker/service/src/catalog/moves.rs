@@ -164,8 +164,12 @@ impl CatalogApi<'_> {
             return Err(ServiceError::problem("", "single_group", detail));
         }
         if !groups.contains(&to) {
-            let last = groups.len();
-            let detail = format!("data group {to} does not exist: the data groups are 1 to {last}");
+            let list = if groups.last() == Some(&GroupId(groups.len() as u32)) {
+                format!("1 to {}", groups.len())
+            } else {
+                Vec::from_iter(groups.iter().map(ToString::to_string)).join(", ")
+            };
+            let detail = format!("data group {to} does not exist: the data groups are {list}");
             return Err(ServiceError::problem("/group", "unknown_group", detail));
         }
         Ok(())

@@ -74,12 +74,15 @@ struct Aggregator {
     revision: Option<Revision>,
     /// How much alarms look at, as of that revision.
     alarm_fill: u64,
+    /// The groups on the board.
+    groups: Vec<GroupId>,
 }
 
 impl Aggregator {
     fn new(board: Arc<Board>) -> Self {
         Self {
             writer: BoardWriter::new(board),
+            groups: Vec::new(),
             last_reports: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             plugins: BTreeMap::new(),
@@ -171,6 +174,11 @@ impl Aggregator {
 
     /// A group without a leader is otherwise as it was.
     fn write_groups(&mut self, reports: &[(u64, Report)], groups: &[GroupId], watch: &dyn Watch) {
+        for group in std::mem::replace(&mut self.groups, groups.to_vec()) {
+            if !groups.contains(&group) {
+                self.writer.remove(Thing::Group(group));
+            }
+        }
         for group in groups {
             let thing = Thing::Group(*group);
             let mut reports = reports.iter();

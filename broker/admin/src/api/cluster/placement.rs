@@ -2,6 +2,7 @@
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
+use millrace_model::GroupId;
 use millrace_model::layout::{
     Balancing, BalancingUpdate, LayoutChange, PlacementStep, PlannedGroup, PlannedNode,
     ResourceMove,
@@ -48,8 +49,8 @@ pub(crate) struct BalancingBody {
     #[schema(minimum = 1, maximum = 5)]
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     replicas: Option<u32>,
-    /// The number of data groups. It can only be raised. Initially 0, which lets the controller
-    /// choose one for every two cores.
+    /// The number of data groups. Initially 0, which lets the controller choose one for every two
+    /// cores. Surplus groups are emptied and dissolved.
     #[schema(minimum = 0, maximum = 32)]
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     groups: Option<u32>,
@@ -59,6 +60,20 @@ pub(crate) struct BalancingBody {
     dead_after_seconds: Option<u32>,
     /// Whether the controller starts no new moves.
     paused: Option<bool>,
+    /// The limit of each copy of a replica's data, in MiB a second. Initially 0, for none.
+    #[schema(minimum = 0, maximum = 100000)]
+    #[serde(default, deserialize_with = "millrace_model::whole::optional")]
+    copy_mib_per_second: Option<u32>,
+}
+
+/// The replica move to cancel.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CancelMoveBody {
+    /// The group whose replica is being copied.
+    #[schema(minimum = 0, maximum = 255)]
+    #[serde(deserialize_with = "millrace_model::whole::number")]
+    group: u32,
 }
 
 pub(crate) async fn show(call: Call) -> Reply {
@@ -72,6 +87,7 @@ pub(crate) async fn balance(mut call: Call) -> Reply {
         groups: body.groups,
         dead_after_seconds: body.dead_after_seconds,
         paused: body.paused,
+        copy_mib_per_second: body.copy_mib_per_second,
     };
     respond(&call, Some(LayoutChange::Balance(update))).await
 }
@@ -82,6 +98,11 @@ pub(crate) async fn drain(call: Call) -> Reply {
 
 pub(crate) async fn cancel_drain(call: Call) -> Reply {
     respond(&call, Some(LayoutChange::CancelDrain(node_param(&call)?))).await
+}
+
+pub(crate) async fn cancel_move(mut call: Call) -> Reply {
+    let body: CancelMoveBody = json::body(&mut call).await?;
+    respond(&call, Some(LayoutChange::CancelMove(GroupId(body.group)))).await
 }
 
 async fn respond(call: &Call, change: Option<LayoutChange>) -> Reply {

@@ -1,0 +1,127 @@
+//! Groups that are emptied and removed.
+
+use std::process::Command;
+
+use millrace_tests::{Broker, Client, millrace};
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{
+    BALANCING, PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all,
+    ready, relocate, three_groups,
+};
+use crate::scene::{eventually, queue, queue_with, receive_with, subscribe, topic};
+
+fn resize(client: &Client, expected: &[u64]) {
+    client
+        .post(BALANCING, &json!({"groups": expected.len()}))
+        .expect(200);
+    eventually("the groups", PATIENCE, || {
+        let status = get(client, "cluster");
+        status["groups"].as_array().unwrap()[1..]
+            .iter()
+            .map(|it| &it["id"])
+            .eq(expected)
+    });
+}
+
+#[test]
+fn a_dissolved_group_loses_nothing_and_stays_gone_after_a_restart_and_a_restore() {
+    let mut broker = three_groups();
+    let client = broker.client();
+    resize(&client, &[1, 2, 3]);
+    topic(&client, "t");
+    queue_with(&client, "q", &json!({"kind": "fifo"}));
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
+    relocate(&client, &json!({"topic": "t", "group": 3}));
+    relocate(&client, &json!({"queue": "q", "group": 2}));
+    let first = post_all(&client, "topics/t", Some("key"), (0..50).map(numbered));
+    resize(&client, &[1]);
+    assert!(
+        client
+            .get("/v1/cluster/plan")
+            .text()
+            .contains("dissolve_group")
+    );
+    resize(&client, &[1, 4]);
+    let problem = client
+        .post("/v1/cluster/move", &json!({"queue": "q", "group": 2}))
+        .refused(422, "unknown_group");
+    assert!(problem.to_string().contains("are 1, 4"), "{problem}");
+    relocate(&client, &json!({"queue": "q", "group": 4}));
+    broker.kill();
+    broker.restart();
+
+    let folder = TempDir::new().unwrap();
+    for args in [
+        &["backup", "--to", "backup", "--server", broker.url()][..],
+        &["restore", "backup", "--data", "restored"],
+    ] {
+        let output = Command::new(millrace())
+            .args(args)
+            .current_dir(&folder)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    for mut broker in [broker, Broker::start_in(&folder.path().join("restored"))] {
+        let client = broker.client();
+        assert_eq!(
+            post_all(&client, "topics/t", Some("key"), (0..50).map(numbered)),
+            first
+        );
+        post_all(&client, "topics/t", None, (50..100).map(numbered));
+        assert_in_key_order(numbers(&consume(&client, "q", 100)));
+        resize(&client, &[1, 4, 5]);
+        eventually("the replicas", PATIENCE, || {
+            client
+                .get("/metrics")
+                .text()
+                .contains("\nmillrace_replicas 3\n")
+        });
+        audit(&mut broker);
+    }
+}
+
+#[test]
+fn partitions_reach_a_dead_letter_queue_that_has_left_a_dissolved_group() {
+    let broker = three_groups();
+    let client = broker.client();
+    resize(&client, &[1, 2, 3]);
+    queue(&client, "dead");
+    relocate(&client, &json!({"queue": "dead", "group": 3}));
+    queue_with(
+        &client,
+        "q",
+        &json!({"partitions": 3, "dead_letter": {"queue": "dead", "max_receives": 1}}),
+    );
+    post_all(&client, "queues/q", None, (0..32).map(numbered));
+    resize(&client, &[1, 2]);
+    eventually("the dead letters", PATIENCE, || {
+        receive_with(&client, "q", &json!({"max": 100, "visibility_seconds": 1}));
+        ready(&client, "dead") == 32
+    });
+}
+
+#[test]
+fn tied_resources_keep_their_group_until_an_operator_moves_them() {
+    let broker = three_groups();
+    let client = broker.client();
+    resize(&client, &[1, 2, 3]);
+    topic(&client, "t");
+    queue(&client, "other");
+    queue_with(&client, "q", &json!({"max_entries": 1}));
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
+    relocate(&client, &json!({"topic": "t", "group": 3}));
+    client.post(BALANCING, &json!({"groups": 2})).expect(200);
+    eventually("the warning", PATIENCE, || {
+        get(&client, "cluster/plan")["warnings"]
+            .to_string()
+            .contains("group 3 cannot be dissolved")
+    });
+    client
+        .post("/v1/cluster/move", &json!({"queue": "other", "group": 3}))
+        .refused(409, "move_in_progress");
+    relocate(&client, &json!({"topic": "t", "group": 2}));
+    resize(&client, &[1, 2]);
+}
