@@ -221,7 +221,7 @@ impl Controller {
             step => step,
         };
         if let Some(step) = &step {
-            self.start(step, &mut layout, &observer).await?;
+            self.start(step, &mut layout, &mut observer).await?;
             edit::record(&mut layout, step.clone(), self.node.meta().now());
         }
         self.commit(layout).await.map_err(unavailable)?;
@@ -243,14 +243,16 @@ impl Controller {
         &self,
         step: &PlacementStep,
         layout: &mut Layout,
-        observer: &Observer,
+        observer: &mut Observer,
     ) -> Result<(), ChangeError> {
         let group = GroupId(step.group);
         let change = match step.action {
             StepAction::TransferLeader => GroupChange::Transfer(step.to[0]),
             StepAction::RemoveNode => GroupChange::Remove(step.from[0]),
             StepAction::DissolveGroup if layout.retiring == Some(group) => {
-                return self.await_deliveries(group).await.map_err(unavailable);
+                let drained = self.await_deliveries(group).await;
+                observer.backlog_at = drained.is_err().then(Instant::now);
+                return drained.map_err(unavailable);
             }
             StepAction::CreateGroup => {
                 let founders: BTreeMap<_, _> = step

@@ -96,6 +96,8 @@ fn partitions_reach_a_dead_letter_queue_that_has_left_a_dissolved_group() {
         &json!({"partitions": 3, "dead_letter": {"queue": "dead", "max_receives": 1}}),
     );
     post_all(&client, "queues/q", None, (0..32).map(numbered));
+    // Group 1 has a partition, and still points to group 3 for the dead-letter queue.
+    relocate(&client, &json!({"queue": "dead", "group": 2}));
     resize(&client, &[1, 2]);
     eventually("the dead letters", PATIENCE, || {
         receive_with(&client, "q", &json!({"max": 100, "visibility_seconds": 1}));

@@ -26,6 +26,8 @@ const DEFAULT_DEAD_AFTER_SECONDS: u32 = 900;
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// How long a node must respond after a silence before it gets replicas.
 const RECOVERY: Duration = Duration::from_secs(30);
+/// How long other steps go first after a backlog has prevented a dissolution.
+const BACKLOG_PAUSE: Duration = Duration::from_secs(30);
 /// After a longer gap between surveys, another node has led, and all timers start again.
 const GAP_MAX: Duration = Duration::from_secs(10);
 /// How long a replica does not move back for the sake of balance, in milliseconds.
@@ -40,6 +42,8 @@ const COUNT_REST: Duration = Duration::from_micros(50);
 #[derive(Default)]
 pub(super) struct Observer {
     surveyed_at: Option<Instant>,
+    /// When the deliveries between groups last failed to drain.
+    pub(super) backlog_at: Option<Instant>,
     nodes: BTreeMap<u64, NodeRecord>,
     /// The groups whose leaders responded to the last survey.
     groups: BTreeMap<GroupId, (u64, GroupSurvey)>,
@@ -239,7 +243,10 @@ impl Observer {
             retiring: layout.retiring,
             is_emptied: layout
                 .retiring
-                .is_some_and(|it| node.catalog().placement.load(it) == 0),
+                .is_some_and(|it| node.catalog().placement.load(it) == 0)
+                && self
+                    .backlog_at
+                    .is_none_or(|it| it.elapsed() >= BACKLOG_PAUSE),
             last_group: last.map_or(0, |it| it.0),
         }
     }

@@ -49,6 +49,8 @@ pub fn forget_layout(tables: &mut dyn Tables) -> Result<(), Fault> {
         tables.put(
             keys::LAYOUT,
             row::encode_json(&Layout {
+                // A joining node notices a layout by its version.
+                version: 1,
                 dissolved,
                 ..Layout::default()
             }),

@@ -207,8 +207,8 @@ impl Changing<'_> {
                 ..(*queue).clone()
             });
         }
-        // Partitions deliver to each other and to their dead-letter queue, which is in their family.
-        // They must not depend on the old group, since that may be dissolved.
+        // Partitions deliver to each other and to their dead-letter queue, which moves with
+        // them. They must not depend on the old group, since that may be dissolved.
         for name in names {
             let queue = Arc::clone(&self.catalog.queues[&name]);
             if queue.is_partitioned() {

@@ -61,7 +61,7 @@ impl Machine<dyn Tables> {
             .partition
             .as_ref()?
             .dead_letter_group;
-        let group = self.sent_on_to(dead.to).or(known)?;
+        let group = known.map(|it| self.route_to(dead.to, it))?;
         (group != self.group && self.queues.get(dead.to).is_none()).then_some(group)
     }
 

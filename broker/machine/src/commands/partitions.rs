@@ -26,7 +26,7 @@ impl Machine<dyn Tables> {
         if self.queues.get(next).is_some() {
             self.enqueue(next, arrival)?;
         } else {
-            self.forward(self.sent_on_to(next).unwrap_or(group), next, arrival);
+            self.forward(self.route_to(next, group), next, arrival);
         }
         Ok(0)
     }

@@ -64,6 +64,14 @@ impl Machine<dyn Tables> {
         onward.or_else(|| self.moves.awaited_from(queue))
     }
 
+    /// The group for a new delivery to a queue that the catalog places in `known`. The pointer
+    /// from an earlier stay in this group is not used, because its target may be dissolved.
+    pub(super) fn route_to(&self, queue: QueueId, known: GroupId) -> GroupId {
+        self.sent_on_to(queue)
+            .filter(|_| known == self.group)
+            .unwrap_or(known)
+    }
+
     /// Takes in one item. Returns false if its queue or subscription is gone. A full queue or list
     /// takes it anyway, because it was already acknowledged.
     fn take_in_one(&mut self, carried: Carried, payload: PayloadRef) -> Result<bool, Fault> {
