@@ -1,0 +1,137 @@
+//! Drives Millrace, Redis and NATS through the same loads, and prints a Markdown table.
+
+mod http;
+mod load;
+mod message;
+mod peer;
+mod peers;
+mod server;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::Parser;
+
+use crate::load::{LOADS, Sample};
+use crate::peer::Peer;
+use crate::server::Servers;
+
+#[derive(Parser)]
+#[command(about)]
+struct Options {
+    /// `redis-server`, `nats-server` or Millrace binaries. Ratios refer to the first
+    #[arg(required = true)]
+    binaries: Vec<PathBuf>,
+    /// Cluster sizes
+    #[arg(long, value_delimiter = ',', default_value = "1,3", value_parser = 1..10)]
+    nodes: Vec<i64>,
+    /// Run only these loads
+    #[arg(long, value_delimiter = ',', value_parser = LOADS.each_ref().map(|it| it.name))]
+    loads: Vec<String>,
+    /// How often the brokers take turns
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// The length of a run, after a quarter as much warm-up
+    #[arg(long, default_value_t = 2.0)]
+    seconds: f64,
+    /// A directory on the disk to test. The brokers use a temporary directory in it
+    #[arg(long, default_value = ".")]
+    data: PathBuf,
+}
+
+/// By cluster size and load, then by binary, then by round.
+type Samples = BTreeMap<(i64, usize), BTreeMap<usize, Vec<Sample>>>;
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let options = Options::parse();
+    tokio::select! {
+        samples = measure(&options) => print(&options, &samples?),
+        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+    }
+    Ok(())
+}
+
+async fn measure(options: &Options) -> Result<Samples> {
+    let (time, mut samples) = (
+        Duration::try_from_secs_f64(options.seconds)?,
+        Samples::new(),
+    );
+    for &nodes in (0..options.rounds).flat_map(|_| &options.nodes) {
+        for (column, binary) in options.binaries.iter().enumerate() {
+            let mut servers = Servers::new(&options.data, nodes as usize)?;
+            let peer: Box<dyn Peer> = match binary.file_name().and_then(|it| it.to_str()) {
+                Some("redis-server") => Box::new(peers::redis::start(binary, &mut servers).await?),
+                Some("nats-server") => Box::new(peers::nats::start(binary, &mut servers).await?),
+                _ => Box::new(peers::millrace::start(binary, &mut servers).await?),
+            };
+            for (row, load) in LOADS.iter().enumerate() {
+                if options.loads.is_empty() || options.loads.iter().any(|it| it == load.name) {
+                    let run = format!("{} x{nodes}, {}", binary.display(), load.name);
+                    let sample = load::run(&*peer, &servers, load, time)
+                        .await
+                        .context(run.clone())?;
+                    eprintln!(
+                        "{run}: {:.0}, {:.1} µs of CPU",
+                        sample.value, sample.cpu_micros
+                    );
+                    samples
+                        .entry((nodes, row))
+                        .or_default()
+                        .entry(column)
+                        .or_default()
+                        .push(sample);
+                }
+            }
+        }
+    }
+    Ok(samples)
+}
+
+/// The minimum, the median and the maximum.
+fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
+    let mut values: Vec<_> = values.collect();
+    values.sort_by(f64::total_cmp);
+    let last = values.len() - 1;
+    [
+        values[0],
+        values[last / 2].midpoint(values[last.div_ceil(2)]),
+        values[last],
+    ]
+}
+
+fn print(options: &Options, samples: &Samples) {
+    print!("| nodes | load |");
+    for (column, binary) in options.binaries.iter().enumerate() {
+        print!(
+            " {} | CPU, µs |{}",
+            binary.display(),
+            if column > 0 { " ratio |" } else { "" }
+        );
+    }
+    println!("\n|{}", "---|".repeat(1 + 3 * options.binaries.len()));
+    for (&(nodes, row), columns) in samples {
+        print!("| {nodes} | {} |", LOADS[row].name);
+        let unit = if LOADS[row].is_paced() { " µs" } else { "/s" };
+        for (&column, rounds) in columns {
+            let median = |of: fn(&Sample) -> f64| spread(rounds.iter().map(of))[1];
+            print!(
+                " {:.0}{unit} | {:.1} |",
+                median(|it| it.value),
+                median(|it| it.cpu_micros)
+            );
+            if column > 0 {
+                let [least, median, most] = spread(
+                    rounds
+                        .iter()
+                        .zip(&columns[&0])
+                        .map(|(it, first)| it.value / first.value),
+                );
+                print!(" {median:.2} ({least:.2}–{most:.2}) |");
+            }
+        }
+        println!();
+    }
+}

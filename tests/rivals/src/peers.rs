@@ -1,0 +1,5 @@
+//! One driver for each broker.
+
+pub mod millrace;
+pub mod nats;
+pub mod redis;
