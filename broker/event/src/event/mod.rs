@@ -1,5 +1,7 @@
 //! A CloudEvent 1.0: the message as published, and its stored form.
 
+mod batch;
+mod binary;
 mod check;
 pub mod media_type;
 pub mod message;
@@ -206,7 +208,8 @@ impl Event {
         let data_bytes = match &self.data {
             Data::Json(json) => json.len(),
             // Escaped, or as base64.
-            other => other.bytes().len() / 3 * 4,
+            Data::Text(other) | Data::Binary(other) => other.len() / 3 * 4,
+            Data::None => 0,
         };
         let mut text = Vec::with_capacity(data_bytes + 256);
         text.extend_from_slice(b"{\"specversion\":\"1.0\"");
@@ -233,16 +236,30 @@ impl Event {
         }
         for (name, value) in &self.extensions {
             assert!(is_attribute_name(name), "{name:?} was not checked");
-            put(text, name, value);
+            if let Attribute::Text(value) = value {
+                put(text, name, value);
+            } else {
+                put_name(text, name);
+                text.extend_from_slice(value.text().as_bytes());
+            }
         }
     }
 }
 
 /// Puts a member behind others. The names of members are lower-case letters, digits and `_`, which
 /// JSON writes as they are.
-fn put<T: Serialize + ?Sized>(text: &mut Vec<u8>, name: &str, value: &T) {
+fn put(text: &mut Vec<u8>, name: &str, value: &str) {
     put_name(text, name);
-    serde_json::to_writer(text, value).expect("a text, and a vector takes every write");
+    // Without an early exit the check is vectorized, unlike serde_json's.
+    let needs_escapes = value.bytes().fold(false, |any, it| {
+        any | (it < b' ') | (it == b'"') | (it == b'\\')
+    });
+    if needs_escapes {
+        return serde_json::to_writer(text, value).expect("a vector takes every write");
+    }
+    text.push(b'"');
+    text.extend_from_slice(value.as_bytes());
+    text.push(b'"');
 }
 
 fn put_name(text: &mut Vec<u8>, name: &str) {
@@ -270,9 +287,8 @@ impl Data {
                 put(text, "data", data);
             }
             Self::Binary(bytes) => {
-                use base64::Engine as _;
-                let data = base64::engine::general_purpose::STANDARD.encode(bytes);
-                put(text, "data_base64", &data);
+                put_name(text, "data_base64");
+                binary::write(text, bytes);
             }
         }
     }

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use base64::Engine as _;
 use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -64,6 +63,15 @@ impl Event {
         Self::read(&text, false)
     }
 
+    /// Reads the event at the start of `json`, a slice of `text`, and returns the rest too.
+    pub(super) fn read_first<'a>(text: &Bytes, json: &'a str) -> Option<(Self, &'a str)> {
+        let mut drafts = serde_json::Deserializer::from_str(json).into_iter::<Draft<'_>>();
+        let mut event = drafts.next()?.ok()?.finish(text, true).ok()?;
+        let (own, rest) = json.split_at(drafts.byte_offset());
+        event.text = Some(text.slice_ref(own.trim_ascii_start().as_bytes()));
+        Some((event, rest))
+    }
+
     fn read(text: &Bytes, is_judged: bool) -> Result<Self, Vec<Problem>> {
         let json = std::str::from_utf8(text).map_err(|error| vec![not_utf8(error)])?;
         let json = json.trim_matches([' ', '\t', '\r', '\n']);
@@ -109,7 +117,7 @@ fn unreadable(json: &str) -> Option<Problem> {
 #[derive(Default)]
 struct Draft<'a> {
     event: Event,
-    specversion: Option<String>,
+    specversion: Option<Cow<'a, str>>,
     data: Option<&'a RawValue>,
     data_base64: Option<Cow<'a, str>>,
     /// Which of `MEMBERS` have been there.
@@ -142,7 +150,7 @@ impl<'a> Draft<'a> {
 
     fn set(&mut self, name: Cow<'a, str>, value: Scalar<'a>) {
         match &*name {
-            "specversion" => self.specversion = self.text(&name, value),
+            "specversion" => self.specversion = self.borrowed_text(&name, value),
             "id" => self.event.id = self.text(&name, value).unwrap_or_default(),
             "source" => self.event.source = self.text(&name, value).unwrap_or_default(),
             "type" => self.event.kind = self.text(&name, value).unwrap_or_default(),
@@ -157,8 +165,12 @@ impl<'a> Draft<'a> {
 
     /// The value of an attribute that CloudEvents defines as text.
     fn text(&mut self, name: &str, value: Scalar<'a>) -> Option<String> {
+        self.borrowed_text(name, value).map(Cow::into_owned)
+    }
+
+    fn borrowed_text(&mut self, name: &str, value: Scalar<'a>) -> Option<Cow<'a, str>> {
         match value {
-            Scalar::Text(text) => Some(text.into_owned()),
+            Scalar::Text(text) => Some(text),
             Scalar::Null => None,
             _ => {
                 self.problem(invalid(name, "must be a string"));
@@ -281,8 +293,7 @@ fn json_with_padding(raw: &str, text: &Bytes) -> Bytes {
 }
 
 fn read_base64(encoded: &str) -> Result<Data, Problem> {
-    let bytes = base64::engine::general_purpose::STANDARD
-        .decode(encoded)
+    let bytes = super::binary::decode(encoded)
         .map_err(|error| bad_data(&format!("must be base64 (RFC 4648): {error}")))?;
     Ok(Data::Binary(bytes.into()))
 }

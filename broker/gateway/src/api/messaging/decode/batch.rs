@@ -8,6 +8,7 @@ use millrace_service::Refused;
 use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::data;
 use super::structured;
 use crate::problem::Failure;
 
@@ -19,6 +20,11 @@ pub(super) fn read(
     body: &Bytes,
     events_max: usize,
 ) -> Result<Vec<Result<Event, Refused>>, Failure> {
+    if let Some(events) = Event::from_valid_batch(body, events_max)
+        && !events.iter().any(data::has_deep_data)
+    {
+        return Ok(events.into_iter().map(Ok).collect());
+    }
     let mut reader = serde_json::Deserializer::from_slice(body);
     let texts = Texts { events_max }.deserialize(&mut reader);
     let texts = texts.and_then(|texts| reader.end().map(|()| texts));

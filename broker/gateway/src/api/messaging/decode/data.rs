@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::depth;
 use millrace_model::event::media_type;
-use millrace_model::{Data, limit};
+use millrace_model::{Data, Event, limit};
 use millrace_service::ServiceError;
 use serde_json::value::RawValue;
 
@@ -40,6 +40,15 @@ fn read_json(body: Bytes) -> Result<Data, ServiceError> {
         return Err(too_deep("/data"));
     }
     Ok(Data::Json(json))
+}
+
+/// Whether the data of an event is JSON that is nested too deeply.
+pub(super) fn has_deep_data(event: &Event) -> bool {
+    match &event.data {
+        Data::Json(json) => depth::is_deeper(json, limit::DATA_LEVELS_MAX),
+        Data::Binary(bytes) => event.says_json() && is_too_deep(bytes),
+        Data::Text(_) | Data::None => false,
+    }
 }
 
 /// Whether bytes are JSON that is nested too deeply.
