@@ -7,7 +7,7 @@
 //! The body is made once, by the leader, and stays the same bytes in the log, on the wire and in
 //! memory; a payload is referred to by its place in it.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -92,22 +92,20 @@ impl Batch {
         I: IntoIterator<Item = &'p Proposal, IntoIter: Clone>,
     {
         let proposals = proposals.into_iter();
-        let mut body = BytesMut::with_capacity(bytes + Self::FRAME_BYTES_MAX);
+        let mut body = Vec::with_capacity(bytes + Self::FRAME_BYTES_MAX);
         body.put_u32_le(0);
         body.put_u8(FORMAT);
         let header = Header {
             at,
             items: Items(proposals.clone()),
         };
-        let header = postcard::to_extend(&header, Extender(body));
-        let mut body = header
-            .expect("commands have a binary form, and memory takes every write")
-            .0;
+        let header = postcard::to_extend(&header, body);
+        let mut body = header.expect("commands have a binary form, and memory takes every write");
         let header_len = length(body.len() - size_of::<u32>());
         body[..size_of::<u32>()].copy_from_slice(&header_len.to_le_bytes());
         let payloads = proposals.flat_map(|proposal| &proposal.payloads);
         payloads.for_each(|payload| body.put_slice(payload));
-        body.freeze()
+        body.into()
     }
 
     /// Reads the header of a body, and where its payloads begin.
@@ -201,15 +199,6 @@ impl Serialize for Lengths<'_> {
 
 fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("limits keep a batch far below 4 GiB")
-}
-
-/// Lets the encoder write into a buffer that keeps its capacity.
-struct Extender(BytesMut);
-
-impl Extend<u8> for Extender {
-    fn extend<T: IntoIterator<Item = u8>>(&mut self, bytes: T) {
-        self.0.extend(bytes);
-    }
 }
 
 #[cfg(test)]

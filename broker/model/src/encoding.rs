@@ -25,12 +25,72 @@ pub(crate) struct Growing<T>(pub(crate) T);
 
 impl<T: Serialize> Serialize for Growing<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut short = [0; SHORT_BYTES];
-        if let Ok(fields) = postcard::to_slice(&self.0, &mut short) {
-            return serializer.serialize_bytes(fields);
+        let mut fields = Buffer {
+            short: [0; SHORT_BYTES],
+            used: 0,
+            long: Vec::new(),
+        };
+        postcard::serialize_with_flavor(&self.0, &mut fields).map_err(S::Error::custom)?;
+        if fields.long.is_empty() {
+            return serializer.serialize_bytes(&fields.short[..fields.used]);
         }
-        let fields = postcard::to_stdvec(&self.0).map_err(S::Error::custom)?;
-        serializer.serialize_bytes(&fields)
+        fields.spill(&[]);
+        serializer.serialize_bytes(&fields.long)
+    }
+}
+
+/// The encoded fields of a struct: `long`, followed by the used part of `short`.
+struct Buffer {
+    short: [u8; SHORT_BYTES],
+    used: usize,
+    long: Vec<u8>,
+}
+
+impl Buffer {
+    #[cold]
+    fn spill(&mut self, more: &[u8]) {
+        if self.long.is_empty() {
+            self.long.reserve(8 * SHORT_BYTES);
+        }
+        self.long
+            .extend_from_slice(&self.short[..std::mem::take(&mut self.used)]);
+        self.long.extend_from_slice(more);
+    }
+}
+
+impl postcard::ser_flavors::Flavor for &mut Buffer {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        match self.short.get_mut(self.used) {
+            Some(free) => {
+                *free = byte;
+                self.used += 1;
+            }
+            None => self.spill(&[byte]),
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        // Most numbers take one byte, which is not worth a call of memcpy.
+        if let [byte] = bytes {
+            return self.try_push(*byte);
+        }
+        match self.short.get_mut(self.used..self.used + bytes.len()) {
+            Some(free) => {
+                free.copy_from_slice(bytes);
+                self.used += bytes.len();
+            }
+            None => self.spill(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
     }
 }
 

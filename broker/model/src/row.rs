@@ -9,7 +9,7 @@ pub use crate::encoding::list;
 use crate::fault::Fault;
 
 /// Room for most rows, so that encoding one allocates once.
-const ROW_BYTES: usize = 48;
+const ROW_BYTES: usize = 64;
 
 /// The binary form of a row. Inverse of [`decode`]. Fields must not be left out by serde
 /// attributes.
@@ -45,8 +45,11 @@ pub fn encode_json<T: Serialize>(value: &T) -> Vec<u8> {
 /// # Errors
 /// A [`Fault`] when the row is not one that [`encode_json`] made: the tables are damaged, or newer.
 pub fn decode_json<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
-    serde_json::from_slice(row)
-        .map_err(|error| Fault::new(&format!("decode the row of {what}"), error))
+    let fault =
+        |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);
+    // One check of the whole text is faster than one for each string.
+    let text = str::from_utf8(row).map_err(|error| fault(&error))?;
+    serde_json::from_str(text).map_err(|error| fault(&error))
 }
 
 #[cfg(test)]
