@@ -56,18 +56,24 @@ impl Queues {
         is_elsewhere: impl Fn(QueueId) -> bool,
     ) -> Result<Self, Fault> {
         let mut queues = Self::default();
+        let (blank, mut unused) = (unused_ids(tables)?, Vec::new());
         each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
             if is_elsewhere(id) {
                 return Ok(());
             }
             let rules = Rules::new(&Settings::decode(value)?, format);
+            if blank.binary_search(&id).is_ok() {
+                unused.push((id, Box::new(rules)));
+                return Ok(());
+            }
             let queue = Queue::open(tables, id, rules)?;
             queues.queues.insert(id, Box::new(queue));
             queues.list(id);
             queues.rest(id);
             Ok(())
         })?;
+        queues.unused.append(&mut BTreeMap::from_iter(unused));
         Ok(queues)
     }
 
@@ -238,6 +244,25 @@ impl Queues {
             && self.iter().all(|(_, queue)| queue.listed == queue.due())
             && self.queues.values().all(|queue| !queue.is_unused())
     }
+}
+
+/// The queues that nothing has happened to, in order. Two scans are much faster than two lookups
+/// for each queue.
+fn unused_ids(tables: &dyn Tables) -> Result<Vec<QueueId>, Fault> {
+    let (blank, mut coming, mut ids) = (Queue::unused_row(), BTreeSet::new(), Vec::new());
+    each_tagged(tables, keys::COMING, |key, _| {
+        coming.extend(keys::number(key));
+        Ok(())
+    })?;
+    each_tagged(tables, keys::QUEUE, |key, value| {
+        ids.extend(
+            keys::number(key)
+                .filter(|id| value == blank && !coming.contains(id))
+                .map(QueueId),
+        );
+        Ok(())
+    })?;
+    Ok(ids)
 }
 
 /// A queue that nothing has happened to, as its rules say.

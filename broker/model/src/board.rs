@@ -66,7 +66,7 @@ impl Thing {
     }
 }
 
-/// The figures of one thing, as [`Figures::write`] gives them. Empty until one of them is not 0:
+/// The figures of one thing, as [`Figures::write`] gives them. Absent until one of them is not 0:
 /// there may be a million queues that nobody has used.
 type Cells = Arc<[AtomicU64]>;
 
@@ -75,14 +75,14 @@ const SOME: usize = 1_024;
 
 /// The figures of all things of a group, as its replica on this node has them.
 #[derive(Debug, Default)]
-pub struct Board(Mutex<BTreeMap<Thing, Cells>>);
+pub struct Board(Mutex<BTreeMap<Thing, Option<Cells>>>);
 
 impl Board {
     /// The figures of a thing, if this group has it.
     #[must_use]
     pub fn get(&self, thing: Thing) -> Option<Vec<u64>> {
         let cells = self.lock().get(&thing).cloned()?;
-        Some(read(thing, &cells).collect())
+        Some(cells.map_or_else(|| vec![0; thing.count()], |it| read(&it).collect()))
     }
 
     /// Looks at the figures of every thing, in order.
@@ -99,27 +99,37 @@ impl Board {
         // Copied, because the visitor may be slow and new queues must not wait for the lock.
         let some: Vec<_> = (self.lock().range((from, Bound::Unbounded)))
             .take(SOME)
-            .map(|(thing, cells)| (*thing, Arc::clone(cells)))
+            .map(|(thing, cells)| (*thing, cells.clone()))
             .collect();
         let mut values = Vec::new();
         for (thing, cells) in &some {
+            let Some(cells) = cells else {
+                look(*thing, &ZEROS[..thing.count()]);
+                continue;
+            };
             values.clear();
-            values.extend(read(*thing, cells));
+            values.extend(read(cells));
             look(*thing, &values);
         }
         some.last().map(|(last, _)| *last)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Thing, Cells>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Thing, Option<Cells>>> {
         // The map is whole between any two statements, so a panic elsewhere leaves it usable.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn read(thing: Thing, cells: &Cells) -> impl Iterator<Item = u64> {
-    let zeros = thing.count() - cells.len();
-    let cells = cells.iter().map(|cell| cell.load(Ordering::Relaxed));
-    cells.chain(std::iter::repeat_n(0, zeros))
+fn read(cells: &Cells) -> impl Iterator<Item = u64> {
+    cells.iter().map(|cell| cell.load(Ordering::Relaxed))
+}
+
+static ZEROS: [u64; VALUES_MAX] = [0; VALUES_MAX];
+
+/// Whether all values of a resource are zero.
+#[must_use]
+pub fn is_blank(values: &[u64]) -> bool {
+    ZEROS.starts_with(values)
 }
 
 /// The only writer of a [`Board`].
@@ -165,13 +175,10 @@ impl BoardWriter {
             }
             return;
         }
-        let is_used = values.iter().any(|value| *value > 0);
-        let used = values.iter().filter(|_| is_used);
-        let cells: Cells = used.map(|value| AtomicU64::new(*value)).collect();
-        self.board.lock().insert(thing, Arc::clone(&cells));
-        if is_used {
-            self.known.insert(thing, cells);
-        }
+        let cells: Option<Cells> = (!is_blank(values))
+            .then(|| values.iter().map(|value| AtomicU64::new(*value)).collect());
+        self.board.lock().insert(thing, cells.clone());
+        self.known.extend(cells.map(|it| (thing, it)));
     }
 
     /// Forgets everything: it will be written anew.

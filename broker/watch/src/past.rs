@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use millrace_model::QueueId;
 use millrace_model::board::Thing;
 use millrace_model::watch;
 
@@ -70,6 +71,23 @@ impl Past {
     pub(crate) fn sample(&mut self, at: u64, thing: Thing, figures: &[u64]) {
         self.sum.add(thing, figures);
         self.note(at, thing, figures);
+    }
+
+    /// After the sample of an unused queue that got no history: the queues from it to the next one
+    /// that has a history. The unused ones among them would get none either.
+    pub(crate) fn untracked_from(&self, queue: Thing) -> Option<std::ops::Range<Thing>> {
+        let end = Thing::Queue(QueueId(u32::MAX));
+        if queue >= end {
+            return None;
+        }
+        Some(
+            queue
+                ..self
+                    .rings
+                    .range(queue..end)
+                    .next()
+                    .map_or(end, |(next, _)| *next),
+        )
     }
 
     fn note(&mut self, at: u64, thing: Thing, figures: &[u64]) {

@@ -1,6 +1,7 @@
 //! The figures of many things together.
 
 use millrace_model::board::Thing;
+use millrace_model::board::is_blank;
 use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
 
 /// All queues together, and all topics.
@@ -13,6 +14,9 @@ pub(crate) struct Sums {
 impl Sums {
     /// Adds the figures of a thing.
     pub(crate) fn add(&mut self, thing: Thing, figures: &[u64]) {
+        if is_blank(figures) {
+            return;
+        }
         match thing {
             Thing::Queue(_) => add(&mut self.queues, figures, |figures| figures),
             Thing::Topic(_) => add(&mut self.topics, figures, |figures| figures),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use millrace_model::QueueId;
 use millrace_model::Watch;
+use millrace_model::board::is_blank;
 use millrace_model::board::{Board, Thing};
 use millrace_model::catalog::SharedMap;
 use millrace_model::watch;
@@ -135,7 +136,19 @@ impl Watcher {
         if !past.begin(at) {
             return;
         }
-        self.each(|thing, figures| past.sample(at, thing, figures));
+        let mut untracked = None;
+        self.each(|thing, figures| {
+            if !is_blank(figures) {
+                return past.sample(at, thing, figures);
+            }
+            if !untracked
+                .as_ref()
+                .is_some_and(|it: &std::ops::Range<Thing>| it.contains(&thing))
+            {
+                past.sample(at, thing, figures);
+                untracked = past.untracked_from(thing);
+            }
+        });
         past.end(at);
     }
 
@@ -149,9 +162,11 @@ impl Watcher {
             _ => look(thing, figures),
         });
         // Two groups can have a queue or topic while it moves.
-        let mut seen = BTreeSet::new();
+        let mut seen = Seen::default();
         for (id, others) in &(self.partitions)() {
-            seen.extend(others.iter().chain([id]).map(|it| Thing::Queue(*it)));
+            for id in others.iter().chain([id]) {
+                seen.insert(Thing::Queue(*id));
+            }
             if let Some(figures) = self.now(Thing::Queue(*id)) {
                 look(Thing::Queue(*id), &figures);
             }
@@ -234,6 +249,28 @@ impl Watch for Watcher {
 
     fn glance(&self, thing: Thing, range: watch::Range) -> watch::Past {
         self.lock().glance(thing, range, seconds(SystemTime::now()))
+    }
+}
+
+/// A set of resources. Queues can be very many, and have consecutive ids, so they take a bit each.
+#[derive(Default)]
+struct Seen {
+    queues: BTreeMap<u32, Box<[u64; 1 << 10]>>,
+    others: BTreeSet<Thing>,
+}
+
+impl Seen {
+    /// Returns whether the resource is new.
+    fn insert(&mut self, resource: Thing) -> bool {
+        let Thing::Queue(QueueId(id)) = resource else {
+            return self.others.insert(resource);
+        };
+        let words = self
+            .queues
+            .entry(id >> 16)
+            .or_insert_with(|| Box::new([0; _]));
+        let (word, bit) = (&mut words[usize::from(id as u16) / 64], 1 << (id % 64));
+        std::mem::replace(word, *word | bit) & bit == 0
     }
 }
 

@@ -164,6 +164,10 @@ impl Queue {
         self.row == QueueRow::default() && self.coming.is_none()
     }
 
+    pub(crate) fn unused_row() -> Vec<u8> {
+        form::encode(&QueueRow::default())
+    }
+
     pub(crate) fn into_rules(self) -> Rules {
         self.rules
     }
