@@ -8,7 +8,6 @@ mod view;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use millrace_machine::Machine;
 use millrace_model::board::{BoardWriter, Thing};
@@ -26,10 +25,6 @@ use crate::types::{Body, Membership, Outcomes, Position, StoredMembership, TypeC
 use crate::{codec, platform};
 
 pub(crate) use view::View;
-
-/// How long a thread waits for a sync of the log before it lets others serve requests. Most syncs
-/// take less.
-const SYNC_MAX: Duration = Duration::from_millis(10);
 
 /// Gives access to a group's applier, to one caller at a time.
 ///
@@ -56,7 +51,7 @@ impl ApplyLane {
         view: Arc<View>,
     ) -> Result<Self, Fault> {
         let handle = tables.handle();
-        let applier = Applier::open(group, tables, log.clone(), view)?;
+        let applier = Applier::open(group, tables, view)?;
         Ok(Self {
             applier: Arc::new(Mutex::new(Some(applier))),
             tables: handle,
@@ -79,7 +74,7 @@ impl ApplyLane {
         Payloads::new(self.log.clone(), self.tables.clone())
     }
 
-    /// Applies entries in order.
+    /// Applies entries in order. They must be durable on this node.
     pub(crate) fn apply(&self, entries: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
         let apply = || self.call(|applier| applier.apply_unless_failed(entries));
         // On a full disk, applying waits for space for the log or the rows, with no time limit.
@@ -149,7 +144,6 @@ fn stopped() -> Fault {
 pub(crate) struct Applier {
     pub(crate) machine: Machine<GroupTables>,
     pub(crate) group: GroupId,
-    log: GroupLog,
     view: Arc<View>,
     board: BoardWriter,
     applied: Option<Position>,
@@ -161,19 +155,13 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    fn open(
-        group: GroupId,
-        tables: GroupTables,
-        log: GroupLog,
-        view: Arc<View>,
-    ) -> Result<Self, Fault> {
+    fn open(group: GroupId, tables: GroupTables, view: Arc<View>) -> Result<Self, Fault> {
         let (applied, membership) = position::read(|name| tables.system(name))?;
         let machine = Machine::open(group, tables)?;
         let mut applier = Self {
             board: BoardWriter::new(Arc::clone(&view.board)),
             machine,
             group,
-            log,
             view,
             applied,
             membership,
@@ -278,7 +266,6 @@ impl Applier {
         let mut answers = Vec::with_capacity(entries.len());
         let mut bytes = 0;
         for (entry, responder) in entries {
-            self.wait_durable(entry.log_id.index)?;
             #[cfg(simulation)]
             self.note_applied(&entry);
             let outcomes = match entry.payload {
@@ -310,20 +297,6 @@ impl Applier {
         let at = entry.log_id;
         let term = at.committed_leader_id().term;
         platform::note_applied(self.group, term, at.index, body);
-    }
-
-    /// Openraft may apply before the sync of this node has come back; payloads live in the log, so
-    /// wait for it.
-    fn wait_durable(&self, index: u64) -> Result<(), Fault> {
-        if self.log.log_id(index).is_none() {
-            return Ok(());
-        }
-        let fault = |error| Fault::new("wait for the log", error);
-        if self.log.wait_durable_for(index, SYNC_MAX).map_err(fault)? {
-            return Ok(());
-        }
-        // The disk is slow or hangs: let another thread run this thread's tasks meanwhile.
-        platform::waiting(|| self.log.wait_durable(index)).map_err(fault)
     }
 
     fn adopt(&mut self, at: Position, membership: Membership) -> Vec<Outcome> {
@@ -402,7 +375,10 @@ impl Applier {
         self.view.kept_bytes.store(kept, Ordering::Relaxed);
         set(&self.view.revision, self.machine.revision());
         let due = self.machine.next_due().unwrap_or(Timestamp::MAX);
-        set(&self.view.due, due);
+        self.view.due.send_if_modified(|now| {
+            *now = due;
+            due.0 < self.view.ticker_at.load(Ordering::Relaxed)
+        });
         self.publish_outboxes();
     }
 

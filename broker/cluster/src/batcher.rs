@@ -1,5 +1,6 @@
 //! Many requests become one log entry.
 
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use arc_swap::ArcSwap;
 use millrace_model::{Batch, Catalog, Command, GroupId, Proposal, Unavailable, limit};
 use openraft::errors::ClientWriteError;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use crate::backlog::{Answered, Load, Waiting};
 use crate::clock::Clock;
@@ -177,6 +178,8 @@ struct Proposer {
 impl Proposer {
     async fn run(self, mut queue: mpsc::UnboundedReceiver<Waiting>) {
         let mut left_over = None;
+        // Postponing a timer is much cheaper than registering one for each batch.
+        let mut timer = pin!(tokio::time::sleep(LOOK_EVERY));
         loop {
             let first = match left_over.take() {
                 Some(first) => first,
@@ -188,7 +191,7 @@ impl Proposer {
             let (batch, next) = self.gather(first, &mut queue);
             left_over = next;
             let mut under_way = self.send(batch).await;
-            if !self.watch(&mut under_way).await {
+            if !self.watch(&mut under_way, timer.as_mut()).await {
                 if let Some(waiting) = left_over.take() {
                     self.refuse(waiting);
                 }
@@ -288,19 +291,26 @@ impl Proposer {
 
     /// Waits until the log has answered the batch, and returns whether it has. After a timeout or a
     /// loss of the leadership, the callers are told that the outcome is unknown.
-    async fn watch(&self, under_way: &mut UnderWay) -> bool {
+    async fn watch(&self, under_way: &mut UnderWay, mut timer: Pin<&mut Sleep>) -> bool {
         let deadline = Instant::now() + self.patience;
         let mut looks = 0;
         while looks < LOOKS_WITHOUT_LEAD && Instant::now() < deadline {
             let look_at = deadline.min(Instant::now() + LOOK_EVERY);
-            let done = tokio::time::timeout_at(look_at, &mut under_way.done).await;
-            match done {
-                Ok(_) => return true,
-                // The batch cannot be applied here while this disk hangs, whoever leads.
-                Err(_) if self.leadership.hangs() != under_way.hangs => break,
-                Err(_) if self.leadership.is_here() => looks = 0,
-                Err(_) => looks += 1,
+            timer.as_mut().reset(look_at);
+            tokio::select! {
+                biased;
+                _ = &mut under_way.done => return true,
+                () = &mut timer => {}
             }
+            // The batch cannot be applied here while this disk hangs, whoever leads.
+            if self.leadership.hangs() != under_way.hangs {
+                break;
+            }
+            looks = if self.leadership.is_here() {
+                0
+            } else {
+                looks + 1
+            };
         }
         answer_all(under_way.replies.take(), &Unavailable::OutcomeUnknown);
         false

@@ -11,7 +11,6 @@ pub(crate) use runtime::Runtime;
 mod real {
     use std::time::SystemTime;
 
-    use millrace_store::log::GroupLog;
     use tokio::runtime::{Handle, RuntimeFlavor};
     use tokio::sync::mpsc;
     use tokio::task::JoinHandle;
@@ -44,9 +43,6 @@ mod real {
             _ => work(),
         }
     }
-
-    /// Does nothing: outside the simulation, the applier blocks until the log is durable.
-    pub(crate) async fn durable(_: &GroupLog, _: Option<u64>) {}
 
     /// Gives the items one by one to whoever takes them, on a thread that may wait for the disk.
     pub(crate) fn feed<T: Send + 'static>(

@@ -33,9 +33,18 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
     let mut applied = group.view().applied_bytes.subscribe();
     let mut next = bytes;
     loop {
-        let enough = applied.wait_for(|applied| *applied >= next);
+        let enough = async {
+            while *applied.borrow_and_update() < next {
+                // Otherwise every batch would wake this task.
+                tokio::time::sleep(LOOK_EVERY).await;
+                if applied.changed().await.is_err() {
+                    return false;
+                }
+            }
+            true
+        };
         let waited = tokio::time::timeout(OLD_EVERY, enough).await;
-        match waited.map(|enough| enough.is_ok()) {
+        match waited {
             Ok(true) => {}
             Ok(false) => return,
             Err(_) if has_old_entries(&group, bytes) => {}

@@ -7,6 +7,7 @@ use millrace_model::Fault;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
 use crate::apply::ApplyLane;
+use crate::log_store::durable;
 use crate::platform;
 use crate::position::SnapshotMeta;
 use crate::snapshot::{Builder, Snapshot, SnapshotData};
@@ -40,7 +41,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(chunk) = chunks.next().await {
             let entries = chunk.into_iter().collect::<Result<Vec<_>, _>>()?;
             let last = entries.last().map(|(entry, _)| entry.log_id.index);
-            platform::durable(self.0.log(), last).await;
+            // The other voters can commit an entry before this node has synced it.
+            let log = self.0.log();
+            if let Some(index) = last
+                && log.durable_index() < last
+                && log.log_id(index).is_some()
+            {
+                durable(|done| {
+                    log.when_durable(index, done);
+                    Ok(())
+                })
+                .await?;
+            }
             self.0.apply(entries).map_err(io::Error::other)?;
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The leader proposes a tick when something is due, and only then.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_model::{Command, Proposal, Timestamp};
@@ -18,7 +19,12 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(crate) async fn run(group: Arc<Group>) {
     let mut due = group.view().due.subscribe();
     loop {
-        let at = *due.borrow_and_update();
+        let at = {
+            // The borrow is a lock, which orders the store with the applier's load.
+            let at = due.borrow_and_update();
+            group.view().ticker_at.store(at.0, Ordering::Relaxed);
+            *at
+        };
         let now = group.now();
         if at > now {
             let sleep = if at == Timestamp::MAX {

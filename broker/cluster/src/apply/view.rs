@@ -28,6 +28,8 @@ pub(crate) struct View {
     pub(crate) at: AtomicU64,
     /// The next time at which something is due; [`Timestamp::MAX`] if nothing is.
     pub(crate) due: watch::Sender<Timestamp>,
+    /// When the ticker looks at `due` again. Only an earlier time needs to wake it.
+    pub(crate) ticker_at: AtomicU64,
     /// Index of the last applied entry.
     pub(crate) applied: AtomicU64,
     /// Bytes of bodies applied since the start.
@@ -84,6 +86,7 @@ impl View {
             revision: watch::Sender::new(Revision(0)),
             at: AtomicU64::new(0),
             due: watch::Sender::new(Timestamp::MAX),
+            ticker_at: AtomicU64::new(u64::MAX),
             applied: AtomicU64::new(0),
             applied_bytes: watch::Sender::new(0),
             outboxes: watch::Sender::default(),

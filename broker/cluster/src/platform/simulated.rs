@@ -5,9 +5,9 @@ use std::future::{Ready, ready};
 
 use millrace_model::command::Verb;
 use millrace_model::{Batch, Command, GroupId};
-use millrace_store::log::GroupLog;
+
 use millrace_store::simulation;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use uuid::Uuid;
 
 /// Milliseconds since 1970, by the clock of this node, whose host is called `node-N`.
@@ -50,20 +50,6 @@ pub(crate) fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Ready<Result<R, Infallible>> {
     ready(Ok(work()))
-}
-
-/// Waits until the log is on the disk up to `index`, or has failed: a full disk keeps it waiting,
-/// and nobody may block.
-pub(crate) async fn durable(log: &GroupLog, index: Option<u64>) {
-    let Some(index) = index.filter(|index| log.log_id(*index).is_some()) else {
-        return;
-    };
-    let (tell, told) = oneshot::channel();
-    let tell = move |_| {
-        let _ = tell.send(());
-    };
-    log.when_durable(index, Box::new(tell));
-    let _ = told.await;
 }
 
 /// Gives the items one by one to whoever takes them.

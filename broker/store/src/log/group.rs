@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
 use std::sync::{Arc, MutexGuard};
-use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::GroupId;
@@ -264,21 +263,6 @@ impl GroupLog {
             Some(told) => told
                 .recv()
                 .unwrap_or_else(|_| Err(Arc::new(LogError::Closed))),
-        }
-    }
-
-    /// Blocks until `durable_index` has reached `index`, for so long at most: whether it has.
-    ///
-    /// # Errors
-    /// `Poisoned`, `Closed`.
-    pub fn wait_durable_for(&self, index: u64, most: Duration) -> Result<bool, Arc<LogError>> {
-        let Some(told) = self.tell_durable(index) else {
-            return Ok(true);
-        };
-        match told.recv_timeout(most) {
-            Ok(result) => result.map(|()| true),
-            Err(RecvTimeoutError::Timeout) => Ok(false),
-            Err(RecvTimeoutError::Disconnected) => Err(Arc::new(LogError::Closed)),
         }
     }
 
