@@ -97,6 +97,9 @@ pub struct BenchArgs {
     /// Use FIFO queues, and spread the events over this many keys
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) keys: Option<u64>,
+    /// With --keys, use fair queues instead
+    #[arg(long, requires = "keys")]
+    pub(crate) fair: bool,
     /// Number of extension attributes per event (a1, a2, …), for a plugin to read
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=50))]
     attributes: u32,

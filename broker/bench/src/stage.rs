@@ -77,9 +77,10 @@ impl Stage {
         number: usize,
     ) -> Result<()> {
         let queue = format!("{}-{number}", self.topic);
+        let keyed = if args.fair { "fair" } else { "fifo" };
         let config = json!({
             "visibility_seconds": VISIBILITY_SECONDS,
-            "kind": if args.keys.is_some() { "fifo" } else { "standard" },
+            "kind": if args.keys.is_some() { keyed } else { "standard" },
         });
         client
             .put(Endpoint::of(["v1", "queues", &queue]), &config, None)

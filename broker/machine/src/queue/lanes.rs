@@ -18,6 +18,7 @@ mod audit;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_model::tables::Row;
 use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit, row};
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +44,16 @@ pub(super) struct Lanes {
     /// No open lane has an earlier turn. Only a hint, which keeps scans off the tombstones of
     /// turns: [`Turns::first`] stays behind once a lane has closed out of turn.
     turns_from: Cell<u64>,
+}
+
+const TURNS_AHEAD_MAX: usize = 64;
+
+/// The turns that a receive has read ahead. They stay valid, because it closes only the lane that
+/// it has served, and new turns come last.
+#[derive(Default)]
+struct Ahead {
+    turns: std::vec::IntoIter<Row>,
+    count: usize,
 }
 
 /// The held entries of one lane.
@@ -298,9 +309,14 @@ impl Queue {
     }
 
     /// The lane that gives the next entries.
-    fn giving_lane(&self, tables: &dyn Tables, nonce: u64) -> Result<Option<(Lane, Open)>, Fault> {
+    fn giving_lane(
+        &self,
+        tables: &dyn Tables,
+        nonce: u64,
+        ahead: &mut Ahead,
+    ) -> Result<Option<(Lane, Open)>, Fault> {
         if self.rules.kind != QueueKind::Priority || nonce.is_multiple_of(PICKS_BY_TURN) {
-            return self.next_lane(tables);
+            return self.next_lane(tables, ahead);
         }
         let (from, until) = (Lane(0), Lane(limit::PRIORITY_MAX + 1));
         let from = keys::open_lane(self.id, from);
@@ -316,13 +332,20 @@ impl Queue {
     }
 
     /// The lane whose turn it is.
-    fn next_lane(&self, tables: &dyn Tables) -> Result<Option<(Lane, Open)>, Fault> {
+    fn next_lane(
+        &self,
+        tables: &dyn Tables,
+        ahead: &mut Ahead,
+    ) -> Result<Option<(Lane, Open)>, Fault> {
         let Turns { first, next, .. } = self.row.turns;
         let first = first.max(self.lanes.turns_from.get());
         let from = keys::sequenced(keys::TURN, self.id.0, first);
         let until = keys::sequenced(keys::TURN, self.id.0, next);
-        let rows = tables.scan(&from, &until, 1)?;
-        let Some((key, value)) = rows.first() else {
+        if ahead.turns.len() == 0 {
+            ahead.count = (ahead.count * 2).clamp(1, TURNS_AHEAD_MAX);
+            ahead.turns = tables.scan(&from, &until, ahead.count)?.into_iter();
+        }
+        let Some((key, value)) = &ahead.turns.next() else {
             self.lanes.turns_from.set(next);
             return Ok(None);
         };
@@ -341,13 +364,16 @@ impl Queue {
         handful: &mut Handful,
         term: Term,
     ) -> Result<(), Fault> {
+        let mut ahead = Ahead::default();
         // Before a queue that moves here is whole, nobody knows what comes first.
         while self.gap().is_none()
             && handful.room() > 0
-            && let Some((lane, open)) = self.giving_lane(tables, term.nonce)?
+            && let Some((lane, open)) = self.giving_lane(tables, term.nonce, &mut ahead)?
         {
             let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
-            for sequence in self.waiting(tables, lane, open.from, handful.room())? {
+            let (most, was_locked) = (handful.room(), self.lanes.locks.contains_key(&lane));
+            let waiting = self.waiting(tables, lane, open.from, most)?;
+            for &sequence in &waiting {
                 let entry = self.read(tables, sequence)?;
                 // The first entry may go in any case: its lane may have been opened at format 1.
                 let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
@@ -360,10 +386,13 @@ impl Queue {
             }
             let Some(last) = last else { break };
             self.close_lane(tables, lane, open.turn);
+            // An emptied lane needs no further scan, now or at its release.
+            let is_emptied = !was_locked && waiting.len() < most && waiting.last() == Some(&last);
+            let from = if is_emptied { u64::MAX } else { last + 1 };
             if let Some(lock) = self.lanes.locks.get_mut(&lane) {
-                lock.waiting_from = last + 1;
+                lock.waiting_from = from;
             }
-            if let Some(first) = self.first_waiting(tables, lane, last + 1)? {
+            if let Some(first) = self.first_waiting(tables, lane, from)? {
                 self.open_lane(tables, lane, first)?;
             }
         }
@@ -393,7 +422,7 @@ impl Queue {
         &mut self,
         tables: &mut dyn Tables,
     ) -> Result<Option<(u64, Entry)>, Fault> {
-        let Some((lane, open)) = self.next_lane(tables)? else {
+        let Some((lane, open)) = self.next_lane(tables, &mut Ahead::default())? else {
             return Ok(None);
         };
         let first = self.waiting(tables, lane, open.from, 1)?.pop();

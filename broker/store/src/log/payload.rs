@@ -9,6 +9,7 @@ use millrace_model::{GroupId, PayloadRef};
 
 use crate::log::index::Place;
 use crate::log::read::{self, Fill};
+use crate::log::record::BLOCK_BYTES;
 use crate::log::segment::SegmentFile;
 use crate::log::{GroupLog, LogEntry, LogError};
 
@@ -54,7 +55,9 @@ impl GroupLog {
     /// As [`GroupLog::payload`], for the first that fails.
     pub fn payloads(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, LogError> {
         let sources = self.sources_of(places)?;
-        self.resolve_all(&sources, places, SegmentFile::read_at)
+        self.resolve_all(&sources, places, |source, from, to| {
+            self.resolve(source, from, to, SegmentFile::read_at)
+        })
     }
 
     /// As [`GroupLog::payloads`], of those that are in memory or in the page cache: waits for no
@@ -62,7 +65,9 @@ impl GroupLog {
     /// [`GroupLog::payloads`] tells.
     pub fn payloads_at_hand(&self, places: &[PayloadRef]) -> Option<Vec<Bytes>> {
         let sources = self.sources_of(places).ok()?;
-        let found = self.resolve_all(&sources, places, SegmentFile::read_cached);
+        let found = self.resolve_all(&sources, places, |source, from, to| {
+            self.resolve_cached(source, from, to)
+        });
         found.ok()
     }
 
@@ -82,7 +87,7 @@ impl GroupLog {
         &self,
         sources: &BTreeMap<u64, Source>,
         places: &[PayloadRef],
-        fill: Fill,
+        resolve: impl Fn(&Source, usize, usize) -> Result<Bytes, LogError>,
     ) -> Result<Vec<Bytes>, LogError> {
         for place in places {
             check(self.group, &sources[&place.index], place)?;
@@ -90,13 +95,36 @@ impl GroupLog {
         let mut found = vec![Bytes::new(); places.len()];
         for neighbours in neighbours(places) {
             let source = &sources[&neighbours.index];
-            let bytes = self.resolve(source, neighbours.from, neighbours.to, fill)?;
+            let bytes = resolve(source, neighbours.from, neighbours.to)?;
             for at in neighbours.members {
                 let from = places[at].offset as usize - neighbours.from;
                 found[at] = bytes.slice(from..from + places[at].len as usize);
             }
         }
         Ok(found)
+    }
+
+    /// A queue with keys takes single events from many blocks, each of which is verified whole. The
+    /// blocks are kept, since the next keys often need them too.
+    fn resolve_cached(&self, source: &Source, from: usize, to: usize) -> Result<Bytes, LogError> {
+        let read = |from, to| self.resolve(source, from, to, SegmentFile::read_cached);
+        let is_small = from < to && (to - from) * 4 <= source.body_len().min(BLOCK_BYTES);
+        let (Source::Disk { file, place }, true) = (source, is_small) else {
+            return read(from, to);
+        };
+        let part = |start: usize| {
+            let end = (start + BLOCK_BYTES).min(source.body_len());
+            let block = self
+                .shared
+                .blocks
+                .get_or_insert_with(&(file.id.0, place.slot.offset, start), || read(start, end))?;
+            Ok::<_, LogError>(block.slice(from.max(start) - start..to.min(end) - start))
+        };
+        let start = from - from % BLOCK_BYTES;
+        if to <= start + BLOCK_BYTES {
+            return part(start);
+        }
+        Ok([part(start)?, part(start + BLOCK_BYTES)?].concat().into())
     }
 
     fn resolve(

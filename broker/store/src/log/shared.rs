@@ -1,5 +1,7 @@
 //! The state with its lock, its signals and what is read without the lock.
 
+use bytes::Bytes;
+use quick_cache::sync::Cache;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,6 +13,8 @@ use crate::log::{Done, LogError, LogMetrics, LogOptions, Space};
 /// A ready segment that payloads may not use once the disk is full: it is left to acks, receives
 /// and votes.
 const RESERVE_SEGMENTS: usize = 1;
+/// Up to 16 MiB.
+const BLOCKS_MAX: usize = 1_024;
 
 /// What one log's handles and threads share.
 pub(crate) struct Shared {
@@ -18,6 +22,8 @@ pub(crate) struct Shared {
     pub(crate) options: LogOptions,
     pub(crate) metrics: Arc<LogMetrics>,
     state: Mutex<State>,
+    /// Verified blocks of entries, by segment, offset of the record, and offset in its body.
+    pub(crate) blocks: Cache<(u64, u32, usize), Bytes>,
     /// The writer has something to do.
     pub(crate) work: Signal,
     /// The queue has become shorter.
@@ -41,6 +47,7 @@ impl Shared {
             options,
             metrics: Arc::default(),
             state: Mutex::new(state),
+            blocks: Cache::new(BLOCKS_MAX),
             work: engine.signal(),
             room: engine.signal(),
             spares: engine.signal(),

@@ -1,5 +1,6 @@
 //! The tables of one group.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::clock::Instant;
 #[cfg(test)]
 use crate::kv::Keyspace;
+use crate::tables::recent::RecentPages;
 use millrace_model::tables::{KEY_BYTES_MAX, Row};
 use millrace_model::{Fault, GroupId, PayloadRef, Tables};
 
@@ -33,6 +35,7 @@ pub struct GroupTables {
     cell: Arc<Cell>,
     // The same as in the state, to read from without its lock.
     home: Home,
+    recent: RefCell<RecentPages>,
     applied: u64,
     leftovers: usize,
     /// Changes of references since the last commit.
@@ -63,6 +66,7 @@ impl GroupTables {
             applied,
             leftovers,
             references: Vec::new(),
+            recent: RefCell::new(RecentPages::new()),
             log_bytes: 0,
         })
     }
@@ -237,6 +241,7 @@ impl GroupTables {
         at.seq = state.committed.seq + 1;
         self.cell.set_floor(spilled.floor);
         self.home = home.clone();
+        self.recent.replace(RecentPages::new());
         let new = State::new(home, at.applied, Counts::default(), spilled);
         let old = std::mem::replace(&mut *state, new);
         state.replace(&old, at);
@@ -325,9 +330,13 @@ impl GroupTables {
         if let Some(slot) = state.active.get(&key).or_else(in_flight) {
             return Ok(slot.value().cloned());
         }
+        let written = state.written.seq;
         // The key is in no overlay, so the flusher cannot change it while the lock is released.
         drop(state);
-        self.home.get(bytes).map_err(|fault| self.failed(fault))
+        self.recent
+            .borrow_mut()
+            .get(&self.home, written, bytes)
+            .map_err(|fault| self.failed(fault))
     }
 
     fn failed(&self, fault: Fault) -> Fault {

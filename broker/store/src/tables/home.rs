@@ -3,9 +3,9 @@
 use millrace_model::Fault;
 use millrace_model::tables::{Row, SEQUENCES};
 
-use crate::kv::{Guard, Keyspace, Readable, Snapshot};
+use crate::kv::{Guard, Keyspace, Readable, Snapshot, Value};
 use crate::tables::fjall_fault::fault;
-use crate::tables::page::{self, PageKey, Unpacked};
+use crate::tables::page::{self, Unpacked};
 use crate::tables::rows;
 
 /// Where a group's tables are kept.
@@ -20,15 +20,9 @@ pub(crate) struct Home {
 }
 
 impl Home {
-    /// The row of `key`.
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        let look = |key: &[u8]| self.rows.get(key).map_err(fault("read a row"));
-        match PageKey::of(key) {
-            Some((page, place)) => {
-                look(page.as_ref())?.map_or(Ok(None), |page| page::find(&page, place))
-            }
-            None => Ok(look(key)?.map(|value| value.to_vec())),
-        }
+    /// The stored value of a page, or of a row that is in none.
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, Fault> {
+        self.rows.get(key).map_err(fault("read a row"))
     }
 
     /// The rows from `from` to before `until`, in order of their keys.
@@ -46,7 +40,9 @@ impl Home {
             Ok((key, _)) => &key[..] >= from && &key[..] < until,
             Err(_) => true,
         };
-        let pages = Unpacked::new(pages.into_iter().flatten()).filter(within);
+        let pages = Unpacked::new(pages.into_iter().flatten())
+            .starting_at(from)
+            .filter(within);
         merged(alone.into_iter().flatten(), pages)
     }
 

@@ -11,8 +11,8 @@
 //!
 //! # Pages
 //! Neighbouring rows of a sequence are stored as one row of fjall, a *page* (`page`). Only the code
-//! that writes fjall (`write`, `staging`) and reads it (`home`) knows of pages. All other code sees
-//! single rows.
+//! that writes fjall (`write`, `staging`) and reads it (`home`, `recent`) knows of pages. All other
+//! code sees single rows.
 //!
 //! # Invariants
 //! 1. fjall holds the state of exactly one commit of each group: rows, reference counts and index
@@ -47,6 +47,7 @@ pub(crate) mod orphans;
 mod overlay;
 mod page;
 pub(crate) mod payload;
+mod recent;
 mod references;
 pub(crate) mod room;
 pub(crate) mod rows;

@@ -36,7 +36,7 @@ pub(crate) const FIRST: &[u8] = &[MARK];
 const LONG: u8 = u8::MAX;
 
 /// The key of a page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PageKey([u8; SEQUENCE_KEY_BYTES]);
 
 impl PageKey {
@@ -229,17 +229,40 @@ impl Packer {
 pub(crate) struct Unpacked<I> {
     pages: I,
     open: Option<(PageKey, Value, usize)>,
+    first: Option<(PageKey, u8)>,
 }
 
 impl<I> Unpacked<I> {
     pub(crate) fn new(pages: I) -> Self {
-        Self { pages, open: None }
+        Self {
+            pages,
+            open: None,
+            first: None,
+        }
+    }
+
+    /// Skips the rows before `key` in its page, without copying them.
+    pub(crate) fn starting_at(self, key: &[u8]) -> Self {
+        Self {
+            first: PageKey::of(key),
+            ..self
+        }
     }
 
     fn next_of_open(&mut self) -> Option<Result<Row, Fault>> {
         let (key, value, at) = self.open.as_mut()?;
         let mut rest = value.get(*at..).filter(|rest| !rest.is_empty())?;
-        let cell = split(&mut rest);
+        let mut cell = split(&mut rest);
+        if let Some((page, place)) = self.first.take()
+            && page == *key
+        {
+            while cell.as_ref().is_some_and(|it| it.place < place) {
+                if rest.is_empty() {
+                    return None;
+                }
+                cell = split(&mut rest);
+            }
+        }
         *at = value.len() - rest.len();
         let row = cell.map(|cell| (key.row(cell.place).to_vec(), cell.value.to_vec()));
         if row.is_none() {

@@ -1,0 +1,51 @@
+//! Recently read pages. A queue with keys reads its entries one by one, and a lookup in fjall costs
+//! much more than finding a row in its page.
+
+use millrace_model::Fault;
+use quick_cache::unsync::Cache;
+
+use crate::kv::Value;
+use crate::tables::home::Home;
+use crate::tables::page::{self, PageKey};
+
+const PAGES_MAX: usize = 512;
+
+pub(super) struct RecentPages {
+    /// The last commit that was known to be in fjall when the pages were read. Rows that changed
+    /// later are in an overlay until this number changes.
+    written: u64,
+    pages: Cache<PageKey, Option<Value>>,
+}
+
+impl RecentPages {
+    pub(super) fn new() -> Self {
+        Self {
+            written: 0,
+            pages: Cache::new(PAGES_MAX),
+        }
+    }
+
+    /// Reads a row that is in no overlay.
+    pub(super) fn get(
+        &mut self,
+        home: &Home,
+        written: u64,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, Fault> {
+        let Some((key, place)) = PageKey::of(key) else {
+            return Ok(home.get(key)?.map(|value| value.to_vec()));
+        };
+        if std::mem::replace(&mut self.written, written) != written {
+            self.pages.clear();
+        }
+        let find =
+            |page: &Option<Value>| page.as_ref().map_or(Ok(None), |it| page::find(it, place));
+        if let Some(page) = self.pages.get(&key) {
+            return find(page);
+        }
+        let page = home.get(key.as_ref())?;
+        let row = find(&page);
+        self.pages.insert(key, page);
+        row
+    }
+}
