@@ -7,8 +7,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_model::ports::{GroupStatus, MemberStatus};
-use millrace_model::{Answer, Fault, GroupId, Outcome, Proposal, Query, Timestamp, Unavailable};
+use millrace_model::{
+    Answer, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Timestamp, Unavailable,
+};
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
 use openraft::Instant as _;
@@ -162,6 +165,16 @@ impl Group {
     /// The stored events that its rows refer to.
     pub(crate) fn payloads(&self) -> &Payloads {
         &self.payloads
+    }
+
+    /// The events at `places`, if this replica has applied them and needs no disk. Stored events
+    /// never change, so the replica need not lead or be current.
+    pub(crate) fn cached_payloads(&self, places: &[PayloadRef]) -> Option<Vec<Bytes>> {
+        let applied = self.view.applied.load(Ordering::Acquire);
+        if places.iter().any(|it| it.index > applied) {
+            return None;
+        }
+        self.payloads.at_hand(places)
     }
 
     /// What is applied here.

@@ -340,7 +340,7 @@ impl Node {
     }
 
     /// The result of a receive; `None` if it leased nothing.
-    async fn received(
+    pub(crate) async fn received(
         &self,
         group: &Group,
         outcome: Outcome,
@@ -396,6 +396,9 @@ impl Node {
         group: GroupId,
         places: &[PayloadRef],
     ) -> Result<Vec<Bytes>, Unavailable> {
+        if let Some(events) = self.group(group)?.cached_payloads(places) {
+            return Ok(events);
+        }
         read(&*self.sure(group).await?, places).await
     }
 

@@ -339,6 +339,9 @@ pub(crate) async fn payloads(
             let Some(leader) = leader else {
                 return node.payloads(group.id(), some).await;
             };
+            if let Some(events) = group.replica().and_then(|it| it.cached_payloads(some)) {
+                return Ok(events);
+            }
             let request = Request::Payloads {
                 group: group.id(),
                 places: some.to_vec(),
