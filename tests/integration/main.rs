@@ -6,6 +6,7 @@
 )]
 
 mod accounts;
+mod acking;
 mod admission;
 mod alarms;
 mod architecture;

@@ -62,6 +62,23 @@ fn shop_with_bank(broker: &Broker) -> Person<'_> {
 }
 
 #[test]
+fn a_receive_with_acks_needs_both_permissions() {
+    let broker = Broker::start();
+    for (account, denied) in [(SHOP, "queue:ack"), (BANK, "queue:receive")] {
+        let (owner, path) = (root(&broker, account), "/v1/queues/work/receive");
+        for line in ["queue create work", "send work one", "send work two"] {
+            owner.run(line);
+        }
+        let ann = user(&owner, json!({"actions": [denied], "resources": ["*"]}));
+        let body = json!({"ack": [owner.shown("receive work")["messages"][0]["receipt"]]});
+        ask(&ann, "POST", path, &body).expect(403);
+        let response = ask(&owner, "POST", path, &body).with(200).json();
+        assert_eq!(response["acked"], 1);
+        assert_eq!(response["messages"][0]["event"]["data"], "two");
+    }
+}
+
+#[test]
 fn only_consumers_get_the_token_that_ends_a_subscription() {
     let broker = Broker::start();
     let client = broker.client();

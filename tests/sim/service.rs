@@ -8,6 +8,7 @@ use bytes::Bytes;
 use millrace_cluster::Cluster;
 use millrace_model::board::Thing;
 use millrace_model::catalog::Subscription;
+use millrace_model::command::Settle;
 use millrace_model::command::{Delivery, Park, Receive};
 use millrace_model::decision::Verdict;
 use millrace_model::plugin::{PluginVersion, Wishes};
@@ -263,6 +264,15 @@ impl ReplicatedLog for Forgetful {
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
         self.0.receive(group, receive, wait)
+    }
+
+    fn settle_and_receive(
+        &self,
+        group: GroupId,
+        settle: Settle,
+        receive: Receive,
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+        self.0.settle_and_receive(group, settle, receive)
     }
 
     fn ready(

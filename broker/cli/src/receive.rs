@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output, Verbatim};
@@ -98,8 +98,9 @@ async fn follow(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<
         client.hints.command("queue peek", &[&args.queue])
     ));
     let (mut has_worked, mut is_away) = (false, false);
+    let mut printed = Vec::new();
     loop {
-        match print_next(client, out, args).await {
+        match print_next(client, out, args, &mut printed).await {
             Ok(()) => (has_worked, is_away) = (true, false),
             Err(error) if has_worked && failure::may_pass(&error) => {
                 if !is_away {
@@ -113,27 +114,44 @@ async fn follow(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<
     }
 }
 
-/// Waits for events, prints them, and acknowledges them.
-async fn print_next(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<()> {
+/// Acknowledges the events of `printed`, waits for the next ones, and prints those.
+async fn print_next(
+    client: &mut Client,
+    out: Output,
+    args: &ReceiveArgs,
+    printed: &mut Vec<String>,
+) -> Result<()> {
+    // Never sent twice: after a failure the receipts may be used up.
+    let receipts = std::mem::take(printed);
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]).then("receive");
     let body = Fields::default()
         .with("max", Some(args.max.unwrap_or(100)))
         .with("wait_seconds", Some(20))
-        .with("visibility_seconds", args.visibility);
-
-    let response = client.post_json(endpoint, &body).await?.verbatim()?;
-    let messages = response.into_items("messages");
-    let mut receipts = Vec::new();
-    for json in &messages {
+        .with("visibility_seconds", args.visibility)
+        .with("ack", Some(&receipts).filter(|it| !it.is_empty()));
+    let response = match client.post_json(endpoint, &body).await {
+        // An older broker.
+        Err(error) if failure::is(&error, "unknown_field") && !receipts.is_empty() => {
+            return settle::check(
+                &settle::post(client, &args.queue, "ack", &receipts, Fields::default()).await?,
+            );
+        }
+        response => response?.verbatim()?,
+    };
+    let report = response.member("acked").zip(response.member("failed"));
+    let report =
+        report.map(|(acked, failed)| json!({ "acked": acked.view(), "failed": failed.view() }));
+    for json in &response.into_items("messages") {
         let message: Message = decode(&json.view())?;
         out.line(json, || line(&message))?;
-        receipts.push(message.receipt);
+        printed.push(message.receipt);
     }
-    if receipts.is_empty() {
-        return Ok(());
+    let checked = report.as_ref().map_or(Ok(()), settle::check);
+    if checked.is_err() && !printed.is_empty() {
+        // The command ends, so no receive will carry these.
+        settle::post(client, &args.queue, "ack", printed, Fields::default()).await?;
     }
-    let acked = settle::post(client, &args.queue, "ack", &receipts, Fields::default());
-    settle::check(&acked.await?)
+    checked
 }
 
 /// A message in a line for people.

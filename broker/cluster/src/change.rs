@@ -161,7 +161,10 @@ pub(crate) async fn change_once(
             };
             let group = group.id();
             let request = Request::Change { group, change };
-            match forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline).await? {
+            match forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline)
+                .await?
+                .0
+            {
                 Reply::Changed(changed) => Ok(changed),
                 _ => Err(Unavailable::OutcomeUnknown),
             }

@@ -13,6 +13,7 @@ use std::io;
 use bytes::Bytes;
 use millrace_model::backtest::BacktestsWanted;
 use millrace_model::command::Receive;
+use millrace_model::command::Settle;
 use millrace_model::cursor::Cursor;
 use millrace_model::decision::Decisions;
 use millrace_model::outcome::{Accepted, Lease};
@@ -81,6 +82,12 @@ pub(crate) enum Request {
     Backtests(BacktestsWanted),
     /// A request about groups that only some nodes hold. Since format 2.
     Placement(placement::PlacementRequest),
+    /// Settles leases, and leases what is ready then. Since format 2.
+    SettleAndReceive {
+        group: GroupId,
+        receive: Receive,
+        settle: Settle,
+    },
 }
 
 /// The answer. Variants are only ever added at the end.
@@ -118,6 +125,8 @@ pub(crate) enum Reply {
     Backtests(Vec<u8>),
     /// The response to [`Request::Placement`].
     Placement(placement::PlacementReply),
+    /// The outcome of the settlement, and the leases as in [`Reply::Received`].
+    SettledAndReceived(Outcome, Vec<Lease>, Vec<u32>),
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.
@@ -270,10 +279,10 @@ pub(crate) async fn ask_change(
     request: &Request,
     follows: Vec<Bytes>,
     deadline: Instant,
-) -> Result<Reply, Unavailable> {
+) -> Result<(Reply, Bytes), Unavailable> {
     match ask(peers, leader, request, follows, deadline).await {
         Ok((Reply::Unavailable(form), _)) => Err(form.into()),
-        Ok((reply, _)) => Ok(reply),
+        Ok(answered) => Ok(answered),
         Err(NoAnswer::Unsent) => Err(Unavailable::NoQuorum),
         Err(NoAnswer::Overloaded) => Err(Unavailable::Overloaded),
         Err(NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::OutcomeUnknown),
@@ -310,7 +319,10 @@ async fn exchange(
     let mut parts = vec![message::head(request)];
     parts.extend(follows);
     // If the caller stops waiting, the long poll is cancelled at the leader too.
-    let cancels = matches!(request, Request::Receive { .. });
+    let cancels = matches!(
+        request,
+        Request::Receive { .. } | Request::SettleAndReceive { .. }
+    );
     let mut sent = links
         .requests
         .send(Verb::Request as u8, parts, cancels, deadline)

@@ -21,6 +21,7 @@ mod cluster;
 mod codec;
 mod confirmations;
 mod controller;
+mod exchange;
 mod fence;
 mod formation;
 mod forward;

@@ -175,7 +175,8 @@ impl Relay {
         }
         let count = commands.len();
         let request = Request::Commit { group, commands };
-        let reply = forward::ask_change(&self.peers, leader, &request, follows, deadline).await?;
+        let (reply, _) =
+            forward::ask_change(&self.peers, leader, &request, follows, deadline).await?;
         match reply {
             Reply::Outcomes(outcomes, revision) if outcomes.len() == count => {
                 let relayed = |outcome: Result<Outcome, _>| match outcome {

@@ -26,7 +26,7 @@ use crate::returns::Returns;
 ///
 /// **Invariant**: a receive is proposed only under a [`Claim`] of at least one receivable entry
 /// that no other proposed receive has claimed, or behind a command of the same batch that brings
-/// one. So a crowd of receivers costs one command for each message, not for each receiver.
+/// or settles one. So a crowd of receivers costs commands for each message, not for each receiver.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     /// Entries that can be received, or in a FIFO queue keys with such entries, as the machine told

@@ -37,6 +37,21 @@ pub struct BadReceipt;
 const BYTES: usize = 24;
 
 impl Receipt {
+    /// The usual text form, without a formatter.
+    #[must_use]
+    pub fn to_ascii(self) -> [u8; BYTES / 3 * 4] {
+        let mut bytes = [0; BYTES];
+        bytes[..4].copy_from_slice(&self.queue.0.to_be_bytes());
+        bytes[4..12].copy_from_slice(&self.sequence.to_be_bytes());
+        bytes[12..16].copy_from_slice(&self.receive_count.to_be_bytes());
+        bytes[16..].copy_from_slice(&self.nonce.to_be_bytes());
+        let mut text = [0; BYTES / 3 * 4];
+        URL_SAFE_NO_PAD
+            .encode_slice(bytes, &mut text)
+            .expect("the length is exact");
+        text
+    }
+
     /// The receipt as 48 hex digits, for clients that cannot handle the `-` of base64url. Nodes
     /// accept this form from [`Feature::HexReceipts`](crate::version::Feature::HexReceipts) on.
     #[must_use]
@@ -66,16 +81,7 @@ impl Receipt {
 
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = [0; BYTES];
-        bytes[..4].copy_from_slice(&self.queue.0.to_be_bytes());
-        bytes[4..12].copy_from_slice(&self.sequence.to_be_bytes());
-        bytes[12..16].copy_from_slice(&self.receive_count.to_be_bytes());
-        bytes[16..].copy_from_slice(&self.nonce.to_be_bytes());
-        let mut text = [0; BYTES / 3 * 4];
-        let length = URL_SAFE_NO_PAD
-            .encode_slice(bytes, &mut text)
-            .map_err(|_| fmt::Error)?;
-        f.write_str(std::str::from_utf8(&text[..length]).map_err(|_| fmt::Error)?)
+        f.write_str(std::str::from_utf8(&self.to_ascii()).map_err(|_| fmt::Error)?)
     }
 }
 

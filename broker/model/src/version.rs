@@ -109,6 +109,8 @@ pub enum Feature {
     TopicMoves,
     /// A queue can have several partitions.
     Partitions,
+    /// A node forwards acknowledgements and the next receive in one request.
+    SettleAndReceive,
 }
 
 impl Feature {
@@ -145,6 +147,7 @@ impl Feature {
             | Self::MixedTrials
             | Self::Layout
             | Self::Partitions
+            | Self::SettleAndReceive
             | Self::TopicMoves
             | Self::BoundedRewind => FormatVersion(2),
         }

@@ -1,5 +1,6 @@
 //! Pushes the messages of one queue: leases them, posts them, settles them.
 
+mod carried;
 mod credentials;
 mod delivery;
 
@@ -63,6 +64,7 @@ pub(crate) struct Pushed {
     /// The origin that the endpoint has agreed to in the handshake.
     agreed_origin: OnceLock<HeaderValue>,
     health: Health,
+    accepted: carried::Collector,
     rotation: Mutex<Rotation>,
     /// Shared by new messages and the single requests that follow a refused batch.
     pace: tokio::sync::Mutex<Pace>,
@@ -86,6 +88,7 @@ impl Pushed {
             push,
             queue,
             health: Health::default(),
+            accepted: carried::Collector::default(),
         })
     }
 
@@ -226,7 +229,13 @@ impl Pushed {
                 pace.ready().await;
                 pace.room()
             };
+            let mut carried = self.accepted.open(done);
+            // A probe waits for all open requests, and acks must not wait that long.
+            if self.health.is_away() {
+                carried.close();
+            }
             let (mut places, most) = self.room(places, allowed).await;
+            carried.close();
             if !self.is_in_force() {
                 return None;
             }
@@ -240,7 +249,7 @@ impl Pushed {
                 biased;
                 // A push has failed: the queue pauses. What was being leased is returned.
                 () = self.health.pauses() => continue,
-                received = self.receive(most, pick) => received,
+                received = self.receive(most, pick, carried) => received,
             };
             match received {
                 Ok(mut received) => {
@@ -304,7 +313,12 @@ impl Pushed {
         (taken, count)
     }
 
-    async fn receive(&self, max: u32, pick: Pick) -> Result<Received, ServiceError> {
+    async fn receive(
+        &self,
+        max: u32,
+        pick: Pick,
+        mut carried: carried::Carried<'_>,
+    ) -> Result<Received, ServiceError> {
         // A batch that is refused is posted once more, event by event.
         let posts = if self.push.format == PushFormat::Batch {
             2
@@ -317,6 +331,19 @@ impl Pushed {
             visibility_seconds: Some(posts * self.push.timeout_seconds + SETTLE_SECONDS),
         };
         let service = &self.shared.service;
+        if !carried.receipts.is_empty()
+            && pick.after().is_none()
+            && let Some(received) = service
+                .messaging()
+                .succeed_and_receive(&self.queue, &carried.receipts, request)
+                .await
+        {
+            carried.receipts.clear();
+            if !received.messages.is_empty() {
+                return Ok(received);
+            }
+        }
+        drop(carried);
         let received = service
             .messaging()
             .receive_to_push(&self.queue, request, pick.after());

@@ -57,14 +57,17 @@ int main() try {
   call("POST", "/v1/topics/shop-cpp/messages", {{"sku", "a-1"}, {"count", 3}});
   call("POST", "/v1/queues/orders-cpp/messages", {{"sku", "b-2"}, {"count", 1}});
 
-  // Waits up to 20 seconds for the first message. The lease of 30 seconds begins now.
-  const json wanted = {{"max", 10}, {"wait_seconds", 20}};
-  const json received = call("POST", "/v1/queues/orders-cpp/receive", wanted);
-  for (const json &message : received["messages"]) {
-    std::cout << "received " << message["event"]["data"] << std::endl;
-    const json receipts = {{"receipts", json::array({message["receipt"]})}};
-    call("POST", "/v1/queues/orders-cpp/ack", receipts);
-  }
+  // Each receive acknowledges the previous messages, and waits up to a second for more.
+  json receipts = json::array();
+  do {
+    const json wanted = {{"ack", receipts}, {"max", 10}, {"wait_seconds", 1}};
+    const json received = call("POST", "/v1/queues/orders-cpp/receive", wanted);
+    receipts.clear();
+    for (const json &message : received["messages"]) {
+      std::cout << "received " << message["event"]["data"] << std::endl;
+      receipts.push_back(message["receipt"]);
+    }
+  } while (!receipts.empty());
 } catch (const std::exception &error) {
   std::cerr << error.what() << std::endl;
   return 1;

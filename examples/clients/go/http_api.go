@@ -74,20 +74,21 @@ func run() error {
 		}
 	}
 
-	// Waits up to 20 seconds for the first message. The lease of 30 seconds begins now.
-	var got received
-	wanted := object{"max": 10, "wait_seconds": 20}
-	if err := call("POST", "/v1/queues/orders-go/receive", wanted, &got); err != nil {
-		return err
-	}
-	for _, message := range got.Messages {
-		fmt.Println("received", string(message.Event.Data))
-		receipts := object{"receipts": []string{message.Receipt}}
-		if err := call("POST", "/v1/queues/orders-go/ack", receipts, nil); err != nil {
+	// Each receive acknowledges the previous messages, and waits up to a second for more.
+	var receipts []string
+	for {
+		var got received
+		wanted := object{"ack": receipts, "max": 10, "wait_seconds": 1}
+		err := call("POST", "/v1/queues/orders-go/receive", wanted, &got)
+		if err != nil || len(got.Messages) == 0 {
 			return err
 		}
+		receipts = nil
+		for _, message := range got.Messages {
+			fmt.Println("received", string(message.Event.Data))
+			receipts = append(receipts, message.Receipt)
+		}
 	}
-	return nil
 }
 
 func main() {

@@ -42,13 +42,16 @@ public class HttpApi {
         call("POST", "/v1/topics/shop-java/messages", "{\"sku\": \"a-1\", \"count\": 3}");
         call("POST", "/v1/queues/orders-java/messages", "{\"sku\": \"b-2\", \"count\": 1}");
 
-        // Waits up to 20 seconds for a message. The lease of 30 seconds begins now.
-        var wanted = "{\"max\": 1, \"wait_seconds\": 20}";
-        for (int count = 0; count < 2; count++) {
+        // Each receive acknowledges the previous message, and waits up to a second for more.
+        var receipt = "";
+        while (true) {
+            var wanted = "{\"ack\": [" + receipt + "], \"max\": 1, \"wait_seconds\": 1}";
             var message = call("POST", "/v1/queues/orders-java/receive", wanted);
+            if (!message.contains("\"event\":")) {
+                break;
+            }
             System.out.println("received " + find(message, "\"data\":(\\{[^}]*\\})"));
-            var receipt = find(message, "\"receipt\":(\"[^\"]*\")");
-            call("POST", "/v1/queues/orders-java/ack", "{\"receipts\": [" + receipt + "]}");
+            receipt = find(message, "\"receipt\":(\"[^\"]*\")");
         }
     }
 

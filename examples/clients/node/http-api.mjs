@@ -20,10 +20,11 @@ await call("PUT", "/v1/topics/shop-js/subscriptions/orders", { to: { queue: "ord
 await call("POST", "/v1/topics/shop-js/messages", { sku: "a-1", count: 3 });
 await call("POST", "/v1/queues/orders-js/messages", { sku: "b-2", count: 1 });
 
-// Waits up to 20 seconds for the first message. The lease of 30 seconds begins now.
-const wanted = { max: 10, wait_seconds: 20 };
-const { messages } = await call("POST", "/v1/queues/orders-js/receive", wanted);
-for (const message of messages) {
-  console.log("received", message.event.data);
-  await call("POST", "/v1/queues/orders-js/ack", { receipts: [message.receipt] });
-}
+// Each receive acknowledges the previous messages, and waits up to a second for more.
+let receipts = [];
+do {
+  const wanted = { ack: receipts, max: 10, wait_seconds: 1 };
+  const { messages } = await call("POST", "/v1/queues/orders-js/receive", wanted);
+  for (const message of messages) console.log("received", message.event.data);
+  receipts = messages.map((message) => message.receipt);
+} while (receipts.length > 0);

@@ -28,9 +28,13 @@ call('PUT', '/v1/topics/shop-php/subscriptions/orders', ['to' => ['queue' => 'or
 call('POST', '/v1/topics/shop-php/messages', ['sku' => 'a-1', 'count' => 3]);
 call('POST', '/v1/queues/orders-php/messages', ['sku' => 'b-2', 'count' => 1]);
 
-// Waits up to 20 seconds for the first message. The lease of 30 seconds begins now.
-$received = call('POST', '/v1/queues/orders-php/receive', ['max' => 10, 'wait_seconds' => 20]);
-foreach ($received['messages'] as $message) {
-    echo 'received ', json_encode($message['event']['data']), "\n";
-    call('POST', '/v1/queues/orders-php/ack', ['receipts' => [$message['receipt']]]);
-}
+// Each receive acknowledges the previous messages, and waits up to a second for more.
+$receipts = [];
+do {
+    $wanted = ['ack' => $receipts, 'max' => 10, 'wait_seconds' => 1];
+    $messages = call('POST', '/v1/queues/orders-php/receive', $wanted)['messages'];
+    foreach ($messages as $message) {
+        echo 'received ', json_encode($message['event']['data']), "\n";
+    }
+    $receipts = array_column($messages, 'receipt');
+} while ($receipts);

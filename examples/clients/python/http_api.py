@@ -25,8 +25,13 @@ call("PUT", "/v1/topics/shop-py/subscriptions/orders", {"to": {"queue": "orders-
 call("POST", "/v1/topics/shop-py/messages", {"sku": "a-1", "count": 3})
 call("POST", "/v1/queues/orders-py/messages", {"sku": "b-2", "count": 1})
 
-# Waits up to 20 seconds for the first message. The lease of 30 seconds begins now.
-received = call("POST", "/v1/queues/orders-py/receive", {"max": 10, "wait_seconds": 20})
-for message in received["messages"]:
-    print("received", message["event"]["data"])
-    call("POST", "/v1/queues/orders-py/ack", {"receipts": [message["receipt"]]})
+# Each receive acknowledges the previous messages, and waits up to a second for more.
+receipts: list[str] = []
+while True:
+    wanted = {"ack": receipts, "max": 10, "wait_seconds": 1}
+    messages = call("POST", "/v1/queues/orders-py/receive", wanted)["messages"]
+    if not messages:
+        break
+    for message in messages:
+        print("received", message["event"]["data"])
+    receipts = [message["receipt"] for message in messages]

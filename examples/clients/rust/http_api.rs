@@ -30,13 +30,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let order = json!({"sku": "b-2", "count": 1});
     call("POST", "/v1/queues/orders-rs/messages", &order)?;
 
-    // Waits up to 20 seconds for the first message. The lease of 30 seconds begins now.
-    let wanted = json!({"max": 10, "wait_seconds": 20});
-    let received = call("POST", "/v1/queues/orders-rs/receive", &wanted)?;
-    for message in received["messages"].as_array().into_iter().flatten() {
-        println!("received {}", message["event"]["data"]);
-        let receipts = json!({"receipts": [message["receipt"]]});
-        call("POST", "/v1/queues/orders-rs/ack", &receipts)?;
+    // Each receive acknowledges the previous messages, and waits up to a second for more.
+    let mut receipts = Vec::new();
+    loop {
+        let wanted = json!({"ack": receipts, "max": 10, "wait_seconds": 1});
+        let received = call("POST", "/v1/queues/orders-rs/receive", &wanted)?;
+        receipts.clear();
+        for message in received["messages"].as_array().into_iter().flatten() {
+            println!("received {}", message["event"]["data"]);
+            receipts.push(message["receipt"].clone());
+        }
+        if receipts.is_empty() {
+            return Ok(());
+        }
     }
-    Ok(())
 }

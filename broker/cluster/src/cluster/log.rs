@@ -5,6 +5,7 @@ use crate::{arrivals, relayed, request};
 use bytes::Bytes;
 use millrace_machine::Machine;
 use millrace_model::command::Receive;
+use millrace_model::command::Settle;
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
 use millrace_model::{
     Answer, BoxFuture, Catalog, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
@@ -33,6 +34,15 @@ impl ReplicatedLog for Cluster {
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
         Box::pin(request::receive(&self.node, group, receive, wait))
+    }
+
+    fn settle_and_receive(
+        &self,
+        group: GroupId,
+        settle: Settle,
+        receive: Receive,
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+        Box::pin(crate::exchange::request(&self.node, group, settle, receive))
     }
 
     fn ready(

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::command::Receive;
+use millrace_model::outcome::Lease;
+use millrace_model::ports::Message;
 use millrace_model::{GroupId, Proposal, Unavailable, row};
 use tokio::time::Instant;
 
 use super::PeerPort;
+use crate::exchange;
 use crate::forward::placement::{PlacementReply, PlacementRequest};
 use crate::forward::{AnswerForm, Reply, Request};
 use crate::leadership::Leader;
@@ -45,6 +48,17 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             receive,
             wait_ms,
         } => lease(node, group, receive, Duration::from_millis(wait_ms)).await,
+        Request::SettleAndReceive {
+            group,
+            receive,
+            settle,
+        } => {
+            let (outcome, messages) =
+                exchange::as_leader(leads(node, group)?, group, settle, receive).await?;
+            Ok(with_events(messages, |leases, lengths| {
+                Reply::SettledAndReceived(outcome, leases, lengths)
+            }))
+        }
         Request::Query { group, query } => {
             let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
             let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
@@ -157,13 +171,15 @@ async fn lease(node: &Node, group: GroupId, receive: Receive, wait: Duration) ->
     let until = Instant::now() + wait.min(WAIT_MAX);
     match leads(node, group)?.receive(group, receive, until).await? {
         Err(refusal) => Ok((Reply::Refused(refusal), Vec::new())),
-        Ok(messages) => {
-            let (leases, events): (Vec<_>, Vec<_>) = messages
-                .into_iter()
-                .map(|message| (message.lease, message.event))
-                .unzip();
-            let lengths = events.iter().map(length).collect();
-            Ok((Reply::Received(leases, lengths), events))
-        }
+        Ok(messages) => Ok(with_events(messages, Reply::Received)),
     }
+}
+
+fn with_events(
+    messages: Vec<Message>,
+    reply: impl FnOnce(Vec<Lease>, Vec<u32>) -> Reply,
+) -> (Reply, Vec<Bytes>) {
+    let (leases, events): (Vec<_>, Vec<_>) =
+        messages.into_iter().map(|it| (it.lease, it.event)).unzip();
+    (reply(leases, events.iter().map(length).collect()), events)
 }

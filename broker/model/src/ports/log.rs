@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::status::Status;
 use crate::batch::Proposal;
 use crate::catalog::{Catalog, Queue};
-use crate::command::{CatalogCommand, Receive};
+use crate::command::{CatalogCommand, Command, Receive, Settle};
 use crate::fault::Fault;
 use crate::future::BoxFuture;
 use crate::id::QueueId;
@@ -67,6 +67,29 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         receive: Receive,
         wait: Duration,
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>>;
+
+    /// Settles leases, and leases what is ready then, if possible in one log entry. Returns the
+    /// outcome of `settle` and the messages, which are empty if the receive fails.
+    ///
+    /// # Errors
+    /// As [`ReplicatedLog::commit`].
+    fn settle_and_receive(
+        &self,
+        group: GroupId,
+        settle: Settle,
+        receive: Receive,
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+        Box::pin(async move {
+            let outcome = self
+                .commit(group, Proposal::bare(Command::Settle(settle)))
+                .await?;
+            let messages = self.receive(group, receive, Duration::ZERO).await;
+            Ok((
+                outcome,
+                messages.ok().and_then(Result::ok).unwrap_or_default(),
+            ))
+        })
+    }
 
     /// Waits up to `wait` until a queue has entries to lease, and returns whether it has.
     ///

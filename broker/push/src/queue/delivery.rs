@@ -252,6 +252,12 @@ impl Pushed {
                 self.rotation().returned(receipt);
                 SettleAction::Return
             }
+            // A batch can keep its request slot for further posts.
+            Some(Verdict::Taken)
+                if self.push.format != PushFormat::Batch && self.accepted.offer(receipt) =>
+            {
+                return;
+            }
             Some(Verdict::Taken) => SettleAction::Succeed,
             Some(Verdict::Gone) => SettleAction::Nack(Some(0)),
             Some(Verdict::Silent(reason)) => fail(reason, None),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::command::Settle;
 use millrace_model::command::{CatalogCommand, Receive};
 use millrace_model::cursor::Obstacle;
 use millrace_model::letter::Letter;
@@ -183,6 +184,25 @@ impl ReplicatedLog for AccountScope {
                 self.shorten_letter(&mut message.lease.dead_letter);
             }
             Ok(received)
+        })
+    }
+
+    fn settle_and_receive(
+        &self,
+        group: GroupId,
+        settle: Settle,
+        receive: Receive,
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+        let exchanged = self.log.settle_and_receive(group, settle, receive);
+        if self.account.is_default() {
+            return exchanged;
+        }
+        Box::pin(async move {
+            let (outcome, mut messages) = exchanged.await?;
+            for message in &mut messages {
+                self.shorten_letter(&mut message.lease.dead_letter);
+            }
+            Ok((outcome, messages))
         })
     }
 

@@ -1,5 +1,6 @@
 //! Leases messages, with optional long polling.
 
+mod acking;
 mod limited;
 mod partitioned;
 mod pushed;

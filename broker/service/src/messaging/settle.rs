@@ -52,7 +52,7 @@ impl SettleAction {
     /// The leases that hold end: their messages are done.
     pub const ACK: Self = Self::Ack { is_late: false };
 
-    fn is_late(&self) -> bool {
+    pub(super) fn is_late(&self) -> bool {
         matches!(
             self,
             Self::Ack { is_late: true } | Self::Extend { is_late: true, .. } | Self::Succeed
@@ -92,7 +92,7 @@ impl SettleAction {
         }
     }
 
-    fn verb(&self, format: FormatVersion) -> Verb {
+    pub(super) fn verb(&self, format: FormatVersion) -> Verb {
         match self {
             Self::Ack { .. } => Verb::Ack,
             Self::Nack(seconds) => Verb::Nack {

@@ -1,17 +1,20 @@
 //! `POST /v1/queues/{queue}/receive`: leases messages, waiting for the first if asked to.
 
-use std::io::Write as _;
+use std::ops::{ControlFlow, Range};
+
+use millrace_model::Timestamp;
 
 use bytes::Bytes;
 use futures::future::Either;
 use http::StatusCode;
 use millrace_model::ports::Message;
-use millrace_service::{Attempt, ReceiveRequest};
+use millrace_service::{Attempt, Permit, ReceiveRequest, Received};
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::dead_letter::LetterView;
+use super::settle::{self, FailedReceipt, ReceiptText};
 use crate::http::call::Call;
 use crate::http::exchange::{Exchange, LOOK_MAX};
 use crate::http::{json, rfc3339};
@@ -21,7 +24,7 @@ use crate::response::Response;
 /// The body of a receive.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct ReceiveBody {
+pub(crate) struct ReceiveBody<'a> {
     /// Maximum number of messages.
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
@@ -37,15 +40,20 @@ pub(crate) struct ReceiveBody {
     /// A client-chosen id for this attempt, 1 to 128 bytes. If the response is lost, retry with the
     /// same id to get the messages that were leased.
     attempt: Option<String>,
+    /// Receipts to acknowledge first, usually those of the previous receive.
+    #[serde(borrow)]
+    #[schema(max_items = 1_000)]
+    ack: Option<Vec<ReceiptText<'a>>>,
 }
 
-impl Default for ReceiveBody {
+impl Default for ReceiveBody<'_> {
     fn default() -> Self {
         Self {
             max: 1,
             wait_seconds: None,
             visibility_seconds: None,
             attempt: None,
+            ack: None,
         }
     }
 }
@@ -56,6 +64,12 @@ impl Default for ReceiveBody {
 pub(crate) struct ReceiveAnswer {
     /// The messages; empty if none arrived in time.
     messages: Vec<ReceivedMessage>,
+    /// Number of messages acknowledged; only with `ack`.
+    #[schema(required = false, nullable = false)]
+    acked: Option<u32>,
+    /// The receipts of `ack` that failed; only with `ack`.
+    #[schema(required = false, nullable = false)]
+    failed: Option<Vec<FailedReceipt<'static>>>,
 }
 
 /// A leased message.
@@ -91,44 +105,89 @@ pub(crate) struct ReceivedMessage {
 pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     let body = json::read(&mut call).await?;
     call.keep_path_only();
-    let begun = Instant::now();
-    let left = || left(&call.exchange, begun);
-    // The block drops its locals before a long poll waits, which keeps the future small.
+    // Boxed, like all that a waiting long poll does not need.
+    let rest = match Box::pin(begin(&mut call, body)).await? {
+        ControlFlow::Break(response) => return Ok(response),
+        ControlFlow::Continue(rest) => rest,
+    };
+    let left = || left(&call.exchange, rest.begun);
     let received = {
-        let (request, attempt) = request(body)?;
         let (service, who, queue) = (call.service(), &call.principal, call.param("queue"));
-        match attempt {
-            None => Either::Left(service.messaging().receive(who, queue, request, left)),
-            Some(attempt) => {
-                let received = service
-                    .messaging()
-                    .receive_again(attempt, who, queue, request, left);
-                Either::Right(Box::pin(received))
-            }
+        match rest.attempt {
+            None => Either::Left(service.messaging().receive(who, queue, rest.request, left)),
+            Some(attempt) => Either::Right(Box::pin(service.messaging().receive_again(
+                attempt,
+                who,
+                queue,
+                rest.request,
+                left,
+            ))),
         }
     };
-    let received = received.await?;
-    let text = write(received.messages, received.bytes);
-    Ok(match received.charge {
-        Some(charge) => json::raw(StatusCode::OK, charge.hold(text)),
-        None => json::raw(StatusCode::OK, text),
-    })
+    match received.await {
+        Ok(received) => Ok(respond(received, &rest.report)),
+        // The client must learn about its acks. Its next receive gets the error.
+        Err(_) if rest.has_acked => Ok(respond(Received::default(), &rest.report)),
+        Err(error) => Err(error.into()),
+    }
 }
 
-/// What a body asks for.
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "nobody needs it while a long poll waits"
-)]
-fn request(body: Bytes) -> Result<(ReceiveRequest, Option<Attempt>), Failure> {
-    let body: ReceiveBody = json::parse(&body)?;
+/// A receive that has no messages yet.
+struct Waiting {
+    request: ReceiveRequest,
+    attempt: Option<Attempt>,
+    begun: Instant,
+    /// The members of the response that report on `ack`.
+    report: Vec<u8>,
+    has_acked: bool,
+}
+
+/// Reads the body, and commits its acknowledgements.
+async fn begin(
+    call: &mut Call,
+    text: Bytes,
+) -> Result<ControlFlow<Response, Box<Waiting>>, Failure> {
+    let body: ReceiveBody<'_> = json::parse(&text)?;
     let request = ReceiveRequest {
         max: body.max,
         wait_seconds: body.wait_seconds,
         visibility_seconds: body.visibility_seconds,
     };
     let attempt = body.attempt.as_deref().map(Attempt::new).transpose()?;
-    Ok((request, attempt))
+    let (mut report, mut has_acked) = (Vec::new(), false);
+    if let Some(ack) = &body.ack {
+        let (settled, received) = if ack.is_empty() {
+            Default::default()
+        } else {
+            call.service()
+                .messaging()
+                .ack_before_receive(
+                    call.principal,
+                    call.param("queue"),
+                    settle::parse(ack),
+                    request,
+                    attempt.is_none(),
+                )
+                .await?
+        };
+        report = format!(",\"acked\":{},\"failed\":", settled.done).into_bytes();
+        put(&mut report, &settle::failures(ack, &settled));
+        if !received.messages.is_empty() {
+            return Ok(ControlFlow::Break(respond(received, &report)));
+        }
+        // A named attempt must see its error, so that the client repeats it.
+        has_acked = !ack.is_empty() && attempt.is_none();
+        if settled.failed.is_empty() {
+            call.permit = Permit::default();
+        }
+    }
+    Ok(ControlFlow::Continue(Box::new(Waiting {
+        request,
+        attempt,
+        begun: Instant::now(),
+        report,
+        has_acked,
+    })))
 }
 
 /// Ready when the client sends no more: a message that comes later may find nobody. A client that
@@ -138,37 +197,72 @@ async fn left(exchange: &Exchange, begun: Instant) {
     tokio::time::sleep_until(begun + LOOK_MAX).await;
 }
 
-/// The text of the answer, of about so many bytes: stored events go out as they are, unread. Each
-/// is let go once it is copied.
-fn write(messages: Vec<Message>, bytes: usize) -> Vec<u8> {
-    let mut text = Vec::with_capacity(bytes);
+/// Stored events go out as they are, unread. Each is freed once it is copied.
+fn respond(received: Received, report: &[u8]) -> Response {
+    let mut text = Vec::with_capacity(received.bytes + report.len());
     text.extend_from_slice(b"{\"messages\":[");
-    for (at, message) in messages.into_iter().enumerate() {
+    let mut times = Times::default();
+    for (at, message) in received.messages.into_iter().enumerate() {
         if at > 0 {
             text.push(b',');
         }
-        write_message(&mut text, &message);
+        write_message(&mut text, &message, &mut times);
     }
-    text.extend_from_slice(b"]}");
-    text
+    text.push(b']');
+    text.extend_from_slice(report);
+    text.push(b'}');
+    match received.charge {
+        Some(charge) => json::raw(StatusCode::OK, charge.hold(text)),
+        None => json::raw(StatusCode::OK, text),
+    }
+}
+
+fn put(text: &mut Vec<u8>, value: &impl serde::Serialize) {
+    serde_json::to_writer(text, value).expect("memory takes every write");
+}
+
+/// The times of the previous message, and where its text has them. Neighbours often share them.
+#[derive(Default)]
+pub(super) struct Times(Option<([Timestamp; 3], Range<usize>)>);
+
+impl Times {
+    fn write(&mut self, text: &mut Vec<u8>, times: [Timestamp; 3]) {
+        if let Some((previous, written)) = &self.0
+            && *previous == times
+        {
+            return text.extend_from_within(written.clone());
+        }
+        let (start, names) = (
+            text.len(),
+            [
+                ",\"enqueued_at\":\"",
+                ",\"first_received_at\":\"",
+                ",\"visible_at\":\"",
+            ],
+        );
+        for (name, time) in names.into_iter().zip(times) {
+            text.extend_from_slice(name.as_bytes());
+            rfc3339::write(text, time);
+            text.push(b'"');
+        }
+        self.0 = Some((times, start..text.len()));
+    }
 }
 
 /// Writes a leased message as JSON.
-pub(super) fn write_message(text: &mut Vec<u8>, message: &Message) {
+pub(super) fn write_message(text: &mut Vec<u8>, message: &Message, times: &mut Times) {
     let lease = &message.lease;
     let receipt = lease.receipt;
-    write!(
+    text.extend_from_slice(b"{\"receipt\":\"");
+    text.extend_from_slice(&receipt.to_ascii());
+    text.extend_from_slice(b"\",\"receive_count\":");
+    put(text, &receipt.receive_count);
+    text.extend_from_slice(b",\"sequence\":");
+    put(text, &receipt.sequence);
+    times.write(
         text,
-        "{{\"receipt\":\"{receipt}\",\"receive_count\":{},\"sequence\":{},\"enqueued_at\":\"",
-        receipt.receive_count, receipt.sequence
-    )
-    .expect("memory takes every write");
-    rfc3339::write(text, lease.enqueued_at);
-    text.extend_from_slice(b"\",\"first_received_at\":\"");
-    rfc3339::write(text, lease.first_received_at);
-    text.extend_from_slice(b"\",\"visible_at\":\"");
-    rfc3339::write(text, lease.visible_at);
-    text.push(b'"');
+        [lease.enqueued_at, lease.first_received_at, lease.visible_at],
+    );
     if let Some(letter) = &lease.dead_letter {
         text.extend_from_slice(b",\"dead_letter_source\":");
         serde_json::to_writer(&mut *text, &letter.name).expect("memory takes every write");

@@ -29,7 +29,7 @@ pub fn messaging_routes() -> Vec<Route> {
         get("/v1/queues/{queue}/messages", "peek", peek::peek).query(peek::PEEK).gives::<Page<peek::PeekedMessage<'_>>>(200).refuses(ASK),
         post("/v1/queues/{queue}/messages", "send", send::send).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", maintenance::cancel).gives_nothing(204).refuses(CANCEL),
-        post("/v1/queues/{queue}/receive", "receive", receive::receive).never_held_back().takes::<receive::ReceiveBody>(false).gives::<receive::ReceiveAnswer>(200).refuses(VERB),
+        post("/v1/queues/{queue}/receive", "receive", receive::receive).never_held_back().takes::<receive::ReceiveBody<'_>>(false).gives::<receive::ReceiveAnswer>(200).refuses(VERB),
         post("/v1/queues/{queue}/ack", "ack", settle::ack).never_held_back().takes::<settle::AckBody<'_>>(true).gives::<settle::AckAnswer<'_>>(200).refuses(VERB),
         post("/v1/queues/{queue}/nack", "nack", settle::nack).never_held_back().takes::<settle::NackBody<'_>>(true).gives::<settle::NackAnswer<'_>>(200).refuses(VERB),
         post("/v1/queues/{queue}/reject", "reject", settle::reject).never_held_back().takes::<settle::RejectBody<'_>>(true).gives::<settle::RejectAnswer<'_>>(200).refuses(VERB),

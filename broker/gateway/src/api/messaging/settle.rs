@@ -4,6 +4,8 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
+use millrace_model::Receipt;
+use millrace_model::outcome::Settled;
 use millrace_service::SettleAction;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -172,16 +174,25 @@ async fn settle<'a>(
     texts: &'a [ReceiptText<'a>],
     settling: SettleAction,
 ) -> Result<(u32, Vec<FailedReceipt<'a>>), Failure> {
-    let receipts = texts.iter().map(|text| text.0.parse().ok()).collect();
-    let queue = call.param("queue");
     let settled = call
         .service()
         .messaging()
-        .settle(call.principal, queue, receipts, settling);
-    let settled = settled.await?;
+        .settle(call.principal, call.param("queue"), parse(texts), settling)
+        .await?;
+    Ok((settled.done, failures(texts, &settled)))
+}
+
+pub(super) fn parse(texts: &[ReceiptText<'_>]) -> Vec<Option<Receipt>> {
+    texts.iter().map(|text| text.0.parse().ok()).collect()
+}
+
+pub(super) fn failures<'a>(
+    texts: &'a [ReceiptText<'a>],
+    settled: &Settled,
+) -> Vec<FailedReceipt<'a>> {
     let failed = settled.failed.iter().map(|(place, refusal)| FailedReceipt {
         receipt: &texts[*place as usize].0,
         code: refusal.code().to_owned(),
     });
-    Ok((settled.done, failed.collect()))
+    failed.collect()
 }

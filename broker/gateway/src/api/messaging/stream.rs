@@ -128,7 +128,7 @@ fn text(received: Received) -> Bytes {
         let sequence = message.lease.receipt.sequence;
         text.extend_from_slice(format!("id: {sequence}\ndata: ").as_bytes());
         let begin = text.len();
-        write_message(&mut text, &message);
+        write_message(&mut text, &message, &mut Default::default());
         one_line(&mut text[begin..]);
         text.extend_from_slice(b"\n\n");
     }

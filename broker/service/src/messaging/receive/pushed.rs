@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use millrace_model::Feature;
+use millrace_model::Receipt;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, ReceiveAfter};
 use millrace_model::partition;
 use millrace_model::ports::Message;
 use tokio::time::Instant;
 
+use super::Share;
 use super::{Leased, ReceiveRequest, Received};
+use crate::SettleAction;
 use crate::context::commit::GroupResult;
 use crate::limits::memory::answer_bytes;
 use crate::limits::memory::shares::Holder;
@@ -44,24 +47,53 @@ impl Messaging<'_> {
                 return Ok(Received::default());
             };
             needed = bytes(first);
-            let mut share = shares.open(holder);
-            let messages = leased.messages.iter();
-            let fitting = messages.take_while(|it| share.try_grow(bytes(it))).count();
-            if !self.has_uncounted_return() {
-                // Giving the rest back would use up their attempts.
-                share.grow(leased.messages[fitting..].iter().map(bytes).sum());
-            } else if fitting < leased.messages.len() {
-                let rest = Leased {
-                    messages: leased.messages.split_off(fitting),
-                    context: self.context.clone(),
-                    ..leased
-                };
-                self.give_back(rest).await;
-            }
+            let share = self.fit_share(&mut leased).await;
             if !leased.messages.is_empty() {
                 return self.hand_out(leased, Some(share)).await;
             }
         }
+    }
+
+    /// Settles `accepted` messages as [`SettleAction::Succeed`], and leases what is ready in the
+    /// same commit. After `None`, the caller must settle them itself.
+    pub async fn succeed_and_receive(
+        self,
+        queue: &Queue,
+        accepted: &[Receipt],
+        request: ReceiveRequest,
+    ) -> Option<Received> {
+        let queue = self
+            .context
+            .known_queue(queue.name.as_str())
+            .filter(|it| it.id == queue.id)?;
+        let (_, mut leased) = self
+            .settle_and_lease(&queue, accepted, &SettleAction::Succeed, request)
+            .await
+            .ok()??;
+        let share = self.fit_share(&mut leased).await;
+        if leased.messages.is_empty() {
+            return Some(Received::default());
+        }
+        Some(self.hand_out(leased, Some(share)).await.unwrap_or_default())
+    }
+
+    /// Takes the memory for the messages from the queue's share, and returns those that exceed it.
+    async fn fit_share(self, leased: &mut Leased) -> Share {
+        let mut share = self.context.responses().shares().open(leased.holder);
+        let messages = leased.messages.iter();
+        let fitting = messages.take_while(|it| share.try_grow(bytes(it))).count();
+        if !self.has_uncounted_return() {
+            // Giving the rest back would use up their attempts.
+            share.grow(leased.messages[fitting..].iter().map(bytes).sum());
+        } else if fitting < leased.messages.len() {
+            let rest = Leased {
+                messages: leased.messages.split_off(fitting),
+                context: self.context.clone(),
+                ..*leased
+            };
+            self.give_back(rest).await;
+        }
+        share
     }
 
     async fn lease_to_push(

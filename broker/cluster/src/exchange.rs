@@ -1,0 +1,64 @@
+//! Settles a consumer's leases and gives it new ones, in one log entry.
+
+use millrace_model::command::{Receive, Settle};
+use millrace_model::ports::Message;
+use millrace_model::{Command, GroupId, Outcome, Proposal, Unavailable};
+
+use crate::forward::{self, Reply, Request};
+use crate::node::Node;
+use crate::request::with_leader;
+
+type Exchanged = Result<(Outcome, Vec<Message>), Unavailable>;
+
+/// See [`millrace_model::ReplicatedLog::settle_and_receive`].
+pub(crate) async fn request(
+    node: &Node,
+    group: GroupId,
+    settle: Settle,
+    receive: Receive,
+) -> Exchanged {
+    let (route, deadline, settle) = (node.route(group)?, node.commit_deadline(), &settle);
+    let attempt = |leader| async move {
+        let settle = settle.clone();
+        let Some(leader) = leader else {
+            return as_leader(node, group, settle, receive).await;
+        };
+        let request = Request::SettleAndReceive {
+            group,
+            receive,
+            settle,
+        };
+        let (Reply::SettledAndReceived(outcome, leases, lengths), events) =
+            forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline).await?
+        else {
+            return Err(Unavailable::OutcomeUnknown);
+        };
+        Ok((
+            outcome,
+            forward::messages(leases, lengths, events).unwrap_or_default(),
+        ))
+    };
+    with_leader(node, route, deadline, attempt).await
+}
+
+pub(crate) async fn as_leader(
+    node: &Node,
+    group: GroupId,
+    settle: Settle,
+    receive: Receive,
+) -> Exchanged {
+    let (group, waiters) = (node.group(group)?, node.waiters().get(group, receive.queue));
+    // The receive is proposed even without a claim: the acks may release FIFO keys.
+    let claim = waiters.as_ref().and_then(|it| it.claim(receive.max));
+    let settled = group.propose(Proposal::bare(Command::Settle(settle)));
+    let leased = group.propose(Proposal::bare(Command::Receive(receive)));
+    let (outcome, leased) = (settled.await?, leased.await);
+    drop(claim);
+    if let Ok(leased) = leased
+        && let Ok(Some(received)) = node.received(&group, leased).await
+    {
+        waiters.inspect(|it| it.count(receive, &received));
+        return Ok((outcome, received.unwrap_or_default()));
+    }
+    Ok((outcome, Vec::new()))
+}

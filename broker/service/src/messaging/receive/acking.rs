@@ -1,0 +1,101 @@
+//! A receive that carries the acknowledgements of the previous one.
+
+use millrace_model::catalog::Queue;
+use millrace_model::command::{Receive, Settle};
+use millrace_model::outcome::Settled;
+use millrace_model::{Feature, Outcome, Receipt, limit, partition};
+
+use super::{Leased, ReceiveRequest, Received};
+use crate::auth::access::{Action, Resource};
+use crate::{Messaging, Principal, ServiceError, SettleAction};
+
+impl Messaging<'_> {
+    /// Acknowledges `receipts` as [`Self::settle`] does. With `may_lease`, the same commit leases
+    /// what is ready, if the queue allows that. A caller that gets no messages goes on with
+    /// [`Self::receive`].
+    ///
+    /// # Errors
+    /// Those of both operations. An invalid or unauthorized request acknowledges nothing.
+    pub async fn ack_before_receive(
+        self,
+        principal: Principal,
+        name: &str,
+        receipts: Vec<Option<Receipt>>,
+        request: ReceiveRequest,
+        may_lease: bool,
+    ) -> Result<(Settled, Received), ServiceError> {
+        for action in [Action::Receive, Action::Ack] {
+            self.auth()
+                .authorize(principal, action, Resource::Queue(name))
+                .await?;
+        }
+        request.check()?;
+        let most = limit::RECEIVE_MESSAGES_MAX;
+        if receipts.len() > most as usize {
+            return Err(ServiceError::problem(
+                "/ack",
+                "batch_too_large",
+                format!("must have at most {most} receipts"),
+            ));
+        }
+        let valid: Option<Vec<_>> = receipts.iter().copied().collect();
+        if let Some(valid) = valid.filter(|_| may_lease && self.context.responses().check().is_ok())
+            && let Some(queue) = self.context.known_queue(name)
+            && let Some((settled, leased)) = self
+                .settle_and_lease(&queue, &valid, &SettleAction::ACK, request)
+                .await?
+        {
+            if leased.messages.is_empty() {
+                return Ok((settled, Received::default()));
+            }
+            let withdrawn = async { Box::pin(self.auth().withdrawn(principal, name)).await };
+            let received = tokio::select! {
+                biased;
+                () = withdrawn, if principal.who.is_revocable() => Received::default(),
+                received = self.hand_out(leased, None) => received.unwrap_or_default(),
+            };
+            return Ok((settled, received));
+        }
+        let settled = self.settle(principal, name, receipts, SettleAction::ACK);
+        Ok((Box::pin(settled).await?, Received::default()))
+    }
+
+    /// Settles and leases in one commit. `None` means that nothing was done, because the queue
+    /// needs the separate operations.
+    pub(super) async fn settle_and_lease(
+        self,
+        queue: &Queue,
+        receipts: &[Receipt],
+        how: &SettleAction,
+        request: ReceiveRequest,
+    ) -> Result<Option<(Settled, Leased)>, ServiceError> {
+        let (config, format) = (&queue.settings.config, self.context.format());
+        // The local catalog may predate the first partitions.
+        let is_partitioned = config.partitions_max() > 1
+            || receipts
+                .iter()
+                .any(|it| partition::of_sequence(it.sequence) > 0);
+        let is_simple = format.has(Feature::SettleAndReceive)
+            && !is_partitioned
+            && queue.moving.is_none()
+            && config.max_received_per_second.is_none()
+            && config.transactions.is_none();
+        if !is_simple {
+            return Ok(None);
+        }
+        let mut settle = Settle::all(queue.id, receipts.iter().copied(), how.verb(format));
+        settle.is_late = how.is_late();
+        let (receive, _) = request.of(queue, self.context.entropy().number() & !Receive::AGAIN);
+        let (outcome, messages) = self
+            .context
+            .log()
+            .settle_and_receive(queue.group, settle, receive)
+            .await?;
+        let leased = self.leased(queue, messages);
+        let Outcome::Settled(settled) = outcome else {
+            return Ok(None);
+        };
+        self.state.metrics.acked.inc_by(settled.done.into());
+        Ok(Some((settled, leased)))
+    }
+}

@@ -1,0 +1,164 @@
+//! Receives that carry the acknowledgements of the previous one.
+
+use std::thread;
+use std::time::Duration;
+
+use millrace_tests::{Broker, Client, Cluster};
+use serde_json::{Value, json};
+
+use crate::scene::{counter, eventually, queue, queue_with, receive, send};
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+fn send_keyed(client: &Client, queue: &str, count: u64) {
+    let event = |it| {
+        json!({"specversion": "1.0", "id": "i", "source": "/", "type": "t",
+            "partitionkey": "k", "data": it})
+    };
+    let body = Value::from_iter((0..count).map(event)).to_string();
+    let headers = [("content-type", "application/cloudevents-batch+json")];
+    client
+        .send(
+            "POST",
+            &format!("/v1/queues/{queue}/messages"),
+            &headers,
+            body.as_bytes(),
+        )
+        .expect(200);
+}
+
+/// Acks `message`, and returns the next one.
+fn exchange(client: &Client, queue: &str, message: &Value) -> Value {
+    let mut response = client
+        .post(
+            &format!("/v1/queues/{queue}/receive"),
+            &json!({"ack": [message["receipt"]]}),
+        )
+        .with(200)
+        .json();
+    assert_eq!(
+        (&response["acked"], &response["failed"]),
+        (&json!(1), &json!([]))
+    );
+    response["messages"]
+        .get_mut(0)
+        .map(Value::take)
+        .unwrap_or_default()
+}
+
+fn commits(client: &Client) -> u64 {
+    let metrics = client.get("/metrics").text();
+    let count = metrics
+        .lines()
+        .find_map(|it| it.strip_prefix("millrace_group_batches_total{group=\"1\"} "));
+    count.unwrap().parse().unwrap()
+}
+
+#[test]
+fn an_ack_releases_a_fifo_key_for_the_same_commit_through_any_node() {
+    let cluster = Cluster::start(3);
+    let clients = [1, 2, 3].map(|it| cluster.client(it));
+    eventually("format 2", PATIENCE, || {
+        clients
+            .iter()
+            .all(|it| it.get("/v1/cluster/plan").status == 200)
+    });
+    queue_with(
+        &clients[0],
+        "q",
+        &json!({"kind": "fifo", "visibility_seconds": 600}),
+    );
+    send_keyed(&clients[0], "q", 30);
+    let mut message = receive(&clients[0], "q", 1).remove(0);
+    let before: u64 = clients.iter().map(commits).sum();
+    for number in 0..30 {
+        assert_eq!(message["event"]["data"], number);
+        message = exchange(&clients[number % 3], "q", &message);
+    }
+    assert_eq!(message, Value::Null);
+    // With several request threads, a batch can leave between the two commands.
+    assert!(clients.iter().map(commits).sum::<u64>() - before < 40);
+}
+
+#[test]
+fn acks_hold_with_partitions_rate_limits_moves_restarts_and_format_1() {
+    for (format, mut config) in [
+        ("1", json!({})),
+        ("2", json!({"max_entries": 3})),
+        ("2", json!({"partitions": 2, "deduplication_by_key": true})),
+        ("2", json!({"max_received_per_second": 1000})),
+    ] {
+        let mut broker = Broker::idle(&[
+            "--listen",
+            "127.0.0.1:0",
+            "--groups",
+            "2",
+            "--format-version-max",
+            format,
+        ]);
+        broker.restart();
+        let client = broker.client();
+        (config["kind"], config["visibility_seconds"]) = (json!("fifo"), json!(600));
+        queue_with(&client, "q", &config);
+        send_keyed(&client, "q", 3);
+        let second = exchange(&client, "q", &receive(&client, "q", 1)[0]);
+        eventually("the move", PATIENCE, || {
+            client
+                .post("/v1/cluster/move", &json!({"queue": "q", "group": 2}))
+                .status
+                == 200
+        });
+        let third = exchange(&client, "q", &second);
+        assert_eq!(third["event"]["data"], 2, "{config}");
+        broker.kill();
+        broker.restart();
+        assert_eq!(exchange(&broker.client(), "q", &third), Value::Null);
+        assert_eq!(counter(&broker.client(), "q", "leased"), 0);
+    }
+}
+
+#[test]
+fn acks_commit_before_the_wait_and_each_receipt_is_reported() {
+    let broker = Broker::start();
+    let (client, path) = (broker.client(), "/v1/queues/q/receive");
+    queue(&client, "q");
+    send(&client, "q", &json!(1));
+    let receipt = receive(&client, "q", 1)[0]["receipt"].take();
+    client
+        .post(path, &json!({"ack": [receipt], "max": 0}))
+        .refused(422, "out_of_range");
+    client
+        .post(path, &json!({"ack": vec![&receipt; 1001]}))
+        .refused(413, "batch_too_large");
+    assert_eq!(counter(&client, "q", "leased"), 1);
+    assert_eq!(
+        client.post(path, &json!({})).json(),
+        json!({"messages": []})
+    );
+
+    let (other, body) = (
+        broker.client(),
+        json!({"ack": [receipt, receipt], "wait_seconds": 30}),
+    );
+    let poll = thread::spawn(move || other.post(path, &body).with(200).json());
+    eventually("the ack", PATIENCE, || counter(&client, "q", "leased") == 0);
+    send(&client, "q", &json!(2));
+    let response = poll.join().unwrap();
+    assert_eq!(response["messages"][0]["event"]["data"], 2);
+    assert_eq!(
+        response["failed"],
+        json!([{"receipt": receipt, "code": "receipt_expired"}])
+    );
+
+    send(&client, "q", &json!(3));
+    let body = json!({"ack": ["\"", response["messages"][0]["receipt"]], "attempt": "a"});
+    for acked in [1, 0] {
+        let response = client.post(path, &body).with(200).json();
+        assert_eq!(response["acked"], acked);
+        assert_eq!(
+            response["failed"][0],
+            json!({"receipt": "\"", "code": "receipt_invalid"})
+        );
+        assert_eq!(response["messages"][0]["event"]["data"], 3);
+    }
+}
