@@ -4,6 +4,8 @@
 //! It holds no broker logic: rules, disk, agreement and HTTP live in their own rooms, and this one
 //! starts and stops them.
 
+#[cfg(test)]
+mod allocations;
 mod backup;
 mod cert;
 mod check;
@@ -22,6 +24,7 @@ use std::process::ExitCode;
 
 /// mimalloc instead of the system's allocator: the broker allocates and frees many small buffers on
 /// different threads, where glibc's arenas contend and fragment.
+#[cfg(not(test))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
