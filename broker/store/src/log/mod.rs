@@ -36,6 +36,7 @@ mod metrics;
 mod node;
 mod op;
 mod options;
+mod pacing;
 mod payload;
 mod pin;
 mod pinned;

@@ -21,7 +21,7 @@ pub(crate) const FIRST_RECORD: u32 = 64;
 const MAGIC: &[u8; 8] = b"millrlg1";
 const SUMMED_BYTES: usize = 36;
 /// Bytes written at once when a file is filled with zeros.
-const ZERO_BYTES: usize = 1 << 20;
+const ZERO_BYTES: usize = 128 << 10;
 /// Bytes after which a file being filled is synced: a sync of it all would hold up the writer's
 /// syncs behind it.
 const PACE_BYTES: usize = 4 << 20;
@@ -212,7 +212,11 @@ impl SegmentFile {
 /// no metadata in the fdatasync, which a file that was merely allocated or extended would. When
 /// `hurry` says so, the rest is left allocated: slower syncs for once are better than a writer that
 /// waits.
-pub(crate) fn make_zeroed(path: &Path, size: u32, hurry: impl Fn() -> bool) -> Result<(), IoFault> {
+pub(crate) fn make_zeroed(
+    path: &Path,
+    size: u32,
+    hurry: impl FnMut() -> bool,
+) -> Result<(), IoFault> {
     let made = fill_zeroed(path, size, hurry);
     if made.is_err() {
         // Others may need the room that was allocated so far. If the removal fails, the next open
@@ -222,7 +226,7 @@ pub(crate) fn make_zeroed(path: &Path, size: u32, hurry: impl Fn() -> bool) -> R
     made
 }
 
-fn fill_zeroed(path: &Path, size: u32, hurry: impl Fn() -> bool) -> Result<(), IoFault> {
+fn fill_zeroed(path: &Path, size: u32, mut hurry: impl FnMut() -> bool) -> Result<(), IoFault> {
     let file = File::create(path).map_err(IoFault::at("create", path))?;
     // Learns of a full disk before anything is written; where it is not possible, writing will
     // tell.

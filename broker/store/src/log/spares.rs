@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use crate::disk;
 use crate::fault::IoFault;
 use crate::log::LogError;
+use crate::log::pacing;
 use crate::log::segment::{Spare, make_zeroed};
 use crate::log::shared::Shared;
 use crate::log::state::State;
@@ -35,7 +37,7 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
         } else {
             let (size, stranded) = (shared.spare_bytes(&state), state.stranded);
             drop(state);
-            let hurry = || shared.writer_waits.load(Relaxed);
+            let hurry = pace(shared);
             let made = has_room(shared, size, stranded)
                 .and_then(|()| make(&shared.dir, number, size, hurry));
             state = shared.lock();
@@ -58,6 +60,23 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
                 }
             }
         }
+    }
+}
+
+/// Called before each piece of zeros: pauses, or returns true if the rest is to be skipped.
+fn pace(shared: &Shared) -> impl FnMut() -> bool {
+    let written = || shared.metrics.bytes_written.load(Relaxed);
+    let (before, began) = (written(), Instant::now());
+    let mut resumed = began;
+    move || {
+        let is_awaited = shared.writer_waits.load(Relaxed) || shared.lock().closing;
+        let pause = pacing::pause(written() - before, began.elapsed(), resumed.elapsed());
+        let Some(pause) = pause.filter(|_| !is_awaited) else {
+            return true;
+        };
+        std::thread::sleep(pause);
+        resumed = Instant::now();
+        false
     }
 }
 
@@ -190,12 +209,12 @@ fn starve<'a>(
         .0
 }
 
-/// Makes one free segment; `hurry` says that somebody waits for it.
+/// Makes one free segment; `hurry` ends the zeroing early.
 pub(crate) fn make(
     dir: &Path,
     number: u64,
     size: u32,
-    hurry: impl Fn() -> bool,
+    hurry: impl FnMut() -> bool,
 ) -> Result<Spare, IoFault> {
     let (making, free) = (dir.join(making_name(number)), dir.join(free_name(number)));
     make_zeroed(&making, size, hurry)?;
