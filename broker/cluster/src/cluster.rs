@@ -92,10 +92,11 @@ impl Cluster {
         }
         let membership = Arc::new(MembershipView::new(identity, &options));
         let peers = Arc::new(Peers::new(Arc::clone(&membership)));
-        let node = Arc::new(Node::start(options, log, tables, peers).await?);
+        let (node, lanes) = Node::start(options, log, tables, peers).await?;
+        let node = Arc::new(node);
         node.note_version()?;
         let mut cluster = Self {
-            replicas: Arc::new(Replicas::open(&node).await?.into()),
+            replicas: Arc::new(Replicas::open(&node, lanes).await?.into()),
             controller: Arc::new(Controller::new(&node)),
             exports: Arc::default(),
             node,

@@ -17,7 +17,7 @@ use crate::fence::{Dropped, Fence};
 use crate::forward::placement::{PlacementReply, PlacementRequest};
 use crate::group::{Group, check_whole};
 use crate::log_store::durable;
-use crate::node::Node;
+use crate::node::{Lanes, Node};
 use crate::route::Route;
 use crate::types::Member;
 use crate::{
@@ -44,7 +44,7 @@ struct Slot {
 
 impl Replicas {
     /// Starts the replicas that are on the disk, without their background tasks.
-    pub(crate) async fn open(node: &Arc<Node>) -> Result<Self, Fault> {
+    pub(crate) async fn open(node: &Arc<Node>, mut lanes: Lanes) -> Result<Self, Fault> {
         let meta = Slot {
             route: Arc::clone(node.meta_route()),
             lane: node.meta().applier().clone(),
@@ -60,7 +60,11 @@ impl Replicas {
             .iter()
             .filter(|it| known.contains(&it.id()))
         {
-            let slot = Slot::open(node, route, stored.dropped.get(&route.id()).copied()).await?;
+            let dropped = stored.dropped.get(&route.id()).copied();
+            let slot = match lanes.remove(&route.id()) {
+                Some(lane) => Slot::new(node, route, lane, dropped).await?,
+                None => Slot::open(node, route, dropped).await?,
+            };
             if !slot.is_dropped() {
                 slot.start(node).await?;
             }
@@ -177,6 +181,15 @@ impl Slot {
             check_whole(&tables, node.log())?;
         }
         let lane = ApplyLane::open(id, tables, node.log().group(id), Arc::clone(&route.view))?;
+        Self::new(node, route, lane, dropped).await
+    }
+
+    async fn new(
+        node: &Node,
+        route: &Arc<Route>,
+        lane: ApplyLane,
+        dropped: Option<Dropped>,
+    ) -> Result<Self, Fault> {
         spill::add(node.spiller(), lane.tables().clone()).await?;
         Ok(Self {
             route: Arc::clone(route),

@@ -1,8 +1,10 @@
 //! All groups of this node: what it does itself, for its own clients and for those of its peers.
 
 mod groups;
+mod lanes;
 mod storage;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +23,9 @@ use millrace_store::tables::{Outside, TableStore};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::apply::{ApplyLane, View};
+use crate::apply::View;
 use crate::fence::Fence;
-use crate::group::{Group, check_whole};
+use crate::group::Group;
 use crate::leadership::Leader;
 use crate::membership::MembershipView;
 use crate::options::ClusterOptions;
@@ -34,6 +36,7 @@ use crate::route::Route;
 use crate::waiters::{Waiters, WaitersByQueue};
 use crate::{catalog, platform, spill};
 
+pub(crate) use lanes::Lanes;
 pub(crate) use storage::open;
 
 /// The log, the tables and the groups of this node.
@@ -68,7 +71,8 @@ impl Node {
     /// Ends a receive of zero messages, which only watches its queue, when entries are ready.
     pub(crate) const HAS_ENTRIES: Refusal = Refusal::MessageLeased(0);
 
-    /// Starts group 0 on an open log and open tables. `hosting` starts the data groups.
+    /// Starts group 0 on an open log and open tables. `hosting` starts the data groups, from
+    /// the returned lanes.
     ///
     /// # Errors
     /// A [`Fault`] that says what is damaged or lost.
@@ -77,7 +81,7 @@ impl Node {
         log: Arc<Log>,
         tables: TableStore,
         peers: Arc<Peers>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<(Self, Lanes), Fault> {
         let catalog = Arc::new(ArcSwap::from_pointee(Catalog::default()));
         let waiters = Arc::new(WaitersByQueue::default());
         let route = |id| {
@@ -86,15 +90,25 @@ impl Node {
         };
         let routes: Vec<_> = (0..=limit::GROUP_ID_MAX).map(route).collect();
         let (id, view) = (GroupId::CATALOG, Arc::clone(&routes[0].view));
-        let rows = tables.group(id)?;
-        check_whole(&rows, &log)?;
-        let (handles, references) = (vec![rows.handle()], millrace_machine::references as _);
+        let dropped = peers.membership.own.stored().dropped;
+        let mut held: BTreeSet<_> = log.groups().into_iter().chain([id]).collect();
+        held.retain(|it| !dropped.contains_key(it));
+        let held = routes
+            .iter()
+            .filter(|it| held.contains(&it.id()))
+            .cloned()
+            .collect();
+        let mut lanes = lanes::open(held, &log, &tables).await?;
+        let lane = lanes.remove(&id).expect("group 0 is never dropped");
+        let (handles, references) = (
+            vec![lane.tables().clone()],
+            millrace_machine::references as _,
+        );
         let spiller = Spiller::new(Arc::clone(&log), handles, references, options.spill);
-        let lane = ApplyLane::open(id, rows, log.group(id), Arc::clone(&view))?;
         let meta = Group::start(lane, Fence::default(), view, Arc::clone(&peers), &options);
         let meta = Arc::new(meta.await?);
         routes[0].set_replica(Some(Arc::clone(&meta)));
-        Ok(Self {
+        let node = Self {
             options,
             log,
             tables,
@@ -108,7 +122,8 @@ impl Node {
             moved: spiller.moved(),
             spiller: Arc::new(std::sync::Mutex::new(spiller)),
             started_at: Timestamp(platform::time_of_day_ms()),
-        })
+        };
+        Ok((node, lanes))
     }
 
     /// The settings of this node.
