@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_model::Unavailable;
 use millrace_model::board::{Board, BoardWriter, Thing};
+use millrace_transport::tick_after;
 use tokio::time::Instant;
 
 use crate::forward::placement::{PlacementReply, PlacementRequest};
@@ -43,8 +44,14 @@ pub(crate) async fn run(node: Arc<Node>) {
         let is_missing = routes
             .iter()
             .any(|it| it.replica().is_none() && it.mirror.load().is_none());
-        tokio::time::sleep_until(began + if is_missing { INTERVAL / 10 } else { INTERVAL }).await;
-        tokio::time::sleep(PAGE_REST * pages.into_iter().sum::<u32>()).await;
+        tokio::time::sleep_until(tick_after(
+            began,
+            if is_missing { INTERVAL / 10 } else { INTERVAL },
+        ))
+        .await;
+        if let pages @ 1.. = pages.into_iter().sum::<u32>() {
+            tokio::time::sleep(PAGE_REST * pages).await;
+        }
     }
 }
 

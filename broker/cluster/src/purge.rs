@@ -43,7 +43,8 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
             }
             true
         };
-        let waited = tokio::time::timeout(OLD_EVERY, enough).await;
+        let waited =
+            tokio::time::timeout_at(millrace_transport::next_tick(OLD_EVERY), enough).await;
         match waited {
             Ok(true) => {}
             Ok(false) => return,

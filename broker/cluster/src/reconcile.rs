@@ -49,7 +49,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             _ = layouts.changed() => {}
             _ = leaders.changed() => {}
             changed = memberships.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(IDLE_INTERVAL) => {}
+            () = tokio::time::sleep_until(millrace_transport::next_tick(IDLE_INTERVAL)) => {}
         }
     }
 }

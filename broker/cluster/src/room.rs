@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// Checks the disks for as long as the group lives. Skips the check while topics keep no events.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep_until(millrace_transport::next_tick(LOOK_EVERY)).await;
         if kept(&group) == 0 || !group.is_leader() {
             continue;
         }

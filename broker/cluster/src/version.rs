@@ -60,7 +60,7 @@ pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
         supported = consider(&node, supported, steady).await;
         tokio::select! {
             _ = revisions.changed() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep_until(millrace_transport::next_tick(pause)) => {}
         }
     }
 }

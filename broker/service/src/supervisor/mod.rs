@@ -12,22 +12,26 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use millrace_model::GroupId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::{Context, Leadership};
 pub use task::{Stop, Task};
 
 /// How often the catalog and the leadership of groups are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The jobs poll at about the same time, and share one look at the groups.
+const SHARED_FOR: Duration = Duration::from_millis(50);
 
 /// Owns the background tasks of a node. Dropping it stops them without waiting.
 pub struct Supervisor {
@@ -43,7 +47,18 @@ impl Supervisor {
     #[must_use]
     pub fn new(context: &Context, registry: &mut Registry) -> Self {
         let context = context.unscoped();
-        Self::polling(move || context.leadership(), registry)
+        let shared = Mutex::new(None::<(Instant, BTreeSet<GroupId>)>);
+        let leadership = move || {
+            let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            shared.take_if(|(at, _)| at.elapsed() >= SHARED_FOR);
+            let (_, groups) =
+                shared.get_or_insert_with(|| (Instant::now(), context.leadership().groups));
+            Leadership {
+                catalog: context.full_catalog(),
+                groups: groups.clone(),
+            }
+        };
+        Self::polling(leadership, registry)
     }
 
     fn polling(
