@@ -26,9 +26,9 @@ impl Client {
             if is_left && self.phase() == Phase::Load && percent(80) {
                 continue;
             }
-            let messages = self.receive(queue).await;
-            if !messages.is_empty() {
-                self.treat(queue, &messages).await;
+            let mut messages = self.receive(queue).await;
+            while !messages.is_empty() {
+                messages = self.treat(queue, &messages).await;
             }
         }
     }
@@ -93,7 +93,8 @@ impl Client {
         }
     }
 
-    async fn treat(&self, queue: &str, messages: &[Message]) {
+    /// Returns the messages that came with the acks.
+    async fn treat(&self, queue: &str, messages: &[Message]) -> Vec<Message> {
         let receipts = messages.iter().map(|message| message.lease.receipt);
         let mut kept: Vec<_> = receipts.collect();
         if self.phase() != Phase::Drain {
@@ -108,10 +109,43 @@ impl Client {
         }
         let acked = if self.scene.is_planted(Plant::Back) {
             kept
+        } else if percent(30) {
+            return self.exchange(queue, kept).await;
         } else {
             self.ack(queue, kept).await
         };
         self.note_acked(queue, &acked);
+        Vec::new()
+    }
+
+    async fn exchange(&self, queue: &str, receipts: Vec<Receipt>) -> Vec<Message> {
+        if queue == THREE {
+            self.scene.acking(&receipts);
+        }
+        let request = ReceiveRequest {
+            max: 8,
+            wait_seconds: None,
+            visibility_seconds: Some(2),
+        };
+        let (asked, asked_at) = (
+            receipts.iter().copied().map(Some).collect(),
+            self.scene.history.tick(),
+        );
+        let Ok((settled, received)) = self
+            .service
+            .messaging()
+            .ack_before_receive(CLIENT, queue, asked, request, true)
+            .await
+        else {
+            return Vec::new();
+        };
+        let acked = (0..)
+            .zip(receipts)
+            .filter(|(at, _)| settled.failed.iter().all(|it| it.0 != *at));
+        self.note_acked(queue, &Vec::from_iter(acked.map(|it| it.1)));
+        self.note_received(queue, &received.messages, asked_at)
+            .await;
+        received.messages
     }
 
     /// Those of which the ack was confirmed.

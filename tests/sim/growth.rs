@@ -41,6 +41,7 @@ pub(crate) struct Growth {
     /// The nodes whose hosts are to be shut down for good.
     pub(crate) gone: BTreeSet<u64>,
     pub(crate) dead: Option<u64>,
+    pub(crate) dissolved: usize,
     pub(crate) plan: Option<ClusterPlan>,
 }
 
@@ -155,6 +156,9 @@ impl Client {
             let growth = &mut *self.scene.growth.borrow_mut();
             growth.gone.extend(seen.difference(&listed));
             growth.seen.extend(listed);
+            growth.dissolved = growth
+                .dissolved
+                .max(self.cluster.catalog().layout.dissolved.len());
             *self.scene.members.borrow_mut() = &growth.seen - &growth.gone;
             growth.plan = Some(plan);
         }
@@ -170,8 +174,16 @@ impl Client {
         match (self.phase(), below(20)) {
             (Phase::Drain, _) => {
                 update.replicas = Some(self.scene.final_replicas());
-                // A dead node or a raise can keep a group from being emptied.
-                update.groups = self.cluster.catalog().layout.retiring.map(|_| 4);
+                // An unfinished raise can keep a group from being emptied.
+                let catalog = self.cluster.catalog();
+                let mut raised = catalog
+                    .queues
+                    .values()
+                    .filter(|it| it.partitioning.raised_from.is_some())
+                    .flat_map(|it| it.partitions());
+                update.groups = raised
+                    .any(|it| catalog.layout.is_closed(it.group))
+                    .then_some(4);
             }
             _ if self.cluster.catalog().layout.balancing.is_none() => {}
             (Phase::Load, 0..=1) => {

@@ -67,9 +67,10 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let latency = Duration::from_millis(1 + below(20));
     let scene = Scene::new(nodes, groups, snapshot_bytes, verbose);
     scene.plant.set(plant);
-    scene
-        .spreads
-        .set(seed.is_multiple_of(2) || matches!(plant, Some(Plant::Topic | Plant::Raise)));
+    scene.spreads.set(
+        (seed.is_multiple_of(2) && !seed.is_multiple_of(12))
+            || matches!(plant, Some(Plant::Topic | Plant::Raise)),
+    );
     scene.growth.borrow_mut().risk = grows.then(Risk::random);
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"
@@ -96,7 +97,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let (took, figures) = (began.elapsed(), scene.history.figures());
     let simulated = sim.elapsed().as_secs_f64();
     println!(
-        "seed {seed}: {}, {nodes} nodes, {groups} groups, {} published, {} acknowledged, {} found, {} lost, {} delivered again, {} faults, {} moves, {simulated:.1} s simulated in {:.2} s, trace {:016x}",
+        "seed {seed}: {}, {nodes} nodes, {groups} groups, {} published, {} acknowledged, {} found, {} lost, {} delivered again, {} faults, {} moves, {} dissolved, {simulated:.1} s simulated in {:.2} s, trace {:016x}",
         if wrong.is_empty() { "passed" } else { "FAILED" },
         figures.published,
         figures.acknowledged,
@@ -105,6 +106,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
         figures.duplicated,
         nemesis.faults,
         scene.moved(),
+        scene.growth.borrow().dissolved,
         took.as_secs_f64(),
         scene.trace(),
     );
