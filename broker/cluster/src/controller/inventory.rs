@@ -39,6 +39,7 @@ pub(super) struct Inventory {
     samples: BTreeMap<Movable, Sample>,
     moved: BTreeMap<Movable, Instant>,
     refused: BTreeMap<Movable, Instant>,
+    last_group: u32,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -62,12 +63,18 @@ impl Inventory {
     /// The resources at the current revision; none if a scan would come too early.
     pub(super) async fn resources(&mut self, node: &Node, state: &State) -> &Resources {
         let catalog = node.catalog();
+        // A new group needs its share of the resources that have just moved, too.
+        if std::mem::replace(&mut self.last_group, state.last_group) != state.last_group {
+            self.moved.clear();
+        }
         let is_current = self.scanned.is_some_and(|(it, _)| it == catalog.revision);
         let gap = self.scanned.map_or(Duration::MAX, |(_, at)| at.elapsed());
         let is_loaded = state.data_groups().nth(1).is_some()
             && state
                 .data_groups()
-                .any(|(_, it)| it.bytes_per_second * 16 + it.bytes / STORED_PER_LOAD >= BUSY);
+                .map(|(_, it)| it.bytes_per_second * 16 + it.bytes / STORED_PER_LOAD)
+                .sum::<u64>()
+                >= BUSY;
         let is_measured = is_loaded || state.retiring.is_some();
         let may_change = is_measured
             || !self.resources.leaving.is_empty()

@@ -10,7 +10,7 @@ use millrace_model::{GroupId, Name, limit};
 
 use super::state::{State, reserve, step};
 
-/// A group keeps all its resources below this load, in bytes a second.
+/// Resources stay in their groups below this total load, in bytes a second.
 pub(super) const BUSY: u64 = 1 << 20;
 /// The number of stored bytes that count as a load of one byte per second.
 pub(super) const STORED_PER_LOAD: u64 = 1 << 10;
@@ -185,6 +185,8 @@ fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
     for bundle in bundles {
         *loads.entry(bundle.group).or_default() += load(bundle);
     }
+    let total: u64 = loads.values().sum();
+    let mean = total / open_groups(state).count().max(1) as u64;
     let mut groups: Vec<_> = loads.into_iter().collect();
     groups.sort_by_key(|(_, load)| *load);
     let &(to, lightest) = groups
@@ -193,7 +195,7 @@ fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
     groups
         .iter()
         .rev()
-        .filter(|(_, load)| *load >= BUSY)
+        .filter(|(_, load)| total >= BUSY && *load > mean)
         .find_map(|&(from, heaviest)| {
             let helps = |it: &Bundle, moved: u64| {
                 (lightest + moved + load(it)) * 5 < (heaviest - moved) * 4
@@ -210,7 +212,13 @@ fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
             for bundle in movable {
                 let fits = members.len() + bundle.members.len() <= limit::MOVE_QUEUES_MAX
                     && bytes + bundle.bytes <= STEP_BYTES_MAX;
-                if fits && helps(bundle, moved) && has_space(state, to, bytes + bundle.bytes) {
+                // Moved resources stay for a while, so the target gets only its share.
+                let is_wanted = moved == 0 || lightest + moved + load(bundle) / 2 <= mean;
+                if fits
+                    && is_wanted
+                    && helps(bundle, moved)
+                    && has_space(state, to, bytes + bundle.bytes)
+                {
                     members.extend_from_slice(&bundle.members);
                     (moved, bytes) = (moved + load(bundle), bytes + bundle.bytes);
                 }

@@ -128,3 +128,9 @@ fn a_busy_queue_doubles_within_its_limit_and_the_groups() {
         assert_eq!(count, expected);
     }
 }
+
+#[test]
+fn a_step_gives_a_group_no_more_than_its_share() {
+    let (step, _) = next_step(&cluster(6, 6, 0), &loaded([BUSY / 8; 48])).unwrap();
+    assert!(step.reason.contains("and 7 more"), "{}", step.reason);
+}
