@@ -57,7 +57,10 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
             continue;
         }
         let done = async {
-            let_leave(&node, &home, bound).await?;
+            // A queue that left now would stay frozen until the earlier ones are copied.
+            if leaving.is_empty() {
+                let_leave(&node, &home, bound).await?;
+            }
             hand_over(&node, &home, &leaving).await
         };
         match done.await {
@@ -92,10 +95,10 @@ fn bound(node: &Node, home: &Group) -> Bound {
     moves
 }
 
-/// Lets queues leave when their new group is ready for all of a move. Before, they are served where
-/// they are.
+/// Lets the queues of the oldest move leave, once their new group is ready for all of them. Before,
+/// they are served where they are.
 async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavailable> {
-    for (revision, (to, queues)) in bound {
+    if let Some((revision, (to, queues))) = bound.into_iter().next() {
         let to = node.route(to)?;
         let ask = home
             .applier()
