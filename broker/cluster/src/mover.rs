@@ -57,7 +57,7 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
             continue;
         }
         let done = async {
-            // A queue that left now would stay frozen until the earlier ones are copied.
+            // Run one move at a time, so that no queue is frozen while others are copied.
             if leaving.is_empty() {
                 let_leave(&node, &home, bound).await?;
             }

@@ -143,7 +143,7 @@ impl Route {
     pub(crate) async fn failure(&self) -> Option<Fault> {
         let group = self.replica()?;
         let fault = group.failure().await?;
-        // A replica that was stopped on purpose has left the route before.
+        // Ignore a deliberate shutdown, which removes the replica from the route first.
         Arc::ptr_eq(&self.replica()?, &group).then_some(fault)
     }
 

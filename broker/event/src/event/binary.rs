@@ -1,4 +1,4 @@
-//! The base64 form of binary data, with the processor's vector instructions.
+//! Encodes and decodes binary event data as base64, using SIMD where available.
 
 use std::sync::LazyLock;
 

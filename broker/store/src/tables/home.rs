@@ -20,7 +20,7 @@ pub(crate) struct Home {
 }
 
 impl Home {
-    /// The stored value of a page, or of a row that is in none.
+    /// Reads a page or an unpaged row.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Value>, Fault> {
         self.rows.get(key).map_err(fault("read a row"))
     }

@@ -126,7 +126,7 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     };
     match received.await {
         Ok(received) => Ok(respond(received, &rest.report)),
-        // The client must learn about its acks. Its next receive gets the error.
+        // Report the committed acks. If the error persists, the next receive returns it.
         Err(_) if rest.has_acked => Ok(respond(Received::default(), &rest.report)),
         Err(error) => Err(error.into()),
     }
