@@ -1,6 +1,6 @@
 // What the lists ask for, and what they note for the charts.
 import { call, type Schemas } from './api/client'
-import { note, PAST, recall, watch, type Sample } from './past.svelte'
+import { note, PAST, recall, requestsOf, watch, type Sample } from './past.svelte'
 
 export type Queue = Schemas['Queue']
 export type Topic = Schemas['Topic']
@@ -75,40 +75,57 @@ export async function subscriptions(signal?: AbortSignal): Promise<Found<Subscri
 
 export type Looks = Record<string, Record<string, number> | null>
 
-const recalled = new Set<string>()
+/** The most objects in a request for live values, and the most characters of their names. */
+const [WATCHED_MAX, NAMES_LENGTH_MAX] = [200, 6_000]
 
-/**
- * What objects look like now, as in `queue:orders` or `queues`, noted for the charts. At the first
- * look the broker tells what it remembers of them, too.
- */
-export async function look(objects: string[], signal?: AbortSignal): Promise<Looks> {
-  await remember(objects, '', signal)
-  const query = { watch: objects.join(',') }
-  const now = await call('get', '/v1/live', { query, signal })
-  const looks = now.objects as Looks
-  const values = Object.entries(looks).flatMap(([object, series]) =>
-    Object.entries(series ?? {}).map(([name, value]) => [`${object} ${name}`, value] as const),
+/** Splits objects into requests, each short enough for the URL limit of common proxies. */
+function batches(objects: string[], most: number): string[][] {
+  const longest = Math.max(1, ...objects.map((object) => object.length + 7))
+  const size = Math.min(most, Math.floor(NAMES_LENGTH_MAX / longest))
+  const length = Math.ceil(objects.length / size)
+  return Array.from({ length }, (_, at) => objects.slice(at * size, (at + 1) * size))
+}
+
+/** Fetches the live values of objects such as `queue:orders`, and notes some series, or all. */
+export async function sample(objects: string[], signal?: AbortSignal, series = ''): Promise<Looks> {
+  const looks: Looks = {}
+  for (const batch of batches(objects, WATCHED_MAX)) {
+    const now = await call('get', '/v1/live', { query: { watch: batch.join() }, signal })
+    Object.assign(looks, now.objects)
+  }
+  const wanted = series.split(',')
+  note(
+    Object.entries(looks).flatMap(([object, values]) =>
+      Object.entries(values ?? {})
+        .filter(([name]) => !series || wanted.includes(name))
+        .map(([name, value]) => [`${object} ${name}`, value] as const),
+    ),
   )
-  note(values)
+  return looks
+}
+
+/** As `sample`, and loads the history that charts and rates lack. */
+export async function look(objects: string[], signal?: AbortSignal, series = ''): Promise<Looks> {
+  const looks = await sample(objects, signal, series)
+  await remember(objects, series, signal)
   return looks
 }
 
 /** Most objects of which the broker tells the past in one answer. */
 const REMEMBERED_MAX = 20
 
-/**
- * Lets the charts of objects begin with what the broker remembers, once: of one series, or of all.
- * Of many objects each call asks for some more.
- */
+/** Loads the history of some series, or of all: at the first call, and again after each gap. */
 export async function remember(objects: string[], series = '', signal?: AbortSignal) {
-  const key = (object: string) => `${object} ${series}`
-  const fresh = objects.filter((object) => !recalled.has(key(object))).slice(0, REMEMBERED_MAX)
-  if (fresh.length === 0) return
-  fresh.forEach((object) => recalled.add(key(object)))
+  const due = objects.filter((object) => !requestsOf(object).has(series))
+  await Promise.all(batches(due, REMEMBERED_MAX).map((batch) => loadHistory(batch, series, signal)))
+}
+
+async function loadHistory(objects: string[], series: string, signal?: AbortSignal) {
+  objects.forEach((object) => requestsOf(object).add(series))
   const from = new Date(Date.now() - PAST).toISOString()
-  const query = { object: fresh.join(','), series, from, step: 10 }
+  const query = { object: objects.join(), series, from, step: 10 }
   const past = await call('get', '/v1/history', { query, signal }).catch((problem) => {
-    fresh.forEach((object) => recalled.delete(key(object)))
+    objects.forEach((object) => requestsOf(object).delete(series))
     throw problem
   })
   for (const [object, series] of Object.entries(past.objects)) {

@@ -21,7 +21,20 @@ const SPEED_OVER_MIN = 1_500
 
 const all = new Map<string, Sample[]>()
 const still = new Map<string, { since: number; hasMoved: boolean }>()
+/** For each object, the history requests that were made since its last gap. */
+const requested = new Map<string, Set<string>>()
 let noted = $state(0)
+
+/** The history requests that need no repeat for an object. A gap in its samples resets them. */
+export function requestsOf(object: string): Set<string> {
+  if (!requested.has(object)) requested.set(object, new Set())
+  return requested.get(object)!
+}
+
+/** Drops all samples, since another account may use the same names. */
+export function forget() {
+  for (const map of [all, still, requested]) map.clear()
+}
 
 /** Notes the present values of series. */
 export function note(values: Iterable<readonly [string, number]>, at = Date.now()) {
@@ -29,7 +42,10 @@ export function note(values: Iterable<readonly [string, number]>, at = Date.now(
     const samples = all.get(name) ?? []
     all.set(name, samples)
     const [before, last] = samples.slice(-2)
-    if (last && at - last.at > GAP) samples.push({ at: last.at + 1, value: NaN })
+    if (last && at - last.at > GAP) {
+      samples.push({ at: last.at + 1, value: NaN })
+      requested.delete(name.split(' ')[0]!)
+    }
     // A value that stands still is a line between two points, however long it stands.
     if (last && before?.value === value && last.value === value && at - last.at <= GAP) last.at = at
     else samples.push({ at, value })
@@ -38,12 +54,34 @@ export function note(values: Iterable<readonly [string, number]>, at = Date.now(
   noted += 1
 }
 
-/** Puts what the broker remembers in front of what the page has seen. */
-export function recall(name: string, samples: Sample[]) {
+/** Fills the periods without samples from the broker's history. Gaps in both remain. */
+export function recall(name: string, history: Sample[]) {
   const seen = all.get(name) ?? []
-  const first = seen[0]?.at ?? Infinity
-  all.set(name, [...samples.filter((sample) => sample.at < first), ...seen])
+  const end = seen.at(-1)?.at ?? Date.now()
+  const missing = history.filter(({ at }) => at < end && Number.isNaN(valueAt(seen, at) ?? NaN))
+  // One sample per time: a point that was empty in an earlier history may have a value now.
+  const byTime = new Map([...seen, ...missing].map((sample) => [sample.at, sample]))
+  const merged = [...byTime.values()].sort((one, other) => one.at - other.at)
+  // Values this close are joined, as in `note`: the newest point of a history may still be empty.
+  const isBridged = (index: number) => {
+    const before = merged.slice(0, index).findLast(isKnown)
+    const after = merged.slice(index).find(isKnown)
+    return before && after && after.at - before.at <= GAP
+  }
+  all.set(
+    name,
+    merged.filter((sample, index) => isKnown(sample) || !isBridged(index)),
+  )
   noted += 1
+}
+
+const isKnown = (sample: Sample) => !Number.isNaN(sample.value)
+
+/** The last value of a series, unless it is much older than that of the series `reference`. */
+export function latest(name: string, reference = name): number | undefined {
+  void noted
+  const [last, newest] = [name, reference].map((one) => all.get(one)?.at(-1))
+  return last && newest && newest.at - last.at <= GAP ? last.value : undefined
 }
 
 /** Notes whether something moves. */
@@ -74,24 +112,30 @@ function valueAt(samples: Sample[], at: number): number | undefined {
 }
 
 /** How fast a series changed before a time, a second. */
-function speedAt(samples: Sample[], at: number): number | undefined {
+function speedAt(samples: Sample[], at: number, over = SPEED_OVER): number | undefined {
   const value = valueAt(samples, at)
   // A time of which nothing is known does not hide what came behind it.
   const gap = samples.findLastIndex((one) => one.at <= at && Number.isNaN(one.value))
-  const from = Math.max(at - SPEED_OVER, samples[gap + 1]?.at ?? at)
+  const from = Math.max(at - over, samples[gap + 1]?.at ?? at)
   const since = valueAt(samples, from)
   if (value === undefined || since === undefined || at - from < SPEED_OVER_MIN) return undefined
   return (value - since) / ((at - from) / 1_000)
 }
 
-/** How fast a series changes now, a second. */
-export function speed(name: string): number | undefined {
+/** The change of a series per second, averaged over the last `over` milliseconds. */
+export function speed(name: string, over = SPEED_OVER): number | undefined {
   void noted
   const samples = all.get(name) ?? []
   const last = samples.at(-1)
   if (!last || Date.now() - last.at > GAP) return undefined
-  const change = speedAt(samples, last.at)
+  const change = speedAt(samples, last.at, over)
   return change !== undefined && Number.isNaN(change) ? undefined : change
+}
+
+/** The rate of a total over the last minute, which is steady even if events are rare. */
+export function minuteRate(name: string): number | undefined {
+  const rate = speed(name, 60_000)
+  return rate && Math.max(0, rate)
 }
 
 /**

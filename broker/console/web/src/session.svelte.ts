@@ -1,4 +1,5 @@
 // Who looks, and what the whole page shares.
+import { forget } from './past.svelte'
 
 const KEY = 'millrace.session'
 const ACCOUNT = 'millrace.account'
@@ -39,6 +40,7 @@ class Session {
 
   /** Works in another account from now on. */
   enter(account: string) {
+    forget()
     this.account = account
     if (account) sessionStorage.setItem(ACCOUNT, account)
     else sessionStorage.removeItem(ACCOUNT)

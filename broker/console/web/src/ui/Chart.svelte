@@ -5,6 +5,8 @@
     name: string
     points: Sample[]
     color: string
+    /** Drawn only if it leaves zero, so that a healthy chart has no red line. */
+    isFailure?: boolean
   }
 </script>
 
@@ -47,6 +49,8 @@
     pointer === undefined ? undefined : end - (width - pointer) * (span / (width - LEFT)),
   )
 
+  const isQuiet = (line: Line) => line.isFailure && !line.points.some((one) => one.value > 0)
+
   /** The next round number that the axis can end at. */
   function round(value: number): number {
     const size = 10 ** Math.floor(Math.log10(value))
@@ -83,7 +87,7 @@
     {#each lines as line, index (line.name)}
       {@const point = looked ? nearest(known[index]!, looked) : known[index]!.at(-1)}
       <span class="row">
-        <i style:background={line.color}></i>
+        <i class:dashed={index === 1} style:color={isQuiet(line) ? 'var(--edge)' : line.color}></i>
         <span class="muted">{line.name}</span>
         <b class="number">{point ? write(point.value) : '–'}</b>
       </span>
@@ -116,8 +120,12 @@
         </text>
       {/each}
       <text x={width} y={height - 4} text-anchor="end">{language.text.now}</text>
-      {#each lines as line (line.name)}
-        <path d={path(line.points)} style:stroke={line.color} />
+      {#each lines as line, index (line.name)}
+        {#if !isQuiet(line)}<path
+            d={path(line.points)}
+            class:dashed={index === 1}
+            style:stroke={line.color}
+          />{/if}
       {/each}
       {#if looked}
         <line class="pointer" x1={pointer} x2={pointer} y1={TOP} y2={floor} />
@@ -133,9 +141,13 @@
   }
 
   i {
-    width: 8px;
-    height: 8px;
-    border-radius: 2px;
+    width: 14px;
+    border-top: 2px solid;
+  }
+
+  .dashed {
+    border-top-style: dashed;
+    stroke-dasharray: 5 3;
   }
 
   b {

@@ -7,6 +7,7 @@
     /** Whether the chart shows how fast a total grows. */
     isSpeed?: boolean
     color: string
+    isFailure?: boolean
   }
 </script>
 
@@ -51,8 +52,7 @@
   const span = $derived(isMoving() ? reach(10, ...names) : range.span)
   const drawn = $derived(
     lines.map((line, at) => ({
-      name: line.name,
-      color: line.color,
+      ...line,
       points: isMoving() ? curve(names[at]!, span, 150, line.isSpeed) : remembered(past.data, line),
     })),
   )
