@@ -7,32 +7,38 @@ export interface Field {
   /** Where it is in the configuration, as in `push.url`. */
   path: string
   kind: Kind
+  /** What the broker uses if the field is empty. */
+  unset: number | 'none' | 'never' | 'unlimited'
 }
 
 export type Config = Record<string, unknown>
 
-const field = (path: string, kind: Kind): Field => ({ path, kind })
+const field = (path: string, kind: Kind, unset: Field['unset'] = 'none'): Field => ({
+  path,
+  kind,
+  unset,
+})
 
 export const QUEUE = {
   delivery: [
-    field('visibility_seconds', 'seconds'),
-    field('wait_seconds', 'seconds'),
-    field('delay_seconds', 'seconds'),
+    field('visibility_seconds', 'seconds', 30),
+    field('wait_seconds', 'seconds', 0),
+    field('delay_seconds', 'seconds', 0),
     field('retry_seconds', 'list'),
-    field('max_received_per_second', 'number'),
+    field('max_received_per_second', 'number', 'unlimited'),
   ],
   keeping: [
-    field('retention_seconds', 'seconds'),
-    field('ttl_seconds', 'seconds'),
-    field('rewind_seconds', 'seconds'),
-    field('idle_seconds', 'seconds'),
+    field('retention_seconds', 'seconds', 345_600),
+    field('ttl_seconds', 'seconds', 'unlimited'),
+    field('rewind_seconds', 'seconds', 0),
+    field('idle_seconds', 'seconds', 'never'),
   ],
   limits: [
-    field('max_entries', 'number'),
-    field('max_bytes', 'bytes'),
+    field('max_entries', 'number', 'unlimited'),
+    field('max_bytes', 'bytes', 'unlimited'),
     field('overflow', ['refuse', 'drop_oldest']),
-    field('max_sent_per_second', 'number'),
-    field('partitions', 'number'),
+    field('max_sent_per_second', 'number', 'unlimited'),
+    field('partitions', 'number', 1),
     field('max_partitions', 'number'),
   ],
   letters: [
@@ -43,7 +49,7 @@ export const QUEUE = {
   push: [
     field('push.url', 'text'),
     field('push.format', ['binary', 'structured', 'batch', 'sns']),
-    field('push.max_in_flight', 'number'),
+    field('push.max_in_flight', 'number', 10),
     field('push.paused', 'flag'),
     field('push.headers', 'json'),
     field('push.ca', 'lines'),
@@ -51,11 +57,14 @@ export const QUEUE = {
 } satisfies Record<string, Field[]>
 
 export const TOPIC = {
-  keeping: [field('retention_seconds', 'seconds'), field('retention_bytes', 'bytes')],
+  keeping: [
+    field('retention_seconds', 'seconds', 86_400),
+    field('retention_bytes', 'bytes', 2 ** 30),
+  ],
   limits: [
-    field('max_message_bytes', 'bytes'),
-    field('max_published_per_second', 'number'),
-    field('deduplication_seconds', 'seconds'),
+    field('max_message_bytes', 'bytes', 2 ** 20),
+    field('max_published_per_second', 'number', 'unlimited'),
+    field('deduplication_seconds', 'seconds', 300),
     field('key_required', 'flag'),
   ],
   schema: [
@@ -82,7 +91,10 @@ const ADDED = [
 
 /** The configuration in an answer, free to be changed. */
 export function configOf(thing: object): Config {
-  const own = Object.entries(thing).filter(([key, value]) => !ADDED.includes(key) && value !== null)
+  // A null retention means no limit, whereas a missing one means the default.
+  const own = Object.entries(thing).filter(
+    ([key, value]) => !ADDED.includes(key) && (value !== null || key === 'retention_seconds'),
+  )
   return structuredClone(Object.fromEntries(own))
 }
 

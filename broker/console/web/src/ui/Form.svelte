@@ -70,6 +70,11 @@
     }
   }
 
+  function placeholder({ unset }: Spec, value: unknown): string {
+    if (value === null) return text.unset.unlimited
+    return typeof unset === 'number' ? String(unset) : text.unset[unset]
+  }
+
   function hint({ kind }: Spec, value: unknown): string {
     if (typeof value !== 'number') return ''
     if (kind === 'seconds' && value >= 60) return `= ${duration(value)}`
@@ -159,10 +164,12 @@
                     min="0"
                     autocomplete="off"
                     spellcheck="false"
-                    placeholder={text.none}
+                    placeholder={placeholder(spec, value)}
                     oninput={(event) => typed(spec, event.currentTarget.value)}
                   />
-                  <span class="small muted">{hint(spec, value)}</span>
+                  <span class="small muted">
+                    {hint(spec, value === undefined ? spec.unset : value)}
+                  </span>
                 </span>
               {/if}
             </Field>

@@ -1,6 +1,6 @@
 export const settings = {
   whole: 'Empty fields use their defaults.',
-  none: 'default',
+  unset: { none: 'none', never: 'never', unlimited: 'no limit' },
   asJson: 'Edit as JSON',
   asFields: 'Edit as form',
   unsaved: 'Unsaved changes',

@@ -1,6 +1,6 @@
 export const settings = {
   whole: '留空则使用默认值。',
-  none: '默认',
+  unset: { none: '无', never: '永不', unlimited: '不限' },
   asJson: '以 JSON 编辑',
   asFields: '返回表单',
   unsaved: '尚未保存',
