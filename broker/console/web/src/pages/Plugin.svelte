@@ -11,6 +11,7 @@
   import State from '../ui/State.svelte'
   import Tabs from '../ui/Tabs.svelte'
   import Title from '../ui/Title.svelte'
+  import Activity from './plugin/Activity.svelte'
   import { targets } from './plugin/catalog'
   import Deployments from './plugin/Deployments.svelte'
   import Log from './plugin/Log.svelte'
@@ -110,6 +111,7 @@
       {:else if tab === 'log'}
         <Log plugin={name} version={version.version} />
       {:else if own}
+        {#if own.length > 0}<Activity {name} targets={own} />{/if}
         <Deployments
           targets={own}
           isStale={feeds.isStale}

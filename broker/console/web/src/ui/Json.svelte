@@ -2,12 +2,13 @@
   // JSON with quiet colours. Every part is a text node, so that nothing in an event is run.
   import { indented } from '../api/client'
 
-  let { value }: { value: unknown } = $props()
+  // `source` is shown as typed, and need not be valid.
+  let { value, source }: { value?: unknown; source?: string } = $props()
 
   /** Longer texts are shown without colours. */
   const COLOURED_MAX = 60_000
 
-  const text = $derived(value === undefined ? '' : indented(value))
+  const text = $derived(source ?? (value === undefined ? '' : indented(value)))
   const parts = $derived(
     text.length > COLOURED_MAX
       ? [{ text, kind: '' }]

@@ -5,9 +5,11 @@
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
+  import { Preview } from '../../preview.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
   import { configOf } from '../../settings'
   import Field from '../../ui/Field.svelte'
+  import Refusal from '../../ui/Refusal.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
 
   let { alarm, onclose }: { alarm?: Schemas['Alarm']; onclose: () => void } = $props()
@@ -31,7 +33,7 @@
   let severity = $state(before?.severity ?? 'warning')
   let notify = $state(before?.notify ?? [])
   let note = $state(before?.note ?? '')
-  let tried = $state('')
+  const trial = new Preview<string>(body)
 
   // Nodes are the broker's, which is a thing of the default account.
   const me = live((signal) => call('get', '/v1/me', { signal }), ONCE)
@@ -55,9 +57,9 @@
     call('put', '/v1/alarms/{alarm}', { path: { alarm: name }, body: body(), headers })
 
   async function check() {
-    await deed.run(async () => {
+    await trial.run(async () => {
       const found = await call('post', '/v1/alarms/check', { body: body(), isQuestion: true })
-      tried = text.tried(found.would_fire.length, found.objects)
+      return text.tried(found.would_fire.length, found.objects)
     })
   }
 
@@ -120,10 +122,11 @@
   <Field label={text.note}>
     <input bind:value={note} autocomplete="off" />
   </Field>
+  {#if trial.problem}<Refusal problem={trial.problem} />{/if}
   {#snippet actions()}
     <span class="row">
       <button type="button" class="button small" onclick={check}>{text.try}</button>
-      <span class="small muted" role="status">{tried}</span>
+      <span class="small muted" role="status">{trial.value}</span>
     </span>
   {/snippet}
 </ResourceDialog>

@@ -3,7 +3,9 @@
   import { call, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
+  import { Preview } from '../../preview.svelte'
   import Field from '../../ui/Field.svelte'
+  import Refusal from '../../ui/Refusal.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
 
   let { notifier, onclose }: { notifier?: Schemas['Notifier']; onclose: () => void } = $props()
@@ -21,7 +23,7 @@
     before?.webhook?.url ?? before?.email?.to.join(', ') ?? before?.topic ?? before?.queue ?? '',
   )
   let secret = $state('')
-  let tried = $state('')
+  const trial = new Preview<string>(() => [name, body()])
 
   const isKept = $derived(kind === 'slack' && before?.slack !== undefined)
   const labels = $derived({
@@ -54,14 +56,12 @@
   }
 
   async function test() {
-    tried = text.trying
-    const isDone = await deed.run(async () => {
+    await trial.run(async () => {
       await put()
       const path = { notifier: name }
       const found = await call('post', '/v1/notifiers/{notifier}/test', { path, patience: 30_000 })
-      tried = found.told ? text.heard : (found.reason ?? '')
+      return found.told ? text.heard : (found.reason ?? '')
     })
-    if (!isDone) tried = ''
   }
 
   const remove = () => call('delete', '/v1/notifiers/{notifier}', { path: { notifier: name } })
@@ -75,7 +75,7 @@
   {put}
   removal={{ title: language.text.actions.remove, run: remove }}
   {deed}
-  isReady={place !== '' || isKept}
+  isReady={(place !== '' || isKept) && !trial.isBusy}
   {onclose}
 >
   <div class="pair">
@@ -96,12 +96,13 @@
       <input bind:value={secret} autocomplete="off" spellcheck="false" placeholder="whsec_…" />
     </Field>
   {/if}
+  {#if trial.problem}<Refusal problem={trial.problem} />{/if}
   {#snippet actions()}
     <span class="row">
       <button type="button" class="button small" disabled={!name || deed.isBusy} onclick={test}>
         {text.test}
       </button>
-      <span class="small muted" role="status">{tried}</span>
+      <span class="small muted" role="status">{trial.isBusy ? text.trying : trial.value}</span>
     </span>
   {/snippet}
 </ResourceDialog>

@@ -7,6 +7,7 @@
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { label, routes, stageOf, type Draft, type Target } from '../../pipeline'
+  import { Preview } from '../../preview.svelte'
   import { told } from '../../told.svelte'
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
@@ -30,15 +31,14 @@
   const text = $derived(language.text.plugins)
   const { base, path } = $derived(routes(target))
   const deed = new Deed()
-  const test = new Deed()
+  const test = new Preview<Schemas['BacktestReport']>(() => drafts)
 
   // svelte-ignore state_referenced_locally
   let drafts = $state(proposed)
-  let share = $state<number | 'guarded'>(100)
+  let share = $state<number | 'guarded'>(10)
   let oldState = $state<Schemas['OldState']>('keep')
   let reason = $state('')
   let accepted = $state<string[]>([])
-  let compared = $state.raw<{ of: string; report: Schemas['BacktestReport'] }>()
   let isOpen = true
   onDestroy(() => (isOpen = false))
 
@@ -47,14 +47,12 @@
   const remembers = $derived(!!rights.data?.stateful)
   const rollout = $derived(remembers && oldState !== 'keep' ? 100 : share)
   const part = $derived(rollout === 'guarded' ? 100 : rollout)
+  const mode = $derived(part === 100 ? 'switch' : part ? 'canary' : 'shadow')
   const isGood = $derived(drafts.every(isValid))
-  // A report belongs to the version that it was made for.
-  const report = $derived(compared?.of === JSON.stringify(drafts) ? compared.report : undefined)
+  const report = $derived(test.value)
 
   async function backtest() {
-    compared = undefined
-    const of = JSON.stringify(drafts)
-    await test.run(async () => {
+    await test.run(async (show) => {
       const address = `${base}/backtests` as const
       const body = { plugins: drafts.map(stageOf) }
       let task = await call('post', address, { path, body, isQuestion: true, patience: COMPILING })
@@ -62,21 +60,21 @@
       while (task.state === 'running' && isOpen) {
         await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY))
         task = await call('get', `${address}/{sequence}`, one)
-        compared = task.report && { of, report: task.report }
+        show(task.report)
       }
       if (task.state === 'running') {
         await call('delete', `${address}/{sequence}`, { ...one, isQuestion: true })
       }
       const { obstacle } = task
       if (obstacle) throw new Problem(422, obstacle.code, obstacle.detail)
-      compared = task.report && { of, report: task.report }
+      return task.report
     })
   }
 
   async function deploy() {
     const body = {
       plugins: drafts.map(stageOf),
-      mode: part === 100 ? ('switch' as const) : part ? ('canary' as const) : ('shadow' as const),
+      mode,
       share_percent: part % 100 || undefined,
       guard: rollout === 'guarded' ? {} : undefined,
       reason: reason || undefined,
@@ -138,6 +136,9 @@
     {#if report}
       <Report {report} topic={target.topic} />
       {#if !target.subscription}<p class="muted small">{text.admittedOnly}</p>{/if}
+    {:else if test.isOutdated}<p class="warn small" role="status">
+        {language.text.state.inputChanged}
+      </p>
     {:else if test.problem}
       <Refusal problem={test.problem} />
     {:else}
@@ -150,7 +151,7 @@
   {#if !remembers || oldState === 'keep'}
     <fieldset>
       <legend class="small">{text.howFast}</legend>
-      {#each [100, 'guarded', 0, 1, 10, 50] as const as some (some)}
+      {#each [0, 1, 10, 50, 'guarded', 100] as const as some (some)}
         <label class="row">
           <input type="radio" bind:group={share} value={some} />
           {some === 100
@@ -162,6 +163,9 @@
                 : text.beside}
         </label>
       {/each}
+      <p class="small {share === 100 ? 'warn' : 'muted'}">
+        {text.rollouts[share === 'guarded' ? share : mode]}
+      </p>
     </fieldset>
   {/if}
   <Field label={text.reason}>
@@ -190,6 +194,10 @@
     margin: 0;
     padding: 0;
     border: 0;
+  }
+
+  fieldset p {
+    flex-basis: 100%;
   }
 
   legend {

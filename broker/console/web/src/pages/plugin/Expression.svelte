@@ -107,7 +107,10 @@
   {:else if !preview.data}
     <p class="muted">{text.compiling}</p>
   {:else}
-    <ul class:muted={preview.data.asked !== input}>
+    {@const isOutdated = preview.data.asked !== input}
+    {#if isOutdated}<p class="muted updating">{text.updating}</p>{/if}
+    <!-- Outdated rows keep their space, so that the form does not jump while typing. -->
+    <ul style:visibility={isOutdated ? 'hidden' : undefined}>
       {#each preview.data.rows as { event, result }, at (at)}
         <li>
           <Excerpt {event} />
@@ -143,7 +146,13 @@
 </div>
 
 <style>
+  .updating {
+    position: absolute;
+    top: 6px;
+  }
+
   .preview {
+    position: relative;
     overflow-wrap: anywhere;
   }
 

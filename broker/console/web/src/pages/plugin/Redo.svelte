@@ -8,6 +8,7 @@
   import { language, whole } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { routes, stageOf, type Draft, type Target } from '../../pipeline'
+  import { Preview } from '../../preview.svelte'
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
@@ -31,7 +32,7 @@
   const text = $derived(language.text.plugins)
   const { path } = $derived(routes(target))
   const deed = new Deed()
-  const test = new Deed()
+  const test = new Preview<Schemas['RedoTask']>(() => [drafts, from, to])
   const end = new Deed()
 
   // svelte-ignore state_referenced_locally
@@ -39,10 +40,12 @@
   let accepted = $state<string[]>([])
   let from = $state<number>()
   let to = $state<number>()
-  let task = $state.raw<Schemas['RedoTask']>()
+  let latest = $state.raw<Schemas['RedoTask']>()
   let isOpen = true
 
-  const isRunning = $derived(task?.state === 'running')
+  // A real redo is a record of what happened, so it stays when the form changes.
+  const task = $derived(latest?.dry_run ? test.value : latest)
+  const isRunning = $derived(latest?.state === 'running')
   const rights = live((signal) => permissions(target, drafts, signal), ONCE)
   const added = $derived(rights.data?.added ?? [])
   const isReady = $derived(!!from && !isRunning && drafts.every(isValid))
@@ -52,14 +55,16 @@
   })
 
   /** Begins a redo and looks at it until its end. The broker goes on when the page is closed. */
-  async function redo(dry_run: boolean) {
+  async function redo(dry_run: boolean, show?: (task: Schemas['RedoTask']) => void) {
     const version = { plugins: drafts.map(stageOf), accept: added }
     const body = { from: { sequence: from }, to: to ?? undefined, ...version, dry_run }
-    task = await call('post', address, { path, body, isQuestion: dry_run, patience: COMPILING })
-    while (isOpen && task.state === 'running') {
+    latest = await call('post', address, { path, body, isQuestion: dry_run, patience: COMPILING })
+    while (isOpen && latest.state === 'running') {
+      show?.(latest)
       await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY))
-      task = await call('get', address, { path })
+      latest = await call('get', address, { path })
     }
+    return latest
   }
 </script>
 
@@ -88,7 +93,7 @@
       type="button"
       class="button small"
       disabled={!isReady}
-      onclick={() => test.run(() => redo(true))}
+      onclick={() => test.run((show) => redo(true, show))}
     >
       {text.backtest}
     </button>
@@ -104,7 +109,10 @@
   </div>
   {#if test.problem}<Refusal problem={test.problem} />{/if}
   {#if end.problem}<Refusal problem={end.problem} />{/if}
-  {#if task}
+  {#if latest?.dry_run && test.isOutdated}<p class="warn small" role="status">
+      {language.text.state.inputChanged}
+    </p>
+  {:else if task}
     <p role="status">
       {task.dry_run ? text.wouldChange : text.hasChanged}
       <b class="number">{whole(task.changed)}</b> / {whole(task.processed)}

@@ -12,6 +12,7 @@
   import { live, ONCE } from '../../live.svelte'
   import Field from '../../ui/Field.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import JsonInput from '../../ui/JsonInput.svelte'
   import { plugins } from './catalog'
   import Expression from './Expression.svelte'
 
@@ -88,7 +89,7 @@
         label={language.text.topics.pluginConfig}
         help={isValid(draft) ? '' : language.text.settings.broken}
       >
-        <textarea bind:value={draft.text} rows="5" spellcheck="false" placeholder={'{}'}></textarea>
+        <JsonInput bind:value={draft.text} />
       </Field>
     {/if}
   </div>

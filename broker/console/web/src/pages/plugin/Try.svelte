@@ -1,13 +1,14 @@
 <script lang="ts">
   // Runs a version on an event by hand. Nothing is delivered.
   import { call, RawJson, type Schemas } from '../../api/client'
-  import { Deed } from '../../deed.svelte'
   import { destinations as placesOf } from '../../figures'
   import { language, whole } from '../../language.svelte'
   import type { Target } from '../../pipeline'
+  import { Preview } from '../../preview.svelte'
   import Compose, { event, isJson, newDraft } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import Json from '../../ui/Json.svelte'
+  import JsonInput from '../../ui/JsonInput.svelte'
   import Refusal from '../../ui/Refusal.svelte'
   import { COMPILING } from './catalog'
 
@@ -21,7 +22,7 @@
   let { plugin, version, user }: Props = $props()
 
   const text = $derived(language.text.plugins)
-  const deed = new Deed()
+  const trial = new Preview<Schemas['TrialResult']>(() => [draft, config, destinations])
   let draft = $state(newDraft())
   // svelte-ignore state_referenced_locally
   let config = $state(
@@ -34,18 +35,17 @@
   // svelte-ignore state_referenced_locally
   const known = version.destinations.map((one) => one.name)
   let destinations = $state([...new Set([...known, ...named])].join(', '))
-  let result = $state.raw<Schemas['TrialResult']>()
+  const result = $derived(trial.value)
 
   async function run(submitted: SubmitEvent) {
     submitted.preventDefault()
-    result = undefined
     const body = {
       config: JSON.parse(config),
       destinations: destinations.split(/[\s,]+/).filter(Boolean),
       cases: [{ event: new RawJson(event(draft)) }],
     }
     const path = { plugin, version: version.version }
-    await deed.run(async () => {
+    await trial.run(async () => {
       const told = await call('post', '/v1/plugins/{plugin}/versions/{version}/try', {
         path,
         body,
@@ -53,7 +53,7 @@
         isExact: true,
         patience: COMPILING,
       })
-      result = told.results[0]
+      return told.results[0]
     })
   }
 </script>
@@ -65,7 +65,7 @@
       label={language.text.topics.pluginConfig}
       help={isJson(config) ? '' : language.text.settings.broken}
     >
-      <textarea bind:value={config} rows="5" spellcheck="false"></textarea>
+      <JsonInput bind:value={config} />
     </Field>
     {#if version.world !== 'filter'}
       <Field label={text.destinations}>
@@ -73,13 +73,13 @@
       </Field>
     {/if}
     <div>
-      <button class="button main" disabled={deed.isBusy || !isJson(config)}>{text.run}</button>
+      <button class="button main" disabled={trial.isBusy || !isJson(config)}>{text.run}</button>
     </div>
   </section>
   <section class="panel" aria-live="polite">
     <h2>{text.answer}</h2>
-    {#if deed.problem}
-      <Refusal problem={deed.problem} />
+    {#if trial.problem}
+      <Refusal problem={trial.problem} />
     {:else if result}
       <Json value={result.answer} />
       {#if result.alone}
@@ -88,7 +88,7 @@
       {/if}
       <p class="small muted">{language.text.verdicts.fuel(whole(result.fuel))}</p>
     {:else}
-      <p class="muted">{text.tryWhat}</p>
+      <p class="muted">{trial.isOutdated ? language.text.state.inputChanged : text.tryWhat}</p>
     {/if}
   </section>
 </form>

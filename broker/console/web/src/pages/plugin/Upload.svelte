@@ -66,6 +66,7 @@
   <Field label={text.file} help={file ? bytes(file.size) : text.fileHelp}>
     <input
       type="file"
+      disabled={look.isBusy}
       accept=".wasm,application/wasm"
       onchange={(event) => choose(event.currentTarget.files?.[0])}
     />

@@ -33,6 +33,8 @@ export const nav = {
 }
 
 export const state = {
+  inputChanged: 'The input has changed. Run it again to see the result.',
+  offline: 'Offline',
   loading: 'Loading',
   stale: (age: string) => `This data is ${age} old. Refreshing it failed:`,
   silent: 'The broker is not responding',

@@ -33,6 +33,8 @@ export const nav = {
 }
 
 export const state = {
+  inputChanged: '输入已更改，请重新运行以查看结果。',
+  offline: '已断开',
   loading: '加载中',
   stale: (age: string) => `以下数据是 ${age}前的。服务器拒绝了新的请求：`,
   silent: '服务器没有响应',
