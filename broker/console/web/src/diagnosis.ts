@@ -2,7 +2,7 @@
 import type { Schemas } from './api/client'
 import type { Queue } from './figures'
 import { size } from './figures'
-import { rest, speed } from './past.svelte'
+import { latest, rest, speed } from './past.svelte'
 
 export type Severity = Schemas['Severity']
 export type Cause = Schemas['Cause']
@@ -21,6 +21,13 @@ const BEHIND_MIN = 10
 /** Slower changes are not worth a word, in messages a second. */
 const GROWTH_MIN = 0.5
 
+/** Whether the counters alone cannot show that a queue is healthy. */
+export const isSuspect = ({ push, counters }: Queue) =>
+  !!push || (counters?.oldest_ready_age_seconds ?? 0) >= WAITED_MIN
+
+const reported = ({ name }: Queue, series: string) =>
+  latest(`queue:${name} ${series}`, `queue:${name} ready`)
+
 /** The worst that is to be said of a queue. `sources` are the queues whose dead letters come here. */
 export function diagnose(queue: Queue, sources: string[] = []): Finding {
   const { counters, push } = queue
@@ -28,7 +35,11 @@ export function diagnose(queue: Queue, sources: string[] = []): Finding {
   const age = counters?.oldest_ready_age_seconds ?? 0
   const messages = counters?.ready ?? 0
   const ratio = fill(queue)
-  const isStill = Date.now() - rest(queue.name).since >= STILL_MIN
+  const unattended = reported(queue, 'unattended_seconds')
+  const isStill =
+    unattended === undefined
+      ? Date.now() - rest(queue.name).since >= STILL_MIN
+      : unattended >= WAITED_MIN
   const isWaiting = counters?.leased === 0 && age >= WAITED_MIN && isStill
   const find = (code: Cause, severity: Severity, evidence: Evidence): Finding => ({
     code,
@@ -36,6 +47,9 @@ export function diagnose(queue: Queue, sources: string[] = []): Finding {
     evidence,
   })
 
+  if (push && !push.paused && reported(queue, 'push_fails')) {
+    return find('push_fails', 'bad', { messages: size(queue) })
+  }
   if (ratio >= 0.98 && queue.overflow === 'drop_oldest')
     return find('drops_oldest', 'warn', { ratio })
   if (ratio >= 0.98) return find('full', 'bad', { ratio })

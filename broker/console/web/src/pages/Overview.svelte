@@ -3,11 +3,13 @@
   import { letterSources } from '../diagnosis'
   import { isExample } from '../example'
   import { firing } from '../firing.svelte'
-  import { look, queues, subscriptions, topics, type Queue } from '../figures'
+  import { look, topics, type Queue } from '../figures'
+  import { checkedQueues, checkedSubscriptions } from '../health'
   import { duration, language, pace, short } from '../language.svelte'
-  import { live, SELDOM } from '../live.svelte'
+  import { live, ONCE, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
   import { link } from '../route.svelte'
+  import { DEFAULT_ACCOUNT, session } from '../session.svelte'
   import Example from '../ui/Example.svelte'
   import Figure from '../ui/Figure.svelte'
   import History from '../ui/History.svelte'
@@ -18,11 +20,25 @@
   import Nodes from './overview/Nodes.svelte'
 
   const text = $derived(language.text.overview)
-  const allQueues = live(queues)
+  const allQueues = live(checkedQueues)
   const allTopics = live(topics)
-  const allSubscriptions = live(subscriptions, SELDOM)
+  const allSubscriptions = live(checkedSubscriptions, SELDOM)
   const all = live((signal) => look(['queues', 'topics'], signal))
   const cluster = live((signal) => call('get', '/v1/cluster', { signal }), 5_000)
+
+  // For an operator in the default account, the broker's sums include all other accounts.
+  const isOperator = $derived(!!cluster.data && ['', DEFAULT_ACCOUNT].includes(session.account))
+  const isShared = live(async (signal) => {
+    if (!isOperator) return false
+    const { items } = await call('get', '/v1/accounts', { query: { limit: 2 }, signal })
+    return items.some((one) => one.name !== DEFAULT_ACCOUNT)
+  }, ONCE)
+  const scope = $derived(isShared.data ? text.allAccounts : '')
+  // Without a leader the lists may hang, and the outage must be shown at once.
+  const isLeaderless = $derived(!!cluster.data?.groups.some((group) => group.leader == null))
+  const isLoaded = $derived(
+    firing.isLoaded && [allQueues, allSubscriptions].every((one) => one.data ?? one.problem),
+  )
 
   const counted = $derived(allQueues.data?.items.filter((queue) => queue.counters) ?? [])
   const sources = $derived(letterSources(allQueues.data?.items ?? []))
@@ -59,6 +75,7 @@
   <div class="panel figures">
     <Figure
       name={text.published}
+      note={scope}
       value={known(speed('topics published'))}
       unit={language.text.perSecond}
       series="topics published"
@@ -66,6 +83,7 @@
     />
     <Figure
       name={text.consumed}
+      note={scope}
       value={known(speed('queues acked'))}
       unit={language.text.perSecond}
       series="queues acked"
@@ -73,6 +91,7 @@
     />
     <Figure
       name={text.waiting}
+      note={scope}
       value={all.data?.queues ? short(all.data.queues.ready ?? 0) : undefined}
       series="queues ready"
       href={link(['queues'])}
@@ -98,15 +117,16 @@
   <div class="columns">
     <div class="stack">
       <Attention
-        queues={counted}
+        queues={allQueues.data?.items ?? []}
         {sources}
         subscriptions={allSubscriptions.data?.items ?? []}
         cluster={cluster.data}
         alarms={firing.items}
-        isKnown={allQueues.data !== undefined}
+        isLoaded={isLoaded || isLeaderless}
+        isKnown={!allQueues.problem && !!(cluster.data ?? cluster.problem)}
       />
       <History
-        title={text.flow}
+        title={scope ? `${text.flow} · ${scope}` : text.flow}
         height={180}
         write={pace}
         lines={[
@@ -122,7 +142,7 @@
             object: 'queues',
             series: 'acked',
             isSpeed: true,
-            color: 'var(--muted)',
+            color: 'var(--second)',
           },
         ]}
       />

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { call } from '../api/client'
-  import { letterSources } from '../diagnosis'
-  import { look, noteQueues, SHOWN_MAX, subscriptions } from '../figures'
+  import { diagnose, letterSources, type Finding } from '../diagnosis'
+  import { look, noteQueues, SHOWN_MAX, subscriptions, type Queue } from '../figures'
   import { bytes, duration, language, pace, short, signed } from '../language.svelte'
   import { live, OFTEN, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
@@ -43,6 +43,13 @@
   live((signal) => look([object], signal))
   const sources = $derived(others.data?.get(name) ?? [])
   const change = $derived(speed(`queue:${name} ready`))
+
+  /** The broker's findings. It can miss a failing endpoint while requests are being retried. */
+  function withPush(queue: Queue, found: Finding[]): Finding[] {
+    const own = diagnose(queue, sources)
+    if (own.code !== 'push_fails' || found.some((one) => one.code === own.code)) return found
+    return [own, ...found.filter((one) => one.severity !== 'good')]
+  }
 </script>
 
 <State of={shown} height={500}>
@@ -59,7 +66,7 @@
 
     {#if sources.length}<Redrives {queue} />{/if}
     <State of={findings} height={46}>
-      {#snippet children(found)}<Diagnosis {queue} findings={found} />{/snippet}
+      {#snippet children(found)}<Diagnosis {queue} findings={withPush(queue, found)} />{/snippet}
     </State>
 
     <Tabs
@@ -102,18 +109,20 @@
         <div class="charts">
           <History
             title={text.inside}
+            height={88}
             lines={[
               { name: text.ready, object, series: 'ready', color: 'var(--accent)' },
-              { name: text.leased, object, series: 'leased', color: 'var(--muted)' },
+              { name: text.leased, object, series: 'leased', color: 'var(--second)' },
             ]}
           />
           <History
             title={text.passing}
+            height={88}
             isFollowing
             write={pace}
             lines={[
               { name: text.comes, object, series: 'in', isSpeed: true, color: 'var(--accent)' },
-              { name: text.acked, object, series: 'acked', isSpeed: true, color: 'var(--muted)' },
+              { name: text.acked, object, series: 'acked', isSpeed: true, color: 'var(--second)' },
             ]}
           />
         </div>
@@ -128,18 +137,24 @@
     display: grid;
     grid-template-columns: repeat(5, minmax(0, 1fr));
     overflow: hidden;
-    margin-bottom: var(--gap);
+    margin-bottom: 12px;
   }
 
   .figures > :global(*) {
     box-shadow: -1px -1px 0 var(--line);
   }
 
+  .panel.figures > :global(.figure) {
+    grid-template-rows: auto auto 18px;
+    gap: 0;
+    padding-block: 8px;
+  }
+
   .charts {
     display: grid;
     grid-template-columns: repeat(auto-fit, minmax(min(340px, 100%), 1fr));
-    gap: var(--gap);
-    margin-bottom: var(--gap);
+    gap: 12px;
+    margin-bottom: 16px;
   }
 
   @media (max-width: 800px) {

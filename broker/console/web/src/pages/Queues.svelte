@@ -1,7 +1,8 @@
 <script lang="ts">
-  import { diagnose, letterSources } from '../diagnosis'
-  import { queues, remember, type Queue } from '../figures'
-  import { bytes, duration, language, short, signed, whole } from '../language.svelte'
+  import { letterSources } from '../diagnosis'
+  import { look, type Queue } from '../figures'
+  import { checkedQueues, queueTrouble } from '../health'
+  import { bytes, duration, language, pace, short, signed, whole } from '../language.svelte'
   import { live } from '../live.svelte'
   import { curve, reach, speed } from '../past.svelte'
   import { link, router } from '../route.svelte'
@@ -21,7 +22,7 @@
 
   // Of more queues than fit a page of the API, the broker finds those with the beginning of a name.
   const all = live(async (signal) => {
-    const found = await queues(signal, isCut ? find : '')
+    const found = await checkedQueues(signal, isCut ? find : '')
     isCut ||= found.isCut
     return found.items
   })
@@ -43,20 +44,14 @@
     return sorted(wanted, keys, 'name')
   }
 
-  $effect(() => {
-    const objects = page(rows(all.data ?? [])).map((queue) => `queue:${queue.name}`)
-    // Without the past, the lines begin now.
-    remember(objects, 'ready').catch(() => undefined)
-  })
-
-  function trouble(queue: Queue) {
-    const worst = diagnose(queue, sources.get(queue.name))
-    if (worst.severity === 'good' || worst.severity === 'info') return undefined
-    return {
-      severity: worst.severity,
-      title: language.text.findings[worst.code](worst.evidence).title,
-    }
-  }
+  // A string, so that the polling below restarts only when other queues become visible.
+  const visible = $derived(
+    page(rows(all.data ?? []))
+      .map((queue) => `queue:${queue.name}`)
+      .sort()
+      .join(),
+  )
+  live(async (signal) => visible && look(visible.split(','), signal, 'ready,in,acked'))
 </script>
 
 <div class="row spread wrap head">
@@ -85,9 +80,11 @@
             <thead>
               <tr>
                 <Head by="name" label={text.name} isDefault />
-                <th class="mid"><span class="hidden">{text.lastMinutes}</span></th>
+                <th class="wide"><span class="hidden">{text.lastMinutes}</span></th>
                 <Head by="ready" label={text.ready} isNumber />
-                <Head by="change" label={text.change} isNumber />
+                <th class="right mid">{text.comes}</th><th class="right mid" title={text.acked}>
+                  {text.out}
+                </th><Head by="change" label={text.change} isNumber />
                 <Head by="leased" label={text.leased} isNumber class="mid" />
                 <Head by="delayed" label={text.delayed} isNumber class="wide" />
                 <Head by="oldest" label={text.oldest} isNumber class="mid" />
@@ -97,7 +94,7 @@
             <tbody>
               {#each page(found) as queue (queue.name)}
                 {@const counters = queue.counters}
-                {@const wrong = trouble(queue)}
+                {@const wrong = queueTrouble(queue, sources.get(queue.name))}
                 {@const change = speed(`queue:${queue.name} ready`)}
                 <tr>
                   <td class="grow">
@@ -111,7 +108,7 @@
                         </span>{/if}
                     </span>
                   </td>
-                  <td class="mid spark">
+                  <td class="wide spark">
                     <Spark
                       points={curve(`queue:${queue.name} ready`, span, 40)}
                       {span}
@@ -121,7 +118,14 @@
                   </td>
                   {#if counters}
                     <td class="right strong">{short(counters.ready)}</td>
-                    <td class="right muted">
+                    {#each ['in', 'acked'] as series (series)}
+                      {@const rate = speed(`queue:${queue.name} ${series}`)}
+                      <td class="right mid" class:muted={!rate}>
+                        {rate === undefined
+                          ? '–'
+                          : pace(Math.max(0, rate)) + language.text.perSecond}
+                      </td>
+                    {/each}<td class="right muted">
                       {change === undefined ? '' : signed(change) + language.text.perSecond}
                     </td>
                     <td class="right mid" class:muted={!counters.leased}>
@@ -137,7 +141,7 @@
                     </td>
                     <td class="right wide muted">{bytes(counters.bytes)}</td>
                   {:else}
-                    <td class="right muted" colspan="6">{text.unknown}</td>
+                    <td class="right muted" colspan="8">–</td>
                   {/if}
                 </tr>
               {/each}

@@ -5,7 +5,8 @@
   import { call } from '../api/client'
   import { letterSources } from '../diagnosis'
   import { isExample } from '../example'
-  import { queues, SHOWN_MAX, subscriptions, topics, type Topic } from '../figures'
+  import { SHOWN_MAX, topics, type Topic } from '../figures'
+  import { checkedQueues, checkedSubscriptions } from '../health'
   import { language } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { router } from '../route.svelte'
@@ -14,6 +15,7 @@
   import Welcome from '../ui/Welcome.svelte'
   import { PARTS_MAX, type Things } from './topology/graph'
   import Picture from './topology/Picture.svelte'
+  import { measure } from './topology/rates'
   import { look } from './topology/sample.svelte'
   import Tree from './topology/Tree.svelte'
 
@@ -22,7 +24,7 @@
   const focus = $derived(router.now.query.get('topic') ?? '')
   const isList = $derived(isNarrow.current || router.now.query.get('as') === 'list')
 
-  const feeds = live(subscriptions, SELDOM)
+  const feeds = live(checkedSubscriptions, SELDOM)
   const clocks = live(async (signal) => {
     const { items } = await call('get', '/v1/schedules', { query: { limit: SHOWN_MAX }, signal })
     const names = new Map<string, string[]>()
@@ -32,10 +34,11 @@
     return names
   }, SELDOM)
   const shown = live(async (signal) => {
-    const [allTopics, allQueues] = await Promise.all([topics(signal), queues(signal)])
+    const [allTopics, allQueues] = await Promise.all([topics(signal), checkedQueues(signal)])
     const wanted = chosen(allTopics.items)
     // The figures do not wait for the samples.
     void look(wanted, signal)
+    void measure(wanted, feeds.data?.items ?? [], signal)
     return { topics: allTopics.items, queues: allQueues.items }
   })
 

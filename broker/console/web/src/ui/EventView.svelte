@@ -18,10 +18,6 @@
   const data = $derived(json?.string ?? json ?? event.data_base64)
 </script>
 
-<section>
-  <h3>{text.attributesTitle}</h3>
-  <Facts facts={attributes.map(([name, value]) => [name, String(value)])} />
-</section>
 {#if data !== undefined}
   <section>
     <div class="row spread">
@@ -33,6 +29,10 @@
     </div>
   </section>
 {/if}
+<section>
+  <h3>{text.attributesTitle}</h3>
+  <Facts facts={attributes.map(([name, value]) => [name, String(value)])} />
+</section>
 
 <style>
   section {

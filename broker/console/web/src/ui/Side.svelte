@@ -23,9 +23,14 @@
   const account = $derived(session.account || me.data?.account || DEFAULT_ACCOUNT)
   const query = { state: 'firing', limit: 200 } as const
   live(async (signal) => {
-    firing.items = (await call('get', '/v1/alarm-states', { query, signal })).items
+    try {
+      firing.items = (await call('get', '/v1/alarm-states', { query, signal })).items
+    } finally {
+      firing.isLoaded = true
+    }
   }, SELDOM)
   const isCritical = $derived(firing.items.some((one) => one.severity === 'critical'))
+  const isOffline = $derived(me.problem?.status === 0)
   let isOpen = $state(false)
 
   async function signOut() {
@@ -88,11 +93,16 @@
       <button
         class="row live"
         class:paused={attention.isPaused}
+        class:offline={isOffline}
         title={attention.isPaused ? text.resume : text.pause}
         aria-pressed={attention.isPaused}
         onclick={() => (attention.isPaused = !attention.isPaused)}
       >
-        <i></i>{attention.isPaused ? text.paused : text.live}
+        <i></i>{attention.isPaused
+          ? text.paused
+          : isOffline
+            ? language.text.state.offline
+            : text.live}
       </button>
       <span class="push"></span>
       <a class="icon-button" href="../docs/" title={text.docs} aria-label={text.docs}>
@@ -114,7 +124,7 @@
           aria-label="中文"
           onclick={() => language.use('zh')}
         >
-          中
+          <Icon name="language" />
         </button>
       {:else}
         <button
@@ -268,6 +278,10 @@
     height: 7px;
     border-radius: 50%;
     background: var(--good);
+  }
+
+  .offline i {
+    background: var(--bad);
   }
 
   .paused i {

@@ -18,12 +18,18 @@
   let { isOpen, title, onclose, children, detail }: Props = $props()
 
   const isWide = new MediaQuery('(min-width: 1100px)')
+  let panel = $state<HTMLElement>()
+
+  // The list may start near the bottom of the window.
+  $effect(() => {
+    panel?.scrollIntoView({ block: 'nearest' })
+  })
 </script>
 
 {#if isOpen && isWide.current}
   <div class="split">
     {@render children()}
-    <aside class="panel" aria-label={title}>
+    <aside class="panel" aria-label={title} bind:this={panel}>
       <header class="row spread">
         <h2 class="cut">{title}</h2>
         <button class="icon-button" aria-label={language.text.actions.close} onclick={onclose}>
@@ -55,6 +61,7 @@
   aside {
     position: sticky;
     top: 20px;
+    scroll-margin: 20px;
     max-height: calc(100dvh - 40px);
     overflow: auto;
   }

@@ -81,7 +81,7 @@
             {/each}
           </tbody>
         </table>
-        {#if next}<p class="muted small more">{text.cut(items.length)}</p>{/if}
+        <p class="muted small more">{text.valueWhat} {next ? text.cut(items.length) : ''}</p>
       {/if}
     </section>
   {/snippet}

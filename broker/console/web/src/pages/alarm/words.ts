@@ -28,7 +28,7 @@ export const rounded = (metric: string, value: number) =>
 export function href({ metric, object }: Schemas['AlarmState']): string {
   const kind = metric.split('.')[0]
   const [first, second] = object.split(/[/@]/) as [string, string?]
-  if (kind === 'subscription') return link(['topics', first], { subscription: second! })
+  if (kind === 'subscription') return link(['topics', first, second!])
   if (kind === 'plugin') return link(['plugins', first])
   if (kind === 'group' || kind === 'node') return link(['cluster'])
   return link([kind === 'topic' ? 'topics' : 'queues', object])

@@ -1,24 +1,27 @@
 <script lang="ts">
   // What somebody should look at, the worst first; else that all is well.
   import type { Schemas } from '../../api/client'
-  import { diagnose, type Cause, type Severity } from '../../diagnosis'
-  import type { Queue, Subscription } from '../../figures'
+  import type { Severity } from '../../diagnosis'
+  import type { Queue } from '../../figures'
+  import { alarmTrouble, queueTrouble, subscriptionTrouble, type Checked } from '../../health'
   import { language } from '../../language.svelte'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
-  import { called, href, measured } from '../alarm/words'
+  import { called, href } from '../alarm/words'
 
   interface Props {
     queues: Queue[]
     sources: Map<string, string[]>
-    subscriptions: Subscription[]
+    subscriptions: Checked[]
     cluster: Schemas['Cluster'] | undefined
     alarms: Schemas['AlarmState'][]
-    /** Whether the queues were counted. */
+    /** Whether all inputs have loaded: a partial list would be reordered under the pointer. */
+    isLoaded: boolean
+    /** Whether the queues' counters are current. */
     isKnown: boolean
   }
 
-  let { queues, sources, subscriptions, cluster, alarms, isKnown }: Props = $props()
+  let { queues, sources, subscriptions, cluster, alarms, isLoaded, isKnown }: Props = $props()
 
   const SHOWN = 6
 
@@ -36,33 +39,18 @@
 
   const ofQueues = $derived(
     queues.flatMap((queue): Item[] => {
-      const worst = diagnose(queue, sources.get(queue.name))
-      if (worst.severity === 'info' || worst.severity === 'good') return []
-      const words = language.text.findings[worst.code](worst.evidence)
+      const trouble = queueTrouble(queue, sources.get(queue.name))
       const href = link(['queues', queue.name])
-      return [
-        { key: `q ${queue.name}`, severity: worst.severity, subject: queue.name, ...words, href },
-      ]
+      return trouble ? [{ key: `q ${queue.name}`, subject: queue.name, ...trouble, href }] : []
     }),
   )
 
   const ofSubscriptions = $derived(
     subscriptions.flatMap((one): Item[] => {
-      const parked = one.counters?.parked ?? 0
-      if (parked === 0) return []
+      const trouble = subscriptionTrouble(one)
       const subject = `${one.topic} / ${one.name}`
-      const why = one.paused ? text.pausedWhy : text.parkedWhy
-      const href = link(['topics', one.topic!])
-      return [
-        {
-          key: `s ${subject}`,
-          severity: 'warn',
-          subject,
-          title: text.parkedEvents(parked),
-          why,
-          href,
-        },
-      ]
+      const href = link(['topics', one.topic!, one.name])
+      return trouble ? [{ key: `s ${subject}`, subject, ...trouble, href }] : []
     }),
   )
 
@@ -87,21 +75,6 @@
     ]
   })
 
-  /** What series of alarms mean, where a word says it. */
-  const causes: Record<string, Cause> = {
-    'queue.unattended_seconds': 'no_receivers',
-    'queue.push_fails': 'push_fails',
-    'queue.redelivery_ratio': 'leases_end_too_soon',
-    'queue.dead_lettered': 'dead_letters_grow',
-  }
-
-  function wordsOf(one: Schemas['AlarmState']) {
-    const cause = causes[one.metric]
-    const alarm = text.alarm(one.alarm)
-    if (!cause) return { title: alarm, why: measured(one) }
-    return { title: language.text.findings[cause]({}).title, why: `${alarm}: ${measured(one)}` }
-  }
-
   /** The same with what alarms fire for: one line for each thing, as urgent as its worst alarm. */
   const items = $derived.by(() => {
     const found = new Map(
@@ -115,9 +88,8 @@
       const subject = called(one.metric, one.object).replace('/', ' / ')
       const known = found.get(subject) ?? {
         key: `a ${subject}`,
-        severity: 'warn',
         subject,
-        ...wordsOf(one),
+        ...alarmTrouble(one),
         href: href(one),
       }
       const severity = one.severity === 'critical' ? 'bad' : known.severity
@@ -130,7 +102,7 @@
 </script>
 
 <section class="panel" aria-labelledby="attention">
-  {#if items.length > 0}
+  {#if isLoaded && items.length > 0}
     <h2 id="attention">{text.attention} <span class="muted number">{items.length}</span></h2>
     <ul>
       {#each isWhole ? items : items.slice(0, SHOWN) as item (item.key)}
@@ -155,7 +127,7 @@
       </button>
     {/if}
   {:else}
-    <div class="row calm" class:unknown={!isKnown}>
+    <div class="row calm" class:unknown={!isLoaded || !isKnown}>
       <span class="good"><Icon name="check" /></span>
       <span>
         <h2 id="attention">{text.calm}</h2>

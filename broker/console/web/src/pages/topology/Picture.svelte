@@ -1,15 +1,16 @@
 <script lang="ts">
   import { untrack } from 'svelte'
 
-  import { diagnose } from '../../diagnosis'
+  import { queueTrouble, subscriptionTrouble, topicTrouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
-  import { speed } from '../../past.svelte'
+  import { minuteRate } from '../../past.svelte'
   import { label, stages } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { brief, wayOf } from '../../filter'
   import { draw, type Part, type Things, type Way } from './graph'
-  import { flow } from './sample.svelte'
+  import { rateOf, type Rate } from './rates'
+  import { share } from './sample.svelte'
 
   let { things, sources }: { things: Things; sources: Map<string, string[]> } = $props()
 
@@ -44,16 +45,28 @@
   function arriving(topic: string): number {
     const ways = picture.ways.filter((way) => way.to === `topic ${topic}`)
     return ways.reduce(
-      (sum, way) => sum + ((way.of && flow(way.of)) ?? 0),
-      speed(`topic:${topic} published`) ?? 0,
+      (sum, way) => sum + ((way.of && rateOf(way.of)?.perSecond) ?? 0),
+      minuteRate(`topic:${topic} published`) ?? 0,
     )
   }
 
   function href({ kind, name, subscription }: Part): string {
-    if (kind === 'subscription')
-      return link(['topics', subscription!.topic!], { subscription: name })
+    if (kind === 'subscription') return link(['topics', subscription!.topic!, name])
     return link([kind === 'topic' ? 'topics' : 'queues', name])
   }
+
+  function troubleOf({ id, kind, name }: Part) {
+    if (kind === 'topic') return topicTrouble(name)
+    const [queue, feed] = [queues.get(name), feeds.get(id)]
+    if (kind === 'queue') return queue && queueTrouble(queue, sources.get(name))
+    return feed && subscriptionTrouble(feed)
+  }
+
+  /** Totals lag by a few seconds, so a sampled event shows new traffic first. */
+  const wasSampled = ({ of }: Way) => of && share(of) && minuteRate(`topic:${of.topic} published`)
+
+  const written = ({ perSecond, isEstimate }: Rate) =>
+    perSecond < 0.05 ? '<0.1' : (isEstimate ? '≈' : '') + pace(perSecond)
 
   /** Whether a way belongs to the part under the pointer. */
   const isNear = (way: Way) => near === '' || way.from === near || way.to === near
@@ -78,7 +91,7 @@
     >
       <svg width={picture.width} height={picture.height} aria-hidden="true">
         {#each picture.ways as way, at (at)}
-          {@const rate = way.of && flow(way.of)}
+          {@const rate = way.of && rateOf(way.of)?.perSecond}
           <g class:far={!isNear(way)}>
             <path
               class="way"
@@ -86,12 +99,12 @@
               d={way.path}
               style:stroke-width={width(rate)}
             />
-            {#if rate && rate > 0.05}
+            {#if rate || wasSampled(way)}
               <path
                 class="flow"
                 d={way.path}
                 style:stroke-width={width(rate)}
-                style:animation-duration={pulse(rate)}
+                style:animation-duration={pulse(rate ?? 0)}
               />
             {/if}
           </g>
@@ -99,13 +112,12 @@
       </svg>
       {#each picture.parts as part (part.id)}
         {@const queue = part.kind === 'queue' ? queues.get(part.name) : undefined}
-        {@const worst = queue && diagnose(queue, sources.get(queue.name))}
+        {@const trouble = troubleOf(part)}
         {@const one = feeds.get(part.id)}
         {@const clocks = things.schedules.get(part.name)}
         <a
-          class="part {part.kind} {worst && worst.severity !== 'good' && worst.severity !== 'info'
-            ? worst.severity
-            : ''}"
+          class="part {part.kind} {trouble?.severity ?? ''}"
+          title={trouble && `${trouble.title}\n${trouble.why}`}
           href={href(part)}
           style:left="{part.x}px"
           style:top="{part.y}px"
@@ -122,35 +134,34 @@
                 <Icon name={part.kind === 'topic' ? 'topics' : 'queues'} size={14} />
               </span>
             {/if}
-            <span class="cut">{part.name}</span>
+            <span class="cut">{part.name}</span>{#if trouble && queue?.counters?.ready}<span
+                class="small muted number count"
+              >
+                {short(queue.counters.ready)}
+              </span>{/if}
             {#if part.kind === 'topic' && clocks}
               <span class="sign clock" title={text.schedules(clocks.join(', '))}>
                 <Icon name="schedules" size={12} />
               </span>
             {/if}
           </span>
-          {#if part.kind === 'topic'}
+          {#if trouble}
+            <span class="row small {trouble.severity}">
+              <Icon name="alert" size={12} /><span class="cut">{trouble.title}</span>
+            </span>
+          {:else if part.kind === 'topic'}
             <span class="small muted number">
               {pace(arriving(part.name))}{language.text.perSecond}
             </span>
           {:else if queue?.counters}
-            <span
-              class="small number cut {worst?.severity === 'bad' || worst?.severity === 'warn'
-                ? worst.severity
-                : 'muted'}"
-            >
+            <span class="small number cut muted">
               {short(queue.counters.ready)}
               {text.ready}
             </span>
           {:else if one}
             {@const taken = wayOf(one)}
             <span class="row small muted">
-              {#if one.counters?.parked}
-                <span class="warn cut">
-                  {short(one.counters.parked)}
-                  {language.text.topics.parkedShort}
-                </span>
-              {:else if stages(one).length > 0}
+              {#if stages(one).length > 0}
                 <span class="sign"><Icon name="plugins" size={12} /></span><span class="cut">
                   {label(stages(one))}
                 </span>
@@ -164,15 +175,15 @@
         </a>
       {/each}
       {#each picture.ways as way, at (at)}
-        {@const rate = way.of && flow(way.of)}
-        {#if way.of?.place && rate !== undefined && rate > 0}
+        {@const rate = way.of && rateOf(way.of)}
+        {#if way.of?.place && rate?.perSecond}
           <span
             class="rate number"
             class:far={!isNear(way)}
-            style:left="{way.middle.x}px"
-            style:top="{way.middle.y}px"
+            style:left="{way.label.x}px"
+            style:top="{way.label.y}px"
           >
-            {pace(rate)}
+            {written(rate)}
           </span>
         {/if}
       {/each}
@@ -274,6 +285,7 @@
     background: var(--ground);
   }
 
+  .count,
   .topic .clock {
     margin-left: auto;
     color: var(--muted);
@@ -297,7 +309,7 @@
     translate: -50% -50%;
     padding: 0 5px;
     font-size: 11px;
-    line-height: 16px;
+    line-height: 12px;
     color: var(--muted);
     background: var(--ground);
     border-radius: 4px;

@@ -1,8 +1,8 @@
 <script lang="ts">
   // The same as the picture, as lists in lists: for narrow pages, and for whoever reads better so.
-  import { diagnose } from '../../diagnosis'
   import { destinations } from '../../figures'
   import { brief, wayOf } from '../../filter'
+  import { queueTrouble, subscriptionTrouble, topicTrouble, type Trouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
   import { speed } from '../../past.svelte'
   import { label, stages } from '../../pipeline'
@@ -17,6 +17,10 @@
   const own = (topic: string) => things.subscriptions.filter((one) => one.topic === topic)
 </script>
 
+{#snippet problem(trouble?: Trouble)}{#if trouble}<span class="small cut {trouble.severity}">
+      {trouble.title}
+    </span>{/if}{/snippet}
+
 <div class="topics">
   {#each things.topics as topic (topic.name)}
     <section class="panel">
@@ -25,6 +29,7 @@
           <span class="sign"><Icon name="topics" size={14} /></span><strong class="cut">
             {topic.name}
           </strong>
+          {@render problem(topicTrouble(topic.name))}
         </span>
         <span class="small muted number">
           {pace(speed(`topic:${topic.name} published`) ?? 0)}{language.text.perSecond}
@@ -34,9 +39,8 @@
         {#each own(topic.name) as one (one.name)}
           {@const taken = wayOf(one)}
           <li>
-            <a class="cut" href={link(['topics', topic.name], { subscription: one.name })}>
-              {one.name}
-            </a>
+            <a class="cut" href={link(['topics', topic.name, one.name])}>{one.name}</a>
+            {@render problem(subscriptionTrouble(one))}
             <span class="small muted cut">
               {brief(taken) || language.text.topics.ways[taken.way]}{stages(one).length > 0
                 ? ` · ${label(stages(one))}`
@@ -45,7 +49,6 @@
             <ul>
               {#each destinations(one.to) as place, at (at)}
                 {@const queue = place.queue ? queues.get(place.queue) : undefined}
-                {@const severity = queue && diagnose(queue, sources.get(queue.name)).severity}
                 <li class="row spread">
                   <a
                     class="link cut"
@@ -53,12 +56,9 @@
                   >
                     {place.queue ?? place.topic}
                   </a>
+                  {@render problem(queue && queueTrouble(queue, sources.get(queue.name)))}
                   {#if queue?.counters}
-                    <span
-                      class="small number {severity === 'bad' || severity === 'warn'
-                        ? severity
-                        : 'muted'}"
-                    >
+                    <span class="small number muted">
                       {short(queue.counters.ready)}
                       {text.ready}
                     </span>
@@ -105,6 +105,10 @@
     gap: 2px;
     padding: 10px 16px;
     border-top: 1px solid var(--line);
+  }
+
+  li .number {
+    margin-left: auto;
   }
 
   li li {

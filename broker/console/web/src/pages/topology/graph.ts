@@ -1,6 +1,7 @@
 // The parts of the picture, and the lines between them.
 import { destinations, type Queue, type Subscription, type Topic } from '../../figures'
 import { place, type Point } from './columns'
+import { placeLabels, type Segment } from './labels'
 import type { Passage } from './sample.svelte'
 
 export type Kind = 'topic' | 'subscription' | 'queue'
@@ -25,7 +26,7 @@ export interface Way {
   /** Whose events pass. */
   of?: Passage
   path: string
-  middle: Point
+  label: Point
 }
 
 export interface Picture {
@@ -56,7 +57,7 @@ const LETTER = 7.5
 const WIDTHS: Record<Kind, [number, number]> = {
   topic: [150, 250],
   subscription: [190, 250],
-  queue: [160, 260],
+  queue: [200, 260],
 }
 
 type Link = Pick<Way, 'from' | 'to' | 'kind' | 'of'>
@@ -67,10 +68,11 @@ export function draw(things: Things, room: number): Picture {
   const known = links.filter((link) => parts.has(link.from) && parts.has(link.to))
   const { corners, bends, width, height } = place([...parts.values()], known, room)
   for (const part of parts.values()) Object.assign(part, corners.get(part.id))
-  const ways = known.map((link, at) => ({
-    ...link,
-    ...curve(parts.get(link.from)!, parts.get(link.to)!, bends[at]!),
-  }))
+  const curves = known.map((link, at) =>
+    curve(parts.get(link.from)!, parts.get(link.to)!, bends[at]!),
+  )
+  const labels = placeLabels(curves.map((one) => one.segment))
+  const ways = known.map((link, at) => ({ ...link, path: curves[at]!.path, label: labels[at]! }))
   return { parts: [...parts.values()], ways, width, height }
 }
 
@@ -134,5 +136,5 @@ function curve(from: Part, to: Part, bends: Point[]) {
     const bend = (point.x - before.x) / 2
     path += `C${before.x + bend} ${before.y} ${point.x - bend} ${point.y} ${point.x} ${point.y}`
   }
-  return { path, middle: { x: (first.x + points[1]!.x) / 2, y: (first.y + points[1]!.y) / 2 } }
+  return { path, segment: [first, points[1]!] satisfies Segment }
 }

@@ -1,8 +1,7 @@
-// Where the events of topics go, as far as the newest ones tell: the API has no totals of
-// subscriptions. A page looks at a few events at a time, and remembers the last ones.
+// Where the events of topics go, as far as the newest ones tell: the API has no totals per
+// destination. A page looks at a few events at a time, and remembers the last ones.
 import { call, type Schemas } from '../../api/client'
 import type { Topic } from '../../figures'
-import { speed } from '../../past.svelte'
 
 /** How many events of a topic count. */
 const REMEMBERED = 40
@@ -50,20 +49,21 @@ export interface Passage {
   place?: string
 }
 
-/** How many events a second pass, estimated; undefined before any was seen. */
-export function flow({ topic, subscription, place }: Passage): number | undefined {
+/** The share of a subscription's sampled deliveries that took a passage; undefined without any. */
+export function share({ topic, subscription, place }: Passage): number | undefined {
   void looked
-  let sum: number | undefined
-  for (const [source, { events }] of remembered) {
-    const passes = (one: Decisions[number]) =>
-      (one.topic ?? source) === topic &&
-      one.name === subscription &&
-      (place
-        ? one.to.some((to) => (to.queue ?? to.topic) === place)
-        : !['filtered', 'waiting'].includes(one.outcome))
-    const share = events.filter((event) => event.some(passes)).length / events.length
-    if (source === topic || share > 0)
-      sum = (sum ?? 0) + share * (speed(`topic:${source} published`) ?? 0)
-  }
-  return sum
+  const delivered = [...remembered].flatMap(([source, { events }]) =>
+    events
+      .flat()
+      .filter(
+        (one) =>
+          (one.topic ?? source) === topic &&
+          one.name === subscription &&
+          one.outcome === 'delivered',
+      ),
+  )
+  const passed = delivered.filter(
+    (one) => !place || one.to.some((to) => (to.queue ?? to.topic) === place),
+  )
+  return delivered.length > 0 ? passed.length / delivered.length : undefined
 }

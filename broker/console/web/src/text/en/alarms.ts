@@ -13,6 +13,7 @@ export const alarms = {
   kindsOf: { node: 'node', group: 'group' } as Record<string, string>,
   alarm: 'Alarm',
   value: 'Value',
+  valueWhat: 'A firing alarm shows its value at the last notification, not the current one.',
   since: 'Duration',
   silence: 'Silence',
   states: { ok: 'ok', pending: 'pending', firing: 'firing', silenced: 'silenced' },

@@ -18,7 +18,7 @@ export const overview = {
   more: (count: number) => `${whole(count)} more`,
   busiest: 'Busiest topics',
   fullest: 'Largest queues',
-  noQueues: 'No queue has messages.',
+  noQueues: 'No queue in this account has ready messages.',
   noTopics: 'There are no topics yet.',
   silentNode: (node: number) => `Node ${node} is unreachable`,
   silentNodeWhy: 'The cluster is running without it. Another failure may cause an outage.',
@@ -26,6 +26,10 @@ export const overview = {
   noLeaderWhy: 'Its topics and queues are unavailable until a majority of the nodes is reachable.',
   alarm: (name: string) => `Alarm ${name}`,
   parkedEvents: (count: number) => `${whole(count)}${count >= 1_000 ? ' or more' : ''} parked`,
+  blocked: 'Blocked',
+  slowed: 'Slowed',
+  allAccounts: 'all accounts',
+  whenNotified: (value: string) => `${value} at the last notification`,
   pausedWhy: 'The subscription is paused and parks every matching event.',
   parkedWhy: 'A plugin failed on these events. Fix it, then redrive them.',
 }
@@ -51,5 +55,5 @@ export const topology = {
   cut: (shown: number, all: number) =>
     `Showing ${shown} of ${whole(all)} topics. Select a topic to see where its events go.`,
   about:
-    'Numbers on the lines are events per second, estimated from the most recent events. They appear once events arrive.',
+    'Numbers are events per second over the last minute. ≈ marks an estimate from recent events.',
 }

@@ -13,6 +13,7 @@ export const queues = {
   inside: 'Messages',
   passing: 'Messages per second',
   comes: 'In',
+  out: 'Acked',
   acked: 'Acknowledged',
   lastMinutes: 'Ready messages in the last few minutes',
   unknown: 'count unavailable',

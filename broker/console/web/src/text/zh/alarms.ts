@@ -12,6 +12,7 @@ export const alarms = {
   kindsOf: { node: '节点', group: '组' } as Record<string, string>,
   alarm: '告警',
   value: '值',
+  valueWhat: '触发中的告警显示上次通知时的值，而非当前值。',
   since: '持续',
   silence: '静默',
   states: { ok: '正常', pending: '待确认', firing: '触发', silenced: '已静默' },

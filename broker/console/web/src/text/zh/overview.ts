@@ -17,7 +17,7 @@ export const overview = {
   more: (count: number) => `还有 ${whole(count)} 条`,
   busiest: '最繁忙的主题',
   fullest: '积压最多的队列',
-  noQueues: '没有队列有消息。',
+  noQueues: '此账户的队列都没有就绪消息。',
   noTopics: '还没有主题。',
   silentNode: (node: number) => `节点 ${node} 没有响应`,
   silentNodeWhy: '其他节点继续工作。再失去一个节点可能导致停止。',
@@ -25,6 +25,10 @@ export const overview = {
   noLeaderWhy: '在多数节点恢复连接之前，它的主题和队列不接受任何请求。',
   alarm: (name: string) => `告警 ${name}`,
   parkedEvents: (count: number) => `搁置了 ${whole(count)} 个${count >= 1_000 ? '以上' : ''}事件`,
+  blocked: '受阻',
+  slowed: '变慢',
+  allAccounts: '所有账户',
+  whenNotified: (value: string) => `上次通知时为 ${value}`,
   pausedWhy: '订阅已暂停，它接收的事件都被搁置。',
   parkedWhy: '插件处理这些事件时失败。修复插件后再重新投递。',
 }
@@ -49,5 +53,5 @@ export const topology = {
   schedules: (names: string) => `定时发布：${names}`,
   cut: (shown: number, all: number) =>
     `图中显示了 ${whole(all)} 个主题中的 ${shown} 个。选择一个主题，查看它的事件去向。`,
-  about: '线上的数字是每秒事件数，根据最新的事件估算，有事件经过时才会出现。',
+  about: '数字是最近一分钟的每秒事件数。≈ 表示根据最新事件估算。',
 }

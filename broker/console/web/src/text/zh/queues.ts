@@ -13,6 +13,7 @@ export const queues = {
   inside: '消息数',
   passing: '每秒消息数',
   comes: '流入',
+  out: '确认',
   acked: '已确认',
   lastMinutes: '最近几分钟的待消费消息',
   unknown: '暂时无法统计',
