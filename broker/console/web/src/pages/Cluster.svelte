@@ -9,6 +9,7 @@
   import { told } from '../told.svelte'
   import Confirm from '../ui/Confirm.svelte'
   import Icon from '../ui/Icon.svelte'
+  import NodeDot from '../ui/NodeDot.svelte'
   import Refusal from '../ui/Refusal.svelte'
   import State from '../ui/State.svelte'
   import AddNode from './cluster/AddNode.svelte'
@@ -20,6 +21,7 @@
 
   const text = $derived(language.text.cluster)
   const shown = live((signal) => call('get', '/v1/cluster', { signal }))
+  const plan = live((signal) => call('get', '/v1/cluster/plan', { signal }))
   const moving = live(async (signal) => {
     const { items } = await queues(signal)
     return items.filter((queue) => queue.moving)
@@ -81,9 +83,15 @@
 <State of={shown} height={240}>
   {#snippet children(cluster)}
     {@const nodes = cluster.nodes.map((one) => one.node)}
-    <Nodes {cluster} {isSilent} onlead={lead} onleave={(node) => (leaving = node)} />
+    <Nodes
+      {cluster}
+      plan={plan.data}
+      {isSilent}
+      onlead={lead}
+      onleave={(node) => (leaving = node)}
+    />
     {#if nodes.length > 1}
-      {#if cluster.format_version > 1}<Placement />{/if}
+      {#if cluster.format_version > 1}<Placement shown={plan} />{/if}
       <h2 class="title">{text.groups}</h2>
       <div class="panel scroll">
         <table class="list">
@@ -93,7 +101,7 @@
               {#each nodes as node (node)}
                 <th>
                   <span class="row">
-                    <i class:silent={isSilent(node)}></i>
+                    <NodeDot {cluster} {node} />
                     <strong>{text.node(node)}</strong>
                   </span>
                 </th>
@@ -104,8 +112,9 @@
             {#each cluster.groups as group (group.id)}
               <tr>
                 <td>
+                  {text.group}
                   {group.id}
-                  <span class="muted small mid">{group.id === 0 ? text.catalog : text.data}</span>
+                  <span class="muted small mid">({group.id === 0 ? text.catalog : text.data})</span>
                 </td>
                 {#each nodes as node (node)}
                   {@const one = member(group, node)}
@@ -113,13 +122,14 @@
                   <td>
                     {#if !one}
                       <span class="muted">–</span>
+                    {:else if one.reachable === false}<span class="bad">{text.silent}</span>
+                    {:else if one.reachable == null && node !== cluster.node}<span class="warn">
+                        {text.unknown}
+                      </span>
                     {:else if group.leader === node}
                       <span class="tag accent">{text.leader}</span>
                     {:else}
-                      <span
-                        class:muted={one.reachable !== false}
-                        class:bad={one.reachable === false}
-                      >
+                      <span class="muted">
                         {text.states[one.state as 'follower'] ?? one.state}
                       </span>
                       {#if behind}<span class="small number warn">−{whole(behind)}</span>{/if}
@@ -178,18 +188,6 @@
   strong {
     font-weight: 600;
     color: var(--text);
-  }
-
-  i {
-    width: 8px;
-    height: 8px;
-    border-radius: 50%;
-    background: var(--good);
-  }
-
-  .silent {
-    border-radius: 1px;
-    background: var(--bad);
   }
 
   .title {

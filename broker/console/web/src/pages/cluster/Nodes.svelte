@@ -4,15 +4,17 @@
   import { look } from '../../figures'
   import { bytes, duration, language, pace, percent } from '../../language.svelte'
   import { live } from '../../live.svelte'
+  import NodeDot from '../../ui/NodeDot.svelte'
 
   interface Props {
     cluster: Schemas['Cluster']
+    plan?: Schemas['ClusterPlan']
     isSilent: (node: number) => boolean
     onlead: (node: number) => void
     onleave: (node: number) => void
   }
 
-  let { cluster, isSilent, onlead, onleave }: Props = $props()
+  let { cluster, plan, isSilent, onlead, onleave }: Props = $props()
 
   /** Shares of the disk, as the alarms that every broker has. */
   const [FREE_LOW, FREE_LEAST] = [0.15, 0.05]
@@ -48,7 +50,12 @@
   <table class="list">
     <thead>
       <tr>
-        <th>{text.name}</th>
+        <th>{text.name}</th><th class="wide">{text.address}</th><th
+          class="wide"
+          title={text.formatWhat}
+        >
+          {text.format}
+        </th>
         <th class="mid">{text.leadsGroups}</th>
         <th class="right mid">{text.disk}</th>
         <th class="right mid">{text.memory}</th>
@@ -58,12 +65,12 @@
       </tr>
     </thead>
     <tbody>
-      {#each nodes as node (node)}
+      {#each cluster.nodes as { node, format_version_max: format } (node)}
         {@const own = known(node)}
         <tr>
           <td class="lead">
             <span class="row">
-              <i class:silent={isSilent(node)}></i>
+              <NodeDot {cluster} {node} />
               <strong>{text.node(node)}</strong>
               {#if isSilent(node)}<span class="bad mid">{text.silent}</span>{/if}
               {#if node === cluster.node}<span class="muted small mid">{text.own}</span>{/if}
@@ -75,7 +82,11 @@
               {isSilent(node) ? text.silent : `${text.disk} ${own.disk}`}
             </span>
           </td>
-          <td class="grow mid muted">{leads(node).join(', ') || '–'}</td>
+          <td class="wide muted">
+            {plan?.nodes.find((one) => one.node === node)?.address || '–'}
+          </td><td class="wide muted">{format ?? '–'}</td><td class="grow mid muted">
+            {leads(node).join(', ') || '–'}
+          </td>
           <td class="right mid {own.tone}">{own.disk}</td>
           <td class="right mid">{own.memory}</td>
           <td class="right mid">{own.cpu}</td>
@@ -99,21 +110,13 @@
 </div>
 
 <style>
+  .panel {
+    position: relative;
+    overflow-x: auto;
+  }
+
   strong {
     font-weight: 600;
-  }
-
-  i {
-    flex: none;
-    width: 8px;
-    height: 8px;
-    border-radius: 50%;
-    background: var(--good);
-  }
-
-  .silent {
-    border-radius: 1px;
-    background: var(--bad);
   }
 
   .actions {

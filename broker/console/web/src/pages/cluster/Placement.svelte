@@ -3,22 +3,27 @@
   import { call, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { bytes, language, time } from '../../language.svelte'
-  import { live } from '../../live.svelte'
+  import type { Live } from '../../live.svelte'
   import Confirm from '../../ui/Confirm.svelte'
   import Refusal from '../../ui/Refusal.svelte'
   import State from '../../ui/State.svelte'
+  import CancelMove from './CancelMove.svelte'
+  import CopyLimit from './CopyLimit.svelte'
 
   type Plan = Schemas['ClusterPlan']
   type Step = Schemas['PlacementStep']
+
+  let { shown }: { shown: Live<Plan> } = $props()
 
   const STEPS_MAX = 10
   const DRAIN = '/v1/cluster/members/{node}/drain'
 
   const cluster = $derived(language.text.cluster)
   const text = $derived(cluster.placement)
-  const shown = live((signal) => call('get', '/v1/cluster/plan', { signal }))
   const deed = new Deed()
   let draining = $state(0)
+  let cancelling = $state<number>()
+  let isLimiting = $state(false)
 
   const held = (plan: Plan, node: number) =>
     plan.groups.filter((one) => one.group > 0 && [...one.nodes, ...one.leaving].includes(node))
@@ -56,10 +61,15 @@
         {#if balancing}
           <p class={balancing.paused ? 'warn' : 'muted'}>
             {balancing.paused ? text.paused : text.on(balancing.replicas)}
+            {text.copyLimitIs(balancing.copy_mib_per_second ?? 0)}
           </p>
-          <button class="button small" onclick={() => pause(!balancing.paused)}>
-            {balancing.paused ? text.resume : text.pause}
-          </button>
+          <div class="row wrap">
+            <button class="button small" onclick={() => (isLimiting = true)}>
+              {text.setCopyLimit}
+            </button><button class="button small" onclick={() => pause(!balancing.paused)}>
+              {balancing.paused ? text.resume : text.pause}
+            </button>
+          </div>
         {:else}
           <p class="muted">{text.off} <code>millrace cluster balance</code></p>
         {/if}
@@ -123,7 +133,14 @@
               <li class="row wrap">
                 <span class="tag accent">{cluster.group} {one.group}</span>
                 <span>{route(one.leaving, one.joining)}</span>
-                <span class="muted small number">{bytes(one.bytes)}</span>
+                <span class="muted small number">
+                  {bytes(one.bytes)}
+                </span>{#if one.joining.length > 0}<button
+                    class="button small"
+                    onclick={() => (cancelling = one.group)}
+                  >
+                    {text.actions.cancel_move}
+                  </button>{/if}
               </li>
             {/each}
           </ul>
@@ -151,7 +168,14 @@
   </State>
 </section>
 
-{#if draining}
+{#if isLimiting}
+  <CopyLimit
+    current={shown.data?.balancing?.copy_mib_per_second}
+    onclose={() => (isLimiting = false)}
+  />
+{:else if cancelling !== undefined}
+  <CancelMove group={cancelling} onclose={() => (cancelling = undefined)} />
+{:else if draining}
   <Confirm
     title={text.drainTitle(draining)}
     why={text.drainWhy}
