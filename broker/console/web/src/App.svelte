@@ -16,11 +16,12 @@
   // Some pages take the name of what they show, and others take nothing.
   type Page = Component<any>
 
-  /** The pages by the first part of the address, with and without a name behind it. */
+  /** The pages by the first part of the address, with a slash for each name after it. */
   const pages: Record<string, () => Promise<{ default: Page }>> = {
     topology: () => import('./pages/Topology.svelte'),
     topics: () => import('./pages/Topics.svelte'),
     'topics/': () => import('./pages/Topic.svelte'),
+    'topics//': () => import('./pages/Subscription.svelte'),
     queues: () => import('./pages/Queues.svelte'),
     'queues/': () => import('./pages/Queue.svelte'),
     schedules: () => import('./pages/Schedules.svelte'),
@@ -45,14 +46,16 @@
   ]
 
   const [section = '', name = '', more = ''] = $derived(router.now.path)
-  const load = $derived(pages[name ? `${section}/` : section] ?? pages[section])
+  const load = $derived(
+    (more && pages[`${section}//`]) || (name && pages[`${section}/`]) || pages[section],
+  )
   const text = $derived(language.text)
 
   let main = $state<HTMLElement>()
 
   $effect(() => {
     const title = text.nav[(section || 'overview') as 'overview']
-    document.title = [name, title, 'Millrace'].filter(Boolean).join(' · ')
+    document.title = [more, name, title, 'Millrace'].filter(Boolean).join(' · ')
   })
 
   /** Letters behind `g` that open a page. */

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { call } from '../api/client'
   import { look, noteTopics, SHOWN_MAX } from '../figures'
+  import { withObstacles } from '../health'
   import { language, pace, short, whole } from '../language.svelte'
   import { live, OFTEN } from '../live.svelte'
   import { speed } from '../past.svelte'
@@ -32,7 +33,11 @@
   })
   const subscriptions = live(async (signal) => {
     const query = { usage: true, limit: SHOWN_MAX }
-    return (await call('get', '/v1/topics/{topic}/subscriptions', { path, query, signal })).items
+    const { items } = await call('get', '/v1/topics/{topic}/subscriptions', { path, query, signal })
+    return withObstacles(
+      items.map((one) => ({ ...one, topic: name })),
+      signal,
+    )
   }, 2 * OFTEN)
 
   const tab = $derived(router.now.query.get('tab') ?? 'subscriptions')
@@ -77,10 +82,7 @@
         {#snippet children(items)}
           <Deployments
             isStale={subscriptions.isStale || shown.isStale}
-            targets={[
-              ...items.map((one) => ofSubscription({ ...one, topic: name })),
-              ofAdmission(topic),
-            ]}
+            targets={[...items.map(ofSubscription), ofAdmission(topic)]}
           />
         {/snippet}
       </State>
@@ -133,9 +135,16 @@
               object,
               series: 'unmatched',
               isSpeed: true,
-              color: 'var(--muted)',
+              color: 'var(--second)',
             },
-            { name: text.refused, object, series: 'refused', isSpeed: true, color: 'var(--bad)' },
+            {
+              name: text.refused,
+              object,
+              series: 'refused',
+              isSpeed: true,
+              isFailure: true,
+              color: 'var(--bad)',
+            },
           ]}
         />
       </div>

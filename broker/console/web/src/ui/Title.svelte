@@ -8,16 +8,21 @@
   interface Props {
     section: 'topics' | 'queues' | 'plugins' | 'access'
     name: string
+    /** The resource of the section that contains this one. */
+    parent?: string
     tags?: Snippet
     children?: Snippet
   }
 
-  let { section, name, tags, children }: Props = $props()
+  let { section, name, parent, tags, children }: Props = $props()
 </script>
 
 <header class="row spread wrap">
   <div class="words">
     <a class="small muted" href={link([section])}>{language.text.nav[section]}</a>
+    {#if parent}<span class="small muted">
+        / <a href={link([section, parent])}>{parent}</a>
+      </span>{/if}
     <div class="row wrap">
       <h1>{name}</h1>
       {@render tags?.()}
@@ -41,6 +46,7 @@
     color: var(--text);
   }
 
+  a,
   h1 {
     overflow-wrap: anywhere;
   }

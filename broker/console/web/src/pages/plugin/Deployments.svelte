@@ -17,11 +17,13 @@
     targets: Target[]
     /** Whether `targets` is being reloaded: an action on it would send an outdated version. */
     isStale: boolean
+    /** Replaces the link to the target, on the target's own page. */
+    heading?: string
     /** The plugin version that is looked at: the first choice for a deployment. */
     chosen?: { name: string; version: string }
   }
 
-  let { targets, isStale, chosen }: Props = $props()
+  let { targets, isStale, heading, chosen }: Props = $props()
 
   const text = $derived(language.text.plugins)
   const deed = new Deed()
@@ -57,14 +59,11 @@
     <section class="panel">
       <div class="row spread wrap">
         <h2>
-          <a
-            href={link(
-              ['topics', one.topic],
-              one.subscription && { subscription: one.subscription.name },
-            )}
-          >
-            {one.title}
-          </a>
+          {#if heading}{heading}{:else}<a
+              href={link(['topics', one.topic].concat(one.subscription?.name ?? []))}
+            >
+              {one.title}
+            </a>{/if}
         </h2>
         <div class="row wrap">
           {#if one.canary?.migrates}

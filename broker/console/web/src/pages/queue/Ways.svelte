@@ -30,7 +30,9 @@
         <ul>
           {#each own as one (`${one.topic}/${one.name}`)}
             <li class="row spread">
-              <a class="link" href={link(['topics', one.topic!])}>{one.topic} / {one.name}</a>
+              <a class="link" href={link(['topics', one.topic!, one.name])}>
+                {one.topic} / {one.name}
+              </a>
               {#each stages(one) as stage, at (at)}<span class="tag">{label([stage])}</span>{/each}
             </li>
           {/each}

@@ -21,9 +21,10 @@
     topic: string
     subscription?: Subscription
     onclose: () => void
+    ondelete?: () => void
   }
 
-  let { topic, subscription, onclose }: Props = $props()
+  let { topic, subscription, onclose, ondelete = onclose }: Props = $props()
 
   const text = $derived(language.text.topics)
   const deed = new Deed()
@@ -123,7 +124,7 @@
     await call('delete', '/v1/topics/{topic}/subscriptions/{subscription}', {
       path: { topic, subscription: name },
     })
-    onclose()
+    ondelete()
     return language.text.queues.deleted(name)
   }
 </script>

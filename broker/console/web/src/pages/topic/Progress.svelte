@@ -4,6 +4,7 @@
   import { call } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import type { Subscription } from '../../figures'
+  import { SLOWING } from '../../health'
   import { language, whole } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
   import { stages } from '../../pipeline'
@@ -20,9 +21,6 @@
   }
 
   let { topic, subscription, onclose }: Props = $props()
-
-  /** Obstacles under which a subscription still makes progress. */
-  const SLOWING = ['plugin_overloaded', 'plugin_slow', 'overloaded']
 
   const text = $derived(language.text.topics)
   const path = $derived({ topic, subscription: subscription.name })

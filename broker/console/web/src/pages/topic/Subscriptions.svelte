@@ -1,6 +1,7 @@
 <script lang="ts">
   import { destinations, type Subscription } from '../../figures'
   import { brief, wayOf } from '../../filter'
+  import { subscriptionTrouble } from '../../health'
   import { language, short } from '../../language.svelte'
   import { label, stages } from '../../pipeline'
   import { link, router } from '../../route.svelte'
@@ -45,12 +46,18 @@
   <ul class="panel">
     {#each items as one (one.name)}
       {@const taken = wayOf(one)}
+      {@const trouble = subscriptionTrouble(one)}
       <li>
         <div class="head">
-          <button class="name" onclick={() => router.set({ subscription: one.name })}>
-            {one.name}
-          </button>
-          {#if one.paused}<span class="tag warn">{text.paused}</span>{/if}
+          <a class="name" href={link(['topics', topic, one.name])}>{one.name}</a>
+          {#if one.paused}<span class="tag warn">
+              {text.paused}
+            </span>{:else if trouble && (trouble.severity === 'bad' || !one.counters?.parked)}<span
+              class="tag cut {trouble.severity}"
+              title={trouble.why}
+            >
+              {trouble.title}
+            </span>{/if}
           {#if one.run === 'from_events'}
             <button class="link small" onclick={() => router.set({ progress: one.name })}>
               {text.progress}
@@ -138,7 +145,8 @@
 
   .head {
     display: flex;
-    gap: 8px;
+    flex-wrap: wrap;
+    gap: 2px 8px;
     min-width: 0;
   }
 
