@@ -157,11 +157,11 @@ test('a version is deployed safely', async () => {
     await button('Deploy a version').click()
     await button('Compare').click()
     await page.getByRole('dialog').getByText(/\d unchanged/).waitFor()
-    await button('Switch').click()
-    await shows('The version now handles all events')
+    await button('Start canary').click()
+    await shows('The version is on trial')
   })
   const deployed = await ask('GET', '/v1/topics/orders/subscriptions/route')
-  assert.equal(deployed.plugin.version, '1.1.0')
+  assert.deepEqual([deployed.plugin.version, deployed.canary.plugin.version], ['1.0.0', '1.1.0'])
 })
 
 test('a node is sick', async () => {
@@ -177,6 +177,11 @@ test('a node is sick', async () => {
   })
 })
 
+test('a dead node is not shown as a follower', async () => {
+  await page.getByRole('row', { name: /^Group 0 .*unreachable$/ }).waitFor()
+  await page.getByRole('row', { name: /Node 3 unreachable 127\.0\.0\.1:\d+/ }).waitFor()
+})
+
 test('the placement shows a silent node and the next steps, and can be resumed', async () => {
   await ask('POST', '/v1/cluster/balancing', { paused: true, replicas: 1 })
   await page.goto(`${server}/console/#/cluster`)
@@ -187,4 +192,29 @@ test('the placement shows a silent node and the next steps, and can be resumed',
   await placement.getByText('Recent steps').waitFor()
   const { balancing, history } = await ask('GET', '/v1/cluster/plan')
   assert.deepEqual([balancing.paused, history.at(-1).step.from], [false, [3]])
+})
+
+test('the copy limit is set and removed', async () => {
+  for (const [typed, shown] of [
+    ['25', '25 MiB/s'],
+    ['', 'none'],
+  ]) {
+    await button('Set copy limit').click()
+    await page.getByLabel('MiB per second').fill(typed)
+    await button('Save').click()
+    await shows(`Copy limit: ${shown}`)
+  }
+})
+
+test('a replica move is cancelled after balancing is paused', async () => {
+  // A real move of so little data would end before the click.
+  const plan = await ask('GET', '/v1/cluster/plan')
+  Object.assign(plan.groups[1], { joining: [1], leaving: [2] })
+  await page.route('**/v1/cluster/plan', (route) => route.fulfill({ json: plan }))
+  await button('Cancel move').click()
+  await page.getByLabel('Also pause balancing').check()
+  const sent = page.waitForRequest('**/v1/cluster/balancing/cancel')
+  await button('Stop copying').click()
+  assert.deepEqual((await sent).postDataJSON(), { group: 1 })
+  assert.ok((await ask('GET', '/v1/cluster/plan')).balancing.paused)
 })

@@ -164,7 +164,7 @@ test('a published event tells why a subscription did not take it', async () => {
   await page.getByLabel('Filter policy').fill('{"total": [{"numeric": [">", 1000]}]}')
   await dialog().getByLabel('Name').last().fill('orders-eu')
   await button('Save').click()
-  await button('large').waitFor()
+  await page.getByRole('link', { name: 'large', exact: true }).waitFor()
   await button('Publish').click()
   await dialog().getByRole('button', { name: 'Publish' }).click()
   await shows('filtered out')
