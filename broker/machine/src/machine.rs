@@ -172,7 +172,7 @@ impl Machine<dyn Tables> {
         })
     }
 
-    fn finish(&mut self, before: &State) -> Result<(Vec<Changed>, Vec<TopicId>), Fault> {
+    pub(crate) fn finish(&mut self, before: &State) -> Result<(Vec<Changed>, Vec<TopicId>), Fault> {
         assert!(
             self.state.at >= before.at && self.state.revision >= before.revision,
             "time and revision of group {} do not go back",

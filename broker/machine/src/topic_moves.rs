@@ -73,6 +73,10 @@ impl TopicMoves {
         self.moves.is_empty()
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&TopicId, &TopicMove)> {
+        self.moves.iter()
+    }
+
     pub(crate) fn get(&self, id: TopicId) -> Option<&TopicMove> {
         self.moves.get(&id)
     }

@@ -38,6 +38,7 @@ use millrace_model::{
 };
 
 pub(crate) use news::news;
+pub(crate) use partitions::settings_of;
 pub(crate) use trail::page as trail;
 
 use crate::keys;

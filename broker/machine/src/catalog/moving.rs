@@ -14,7 +14,9 @@ use millrace_model::{
     Catalog, GroupId, Name, Outcome, QueueConfig, QueueKind, Refusal, Revision, limit,
 };
 
+use super::settings_of;
 use super::{Changed, Changing};
+use crate::queue::Settings;
 
 impl Changing<'_> {
     /// Begins to move a queue and its family; confirms when it is there, or on the way there.
@@ -117,18 +119,24 @@ impl Changing<'_> {
     }
 
     fn begin_one(&mut self, queue: &Queue, moving: Moving) {
-        let config = queue.settings.config.clone();
-        let dead_letter = config.dead_letter.as_ref();
-        let dead_letter = dead_letter.and_then(|it| self.catalog.queues.get(&it.queue));
+        let Settings {
+            name,
+            config,
+            dead_letter,
+            partition,
+        } = settings_of(
+            self.catalog,
+            &self.catalog.queues[&queue.name],
+            queue.partitioning.index,
+        );
         let awaited = Change::QueueAwaited {
             id: queue.id,
-            name: queue.name.clone(),
-            dead_letter: dead_letter.map(|queue| queue.id),
+            name,
+            dead_letter,
             config,
             from: moving.from,
             revision: moving.revision,
-            partition: self
-                .partition_of(&self.catalog.queues[&queue.name], queue.partitioning.index),
+            partition,
         };
         self.tell(moving.to, awaited);
         self.replace(Queue {

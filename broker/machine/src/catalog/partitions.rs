@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Partitioning, Queue};
 use millrace_model::partition::Partition;
-use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, QueueKind, Refusal};
+use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, QueueId, QueueKind, Refusal};
 
 use super::moving::settled;
 use super::{Changed, Changing};
+use crate::queue::Settings;
 
 impl Changing<'_> {
     /// Checks that a queue may have this configuration with at least `count` partitions.
@@ -107,26 +108,6 @@ impl Changing<'_> {
         queue
     }
 
-    /// What the group of one partition must know of the whole queue.
-    pub(super) fn partition_of(&self, queue: &Queue, index: u32) -> Option<Box<Partition>> {
-        queue.is_partitioned().then(|| {
-            Box::new(Partition {
-                index,
-                all: queue
-                    .partitions()
-                    .map(|it| (it.id, it.delivered_to()))
-                    .collect(),
-                settled: queue
-                    .partitioning
-                    .raised_from
-                    .unwrap_or(queue.partition_count()),
-                dead_letter_group: self
-                    .dead_letter_queue(&queue.settings.config)
-                    .map(|it| it.delivered_to()),
-            })
-        })
-    }
-
     pub(super) fn raise_partitions(
         &mut self,
         name: &Name,
@@ -160,5 +141,34 @@ impl Changing<'_> {
         let queue = self.partitioned(queue, count, among, false);
         self.tell_queue(&queue);
         self.replace(queue);
+    }
+}
+
+/// What the group of one partition must know of a queue.
+pub(crate) fn settings_of(catalog: &Catalog, queue: &Queue, index: u32) -> Settings {
+    let config = queue.settings.config.clone();
+    let dead_letter = config
+        .dead_letter
+        .as_ref()
+        .and_then(|it| catalog.queues.get(&it.queue));
+    let partition = queue.is_partitioned().then(|| {
+        Box::new(Partition {
+            index,
+            all: queue
+                .partitions()
+                .map(|it| (it.id, it.delivered_to()))
+                .collect(),
+            settled: queue
+                .partitioning
+                .raised_from
+                .unwrap_or(queue.partition_count()),
+            dead_letter_group: dead_letter.map(|it| it.delivered_to()),
+        })
+    });
+    Settings {
+        name: queue.name.clone(),
+        config,
+        dead_letter: dead_letter.map(|it| it.id),
+        partition,
     }
 }

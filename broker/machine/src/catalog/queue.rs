@@ -10,8 +10,10 @@ use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limi
 
 use super::account::Limited;
 use super::place::place;
+use super::settings_of;
 use super::{Changed, Changing, check};
 use crate::keys;
+use crate::queue::Settings;
 
 impl Changing<'_> {
     pub(super) fn put_queue(
@@ -197,14 +199,18 @@ impl Changing<'_> {
     /// Adds the configuration of each partition to the news for its groups.
     pub(super) fn tell_queue(&mut self, queue: &Queue) {
         for partition in queue.partitions() {
+            let Settings {
+                name,
+                config,
+                dead_letter,
+                partition: layout,
+            } = settings_of(self.catalog, queue, partition.partitioning.index);
             let change = Change::Queue {
                 id: partition.id,
-                name: queue.name.clone(),
-                config: queue.settings.config.clone(),
-                dead_letter: self
-                    .dead_letter_queue(&queue.settings.config)
-                    .map(|it| it.id),
-                partition: self.partition_of(queue, partition.partitioning.index),
+                name,
+                config,
+                dead_letter,
+                partition: layout,
             };
             let target = Some(partition.target()).filter(|target| *target != partition.group);
             for group in target.into_iter().chain([partition.group]) {

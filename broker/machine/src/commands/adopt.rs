@@ -23,7 +23,7 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Adopted(self.state.revision))
     }
 
-    pub(super) fn change(&mut self, change: Change) -> Result<(), Fault> {
+    pub(crate) fn change(&mut self, change: Change) -> Result<(), Fault> {
         match change {
             Change::Queue {
                 id,
@@ -105,7 +105,7 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    fn set_queue(&mut self, id: QueueId, settings: &Settings) {
+    pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) {
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());
         let rules = Rules::new(settings, self.format);

@@ -74,7 +74,11 @@ impl Machine<dyn Tables> {
 
     /// Takes in one item. Returns false if its queue or subscription is gone. A full queue or list
     /// takes it anyway, because it was already acknowledged.
-    fn take_in_one(&mut self, carried: Carried, payload: PayloadRef) -> Result<bool, Fault> {
+    pub(crate) fn take_in_one(
+        &mut self,
+        carried: Carried,
+        payload: PayloadRef,
+    ) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.at);
         let arrival = |delay_ms, marks| Arrival {

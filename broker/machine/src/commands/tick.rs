@@ -36,7 +36,7 @@ impl Machine<dyn Tables> {
         })
     }
 
-    fn sweep(&mut self, budget: usize) -> Result<usize, Fault> {
+    pub(crate) fn sweep(&mut self, budget: usize) -> Result<usize, Fault> {
         let (gaps, mut swept) = (&self.state_gaps, Vec::new());
         let work = self
             .sweeps

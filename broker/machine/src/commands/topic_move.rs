@@ -110,7 +110,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Forgets the move of a topic that has arrived or is being deleted.
-    pub(super) fn end_topic_move(&mut self, id: TopicId) -> Result<(), Fault> {
+    pub(crate) fn end_topic_move(&mut self, id: TopicId) -> Result<(), Fault> {
         self.topic_left(id);
         let Some(moving) = self.topic_moves.remove(&mut self.tables, id) else {
             return Ok(());

@@ -19,11 +19,11 @@ use crate::keys;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Coming {
     /// The revision that began the move.
-    revision: Revision,
+    pub(crate) revision: Revision,
     /// All entries below have come.
-    pub(super) next: u64,
+    pub(crate) next: u64,
     /// The entries that come end before this sequence.
-    pub(super) until: u64,
+    pub(crate) until: u64,
     /// How many of those to come are ready.
     pub(super) ready: u64,
     /// How many are leased.
@@ -61,6 +61,28 @@ impl Coming {
     pub(super) fn agrees(&self, tail: u64) -> bool {
         let is_empty = self.next == self.until;
         self.next <= self.until && self.until <= tail && is_empty == (self.entries() == 0)
+    }
+
+    /// The same gap, with no entries announced for it.
+    pub(crate) fn without_entries(&self) -> Self {
+        Self {
+            ready: 0,
+            leased: 0,
+            delayed: 0,
+            bytes: 0,
+            acked_from: None,
+            ..self.clone()
+        }
+    }
+
+    /// Announces one more entry.
+    pub(crate) fn add(&mut self, entry: &Moved, payload: PayloadRef) {
+        match (entry.lease, entry.due) {
+            (Some(_), _) => self.leased += 1,
+            (None, Some(_)) => self.delayed += 1,
+            (None, None) => self.ready += 1,
+        }
+        self.bytes += u64::from(payload.len);
     }
 
     fn discount(&mut self, entry: &Entry) {
@@ -110,6 +132,16 @@ impl Queue {
         }));
         queue.skip_gap();
         queue
+    }
+
+    /// Waits for other entries than were announced, because the source of the move is lost.
+    pub(crate) fn expect_instead(&mut self, coming: Coming) {
+        self.row.totals.dropped += self.missing().saturating_sub(coming.entries());
+        self.coming = Some(Box::new(coming));
+        self.skip_gap();
+        if self.gap().is_none() {
+            self.delayed_behind = 0;
+        }
     }
 
     /// Closes the gap if no more entries are expected.

@@ -241,6 +241,10 @@ impl Topics {
         })
     }
 
+    pub(crate) fn retentions(&self) -> impl Iterator<Item = (TopicId, Retention)> {
+        self.topics.iter().map(|(id, it)| (id, it.retention))
+    }
+
     /// The topics that have figures.
     pub(crate) fn ids(&self) -> impl Iterator<Item = TopicId> {
         self.topics.iter().map(|(id, _)| id)

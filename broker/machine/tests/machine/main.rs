@@ -19,6 +19,7 @@ mod plans;
 mod properties;
 mod redos;
 mod rights;
+mod salvage;
 mod script;
 mod scripts;
 mod show;

@@ -456,5 +456,6 @@ proptest! {
             run.compare();
         }
         run.settle_moves();
+        crate::salvage::check_cuts(&run.all);
     }
 }

@@ -327,5 +327,6 @@ proptest! {
             run.step(step);
         }
         run.end();
+        crate::salvage::check_cuts(&run.all);
     }
 }

@@ -277,6 +277,8 @@ proptest! {
                 _ => moving.step(step),
             }
         }
+        (1..=3).for_each(|group| moving.all.adopt(group));
+        crate::salvage::check_cuts(&moving.all);
         assert_eq!(moving.end(), staying.end());
     }
 }

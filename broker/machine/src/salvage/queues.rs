@@ -1,0 +1,273 @@
+//! Leaves one complete copy of each queue, in the group that the catalog names.
+
+use std::collections::BTreeMap;
+
+use millrace_model::command::{Change, Part};
+use millrace_model::outcome::Taken;
+use millrace_model::{Catalog, Fault, GroupId, Name, Outcome, QueueId, Revision, Tables};
+
+use super::{Salvage, unexpected};
+use crate::moves::read_settings;
+use crate::queue::{Queue, Settings};
+use crate::{Machine, Portion, catalog};
+
+/// One group's copy of a queue. More advanced copies sort last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    tail: u64,
+    /// The sum of counters that consumers raise, and that a move carries along.
+    consumed: u64,
+    is_complete: bool,
+    is_served: bool,
+    adopted: Revision,
+    group: GroupId,
+    /// The move for which it was frozen.
+    frozen_by: Option<Revision>,
+}
+
+impl Salvage<'_> {
+    pub(super) fn place_queues(&mut self, catalog: &Catalog) -> Result<(), Fault> {
+        let mut candidates = self.thaw_queues()?;
+        for whole in catalog.queues.values() {
+            for queue in whole.partitions() {
+                let (id, home) = (queue.id, queue.group);
+                let settings = catalog::settings_of(catalog, whole, queue.partitioning.index);
+                match self.merge(id, &queue.name, candidates.remove(&id).unwrap_or_default())? {
+                    Some(group) if group != home => self.move_queue(id, &settings, group, home)?,
+                    Some(_) if read_settings(&self.machine(home).tables, id)? == settings => {}
+                    found => {
+                        if found.is_none() {
+                            self.sweep(home)?;
+                            let partition = settings
+                                .partition
+                                .as_ref()
+                                .map(|it| format!(" (partition {})", it.index));
+                            self.report(
+                                "queue_empty",
+                                1,
+                                format!(
+                                    "Queue {}{} has no surviving copy, and was restored empty.",
+                                    queue.name,
+                                    partition.unwrap_or_default()
+                                ),
+                            );
+                        }
+                        self.step(home, |it| {
+                            it.set_queue(id, &settings);
+                            Ok(())
+                        })?;
+                    }
+                }
+            }
+        }
+        for (id, deleted) in candidates {
+            deleted
+                .iter()
+                .try_for_each(|it| self.drop_queue(id, it.group))?;
+        }
+        Ok(())
+    }
+
+    /// Makes all groups forget their moves, and returns the copies of each queue.
+    fn thaw_queues(&mut self) -> Result<BTreeMap<QueueId, Vec<Candidate>>, Fault> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (group, adopted) in self.groups.clone() {
+            let frozen: BTreeMap<_, _> = self
+                .machine(group)
+                .departures()
+                .map(|it| (it.queue, it.revision))
+                .collect();
+            self.step(group, thaw)?;
+            for (id, queue) in self.machine(group).queues.iter() {
+                let (sums, frozen_by) = (queue.figures().totals, frozen.get(&id).copied());
+                all.entry(id).or_default().push(Candidate {
+                    tail: queue.tail(),
+                    consumed: [
+                        sums.received,
+                        sums.acked,
+                        sums.expired,
+                        sums.purged,
+                        sums.dead_lettered,
+                        sums.deleted,
+                        sums.dropped,
+                        sums.moved_on,
+                    ]
+                    .iter()
+                    .sum(),
+                    is_complete: queue.coming().is_none(),
+                    is_served: frozen_by.is_none(),
+                    adopted,
+                    group,
+                    frozen_by,
+                });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Completes each copy from the one before it, and returns the group of the last.
+    fn merge(
+        &mut self,
+        id: QueueId,
+        name: &Name,
+        mut copies: Vec<Candidate>,
+    ) -> Result<Option<GroupId>, Fault> {
+        copies.sort();
+        let (mut older, mut uncertain) = (None::<Candidate>, None);
+        for copy in copies {
+            uncertain = if copy.is_complete {
+                None
+            } else {
+                uncertain.max(self.complete(id, copy.group, older)?)
+            };
+            if let Some(older) = older.replace(copy) {
+                self.drop_queue(id, older.group)?;
+            }
+        }
+        if let Some(uncertain) = uncertain {
+            self.report(
+                "move_incomplete",
+                uncertain,
+                format!(
+                    "Queue {name} was moving with {uncertain} messages in transit. Those \
+                     that no older copy had are missing, and acked ones may come again. Its \
+                     idempotency keys and rewindable messages may be missing."
+                ),
+            );
+        }
+        Ok(older.map(|it| it.group))
+    }
+
+    /// Ends the arrival of a queue. If its real source is lost, returns the messages in transit.
+    fn complete(
+        &mut self,
+        id: QueueId,
+        group: GroupId,
+        source: Option<Candidate>,
+    ) -> Result<Option<u64>, Fault> {
+        let queue = self.machine(group).queues.get(id).expect("it was listed");
+        let (missing, mut coming) = (
+            queue.missing(),
+            queue.coming().expect("it is incomplete").without_entries(),
+        );
+        let revision = coming.revision;
+        if let Some(source) = source {
+            self.step(source.group, |it| it.queue_leaves(id, group, revision))?;
+            if source.frozen_by == Some(revision) {
+                return self
+                    .copy_queue(id, source.group, group, revision)
+                    .map(|()| None);
+            }
+            let mut next = coming.next;
+            while let Some(part) =
+                self.part(id, source.group, Taken::Entries { next }, coming.until)?
+                && let Part::Entries { entries, until, .. } = part.take_over.part
+                && !entries.is_empty()
+            {
+                entries
+                    .iter()
+                    .zip(part.places)
+                    .for_each(|(entry, place)| coming.add(entry, place));
+                next = until;
+            }
+        }
+        self.step(group, |it| {
+            let queue = it.queues.touch(id).expect("it was listed");
+            queue.expect_instead(coming);
+            if source.is_none() {
+                queue.keys_came(&mut it.tables, None, true);
+            }
+            Ok(())
+        })?;
+        source.map_or(Ok(()), |it| self.copy_queue(id, it.group, group, revision))?;
+        Ok(Some(missing))
+    }
+
+    /// The next part of a frozen queue, without the entries from `end` on.
+    fn part(
+        &mut self,
+        id: QueueId,
+        group: GroupId,
+        taken: Taken,
+        end: u64,
+    ) -> Result<Option<Portion>, Fault> {
+        let mut part = self.machine(group).next_part(id, taken)?;
+        if let Some(part) = &mut part
+            && let Part::Entries { entries, until, .. } = &mut part.take_over.part
+        {
+            entries.retain(|it| it.sequence < end);
+            part.places.truncate(entries.len());
+            *until = end.min(*until);
+        }
+        Ok(part)
+    }
+
+    fn move_queue(
+        &mut self,
+        id: QueueId,
+        settings: &Settings,
+        from: GroupId,
+        to: GroupId,
+    ) -> Result<(), Fault> {
+        let revision = self.machine(to).revision();
+        self.sweep(to)?;
+        self.step(to, |it| {
+            it.queue_awaited(id, settings, from, revision);
+            Ok(())
+        })?;
+        self.step(from, |it| it.queue_leaves(id, to, revision))?;
+        self.copy_queue(id, from, to, revision)?;
+        self.report(
+            "relocated",
+            1,
+            format!(
+                "Queue {} was taken from group {from}, so the limits of that group's \
+                     replica apply to it too.",
+                settings.name
+            ),
+        );
+        self.drop_queue(id, from)
+    }
+
+    fn copy_queue(
+        &mut self,
+        id: QueueId,
+        from: GroupId,
+        to: GroupId,
+        revision: Revision,
+    ) -> Result<(), Fault> {
+        let queue = self.machine(to).queues.get(id);
+        let end = queue
+            .as_deref()
+            .and_then(Queue::coming)
+            .map_or(u64::MAX, |it| it.until);
+        let mut taken = queue.map_or(Taken::Begin, |it| it.taken(revision));
+        while let Some(part) = self.part(id, from, taken, end)? {
+            let places = self.survivors.copy(from, to, &part.places)?;
+            taken = match self.step(to, |it| it.take_over(part.take_over, &places))? {
+                Outcome::TakenOver(next)
+                    if next.len() == 1 && ![taken, Taken::Waits].contains(&next[0]) =>
+                {
+                    next[0]
+                }
+                other => return Err(unexpected(other)),
+            };
+        }
+        Ok(())
+    }
+
+    fn drop_queue(&mut self, id: QueueId, group: GroupId) -> Result<(), Fault> {
+        self.step(group, |it| it.change(Change::QueueDeleted { id }))
+    }
+}
+
+fn thaw(machine: &mut Machine<dyn Tables>) -> Result<(), Fault> {
+    for id in Vec::from_iter(machine.moves.awaited().keys().copied()) {
+        machine.queue_stays(id);
+    }
+    for id in Vec::from_iter(machine.moves.away().keys().copied()) {
+        machine.moves.take(&mut machine.tables, id);
+    }
+    // Without the row of its move, a frozen queue opens like any other.
+    machine.reload()
+}

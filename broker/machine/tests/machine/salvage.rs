@@ -1,0 +1,171 @@
+//! Cuts the logs of the move tests at unrelated points, and reconciles what is left.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use millrace_machine::{Machine, Survivors, reconcile, references};
+use millrace_model::{
+    Answer, Batch, Command, Fault, GroupId, PayloadRef, Proposal, Query, Tables, Timestamp,
+};
+
+use crate::move_groups::Groups;
+use crate::world::Group;
+
+struct Cut(BTreeMap<GroupId, Group>);
+
+impl Survivors for Cut {
+    fn machine(&mut self, group: GroupId) -> &mut Machine<dyn Tables> {
+        &mut self.0.get_mut(&group).unwrap().machine
+    }
+
+    fn copy(
+        &mut self,
+        from: GroupId,
+        to: GroupId,
+        places: &[PayloadRef],
+    ) -> Result<Vec<PayloadRef>, Fault> {
+        let payloads = places
+            .iter()
+            .map(|it| self.0[&from].text(*it).into())
+            .collect();
+        let body = Batch::encode(
+            Timestamp(0),
+            [&Proposal {
+                command: Command::Tick,
+                payloads,
+            }],
+        );
+        let (log, (batch, start)) = (&mut self.0.get_mut(&to).unwrap().log, Batch::decode(&body)?);
+        let index = log.len() as u64 + 1;
+        log.insert(index, body);
+        Ok(batch.payloads(index, start).collect())
+    }
+
+    fn commit(&mut self, _: GroupId) -> Result<(), Fault> {
+        Ok(())
+    }
+}
+
+impl Cut {
+    fn new(all: &Groups, length: impl Fn(&Group) -> usize) -> Self {
+        let replay = |whole: &Group| {
+            let mut group = Group::new(whole.id);
+            for (index, body) in whole.log.iter().take(length(whole)) {
+                group.machine.apply(*index, body).unwrap();
+                group.log.insert(*index, body.clone());
+            }
+            (group.id, group)
+        };
+        Self(all.groups.values().chain([&all.meta]).map(replay).collect())
+    }
+
+    /// The events that any row refers to, once dead rows are swept.
+    fn events(&mut self, at: Timestamp, with_topics: bool) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        for group in self.0.values_mut() {
+            while group.machine.next_due().is_some_and(|due| due <= at) {
+                group.run(at, Command::Tick);
+            }
+            for (key, value) in group.machine.tables().rows() {
+                if key[0] == b'v' && !with_topics {
+                    continue;
+                }
+                references(key, value, &mut |it| _ = found.insert(group.text(it))).unwrap();
+            }
+        }
+        found
+    }
+
+    fn assert_consistent(&mut self) {
+        let catalog = self.machine(GroupId::CATALOG).catalog();
+        self.0.values_mut().for_each(Group::reopen);
+        for Group { id, machine, .. } in self.0.values() {
+            assert_eq!(machine.revision(), catalog.revision);
+            assert!(
+                machine.outboxes().count() + machine.departures().count() == 0
+                    && machine.inboxes().all(|(_, last)| last == 0)
+            );
+            let queues: BTreeSet<_> = catalog
+                .queues
+                .values()
+                .flat_map(|it| it.partitions())
+                .filter(|it| it.group == *id && it.moving.is_none())
+                .map(|it| it.id)
+                .collect();
+            assert_eq!(
+                queues,
+                machine.queues_receivable().iter().map(|it| it.0).collect()
+            );
+            for queue in queues {
+                assert_eq!(
+                    machine.query(&Query::Moving(queue)).unwrap(),
+                    Answer::Moving(0)
+                );
+            }
+            let topics = catalog
+                .topics
+                .values()
+                .filter(|it| it.topic.group == *id && it.topic.moving.is_none())
+                .collect::<Vec<_>>()
+                .into_iter();
+            assert!(
+                machine
+                    .topics()
+                    .all(|id| topics.clone().any(|it| it.topic.id == id))
+            );
+            let cursors: BTreeSet<_> = topics
+                .flat_map(|it| it.followers())
+                .map(|it| it.id)
+                .collect();
+            assert_eq!(cursors, machine.cursors().map(|it| it.0).collect());
+        }
+    }
+}
+
+/// Whatever survives fits together, and an event that it has is lost only with a report.
+pub(crate) fn check_cuts(all: &Groups) {
+    let ids = all.groups.keys().copied().collect();
+    // Some tests publish to topics that are in no catalog.
+    let with_topics = !all.meta.machine.catalog().topics.is_empty();
+    let never_removed = Cut::new(all, |it| it.log.len()).events(all.at, with_topics);
+    for round in 0..6 {
+        let length = |it: &Group| {
+            let random = BuildHasherDefault::<DefaultHasher>::default().hash_one((
+                round,
+                it.id.0,
+                all.at.0,
+                it.log.len(),
+            )) as usize;
+            it.log.len() - random % (it.log.len() * round / 5 + 1)
+        };
+        let mut cut = Cut::new(all, length);
+        let found = reconcile(&mut cut, &ids).unwrap();
+        cut.assert_consistent();
+        let is_reported = found.iter().any(|it| {
+            [
+                "move_incomplete",
+                "parked_missing",
+                "queue_empty",
+                "deliveries_missing",
+            ]
+            .contains(&it.code)
+        });
+        assert!(
+            round > 0
+                || found.iter().all(|it| ![
+                    "move_incomplete",
+                    "deliveries_ahead",
+                    "configuration_missing"
+                ]
+                .contains(&it.code)),
+            "{found:?}"
+        );
+        let at = cut.machine(GroupId::CATALOG).at();
+        let lost = &(&never_removed & &Cut::new(all, length).events(at, with_topics))
+            - &cut.events(at, with_topics);
+        assert!(
+            lost.is_empty() || is_reported,
+            "round {round}: {lost:?} {found:?}"
+        );
+    }
+}
