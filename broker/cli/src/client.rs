@@ -5,12 +5,15 @@ mod compiling;
 mod connection;
 mod download;
 mod endpoint;
+mod failover;
 mod hints;
 mod local;
 mod payload;
 #[cfg(test)]
 pub(crate) mod scripted;
+pub(crate) mod servers;
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
@@ -42,6 +45,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(120);
 pub struct Client {
     /// `host:port`, for the connection and the `host` header.
     authority: String,
+    /// The other nodes, in the order in which they are tried if that one fails.
+    alternatives: VecDeque<String>,
     /// For `https`.
     tls: Option<ClientTls>,
     proxy: Proxy,
@@ -57,8 +62,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client for `http://HOST[:PORT]`, `https://HOST[:PORT]` or `HOST:PORT`; nothing is
-    /// connected yet.
+    /// A client for `http://HOST[:PORT]`, `https://HOST[:PORT]` or `HOST:PORT`, or a
+    /// comma-separated list of them; nothing is connected yet.
     ///
     /// # Errors
     /// [`Usage`] for another form of URL.
@@ -105,41 +110,12 @@ impl Client {
     /// # Errors
     /// [`Usage`] for another form of URL, or a file that cannot be used.
     pub fn trusting(server: &str, authority: Option<&Path>) -> Result<Self, Usage> {
-        let wrong = |why: &str| {
-            Usage::new(format!(
-                "--server {server}: {why}; expected http://HOST:PORT"
-            ))
-        };
-        let url = if server.contains("://") {
-            server.to_owned()
-        } else {
-            format!("http://{server}")
-        };
-        let uri: Uri = url.parse().map_err(|_| wrong("not a valid URL"))?;
-        let (tls, port) = match uri.scheme_str() {
-            Some("https") => {
-                let tls = ClientTls::new(authority);
-                let tls = tls.map_err(|why| Usage::new(format!("--ca {why}")))?;
-                (Some(tls), 443)
-            }
-            Some("http") => (None, 80),
-            _ => return Err(wrong("the scheme must be http or https")),
-        };
-        if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-            return Err(wrong("the URL must not have a path"));
-        }
-        let host = uri.host().unwrap_or_default();
-        if host.is_empty() {
-            return Err(wrong("the host is missing"));
-        }
-        let address = uri.authority();
-        let has_port = address.is_some_and(|it| it.as_str().rsplit('@').next() != Some(host));
-        // Otherwise the token would go to the default port, where another program may listen.
-        if has_port && uri.port_u16().is_none() {
-            return Err(wrong("the port must be a number up to 65535"));
-        }
+        let (has_tls, mut alternatives) = servers::parse(server)?;
+        let tls = has_tls.then(|| ClientTls::new(authority)).transpose();
+        let tls = tls.map_err(|why| Usage::new(format!("--ca {why}")))?;
         Ok(Self {
-            authority: format!("{host}:{}", uri.port_u16().unwrap_or(port)),
+            authority: alternatives.pop_front().expect("a list has an item"),
+            alternatives,
             tls,
             proxy: Proxy::default(),
             authorization: None,
@@ -283,6 +259,19 @@ impl Client {
         headers: &[(&str, &str)],
         body: Payload,
     ) -> Result<Answer> {
+        if self.alternatives.is_empty() {
+            return self.exchange_once(method, endpoint, headers, body).await;
+        }
+        Box::pin(self.exchange_with_failover(method, endpoint, headers, body)).await
+    }
+
+    async fn exchange_once(
+        &mut self,
+        method: Method,
+        endpoint: Endpoint,
+        headers: &[(&str, &str)],
+        body: Payload,
+    ) -> Result<Answer> {
         let (bytes, upload) = body.parts();
         let request = self.request(method.clone(), &endpoint, headers, body)?;
         if let Some(handler) = &self.local {
@@ -339,6 +328,7 @@ impl Client {
     /// # Errors
     /// As [`Client::get`].
     pub async fn download(&mut self, endpoint: Endpoint) -> Result<Download> {
+        self.select_node().await?;
         let request = self.request(Method::POST, &endpoint, &[], Payload::empty())?;
         let mut connection = self.connected().await?;
         let response = timeout(ANSWER_MAX, connection.send_request(request)).await;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::{Arg, Args, Subcommand};
 
+use crate::client::servers;
 use crate::client::{Client, Hints};
 use crate::failure::Usage;
 use crate::output::{Output, OutputForm};
@@ -17,7 +18,7 @@ const LOCAL: &str = "http://127.0.0.1:7440";
 /// The arguments that every command takes that speaks to a broker.
 #[derive(Debug, Clone, Args)]
 pub struct ClientArgs {
-    /// URL of the broker [default: the profile's, or http://127.0.0.1:7440]
+    /// Broker URLs, comma-separated [default: the profile's, or http://127.0.0.1:7440]
     #[arg(long, value_name = "URL", env = "MILLRACE_SERVER", shared())]
     server: Option<String>,
     /// Profile saved by `millrace login` [default: default]
@@ -107,7 +108,9 @@ impl ClientArgs {
         Ok(profile.client()?)
     }
 
-    pub(crate) fn output(&self) -> Output {
+    /// The output that these arguments ask for.
+    #[must_use]
+    pub fn output(&self) -> Output {
         Output::new(self.output)
     }
 
@@ -128,19 +131,17 @@ impl ClientArgs {
             return Ok(Some(found.clone()));
         }
         let own = &found.server;
-        let why = format!("profile {name} is for {own}: omit --server and unset MILLRACE_SERVER");
+        let why = format!(
+            "profile {name} is for {own}: omit --server and unset MILLRACE_SERVER, or save \
+             all its nodes with `millrace login --server URL,URL`"
+        );
         Err(Usage::new(why).into())
     }
 
     /// Whether these arguments name the broker of the profile, or no broker.
     pub(crate) fn is_for(&self, profile: &Profile) -> bool {
-        let plain = |url: &str| {
-            url.trim_start_matches("http://")
-                .trim_end_matches('/')
-                .to_owned()
-        };
         let server = self.server.as_deref();
-        server.is_none_or(|server| plain(server) == plain(&profile.server))
+        server.is_none_or(|server| servers::includes(&profile.server, server))
     }
 
     /// The profile with these arguments in place of its own values.

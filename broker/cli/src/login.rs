@@ -20,6 +20,7 @@ pub(crate) const EXAMPLES: &str = "\
 Examples:
   millrace login --server https://broker.example:7440          # prompts for the token
   millrace login --profile test --server test:7440 --token-file token
+  millrace login --profile prod --server https://a:7440,https://b:7440,https://c:7440
   millrace queue list --profile test
 
 Later commands use the profile `default` unless --profile selects another.

@@ -1,0 +1,124 @@
+//! Continues with another node when one fails, without ever applying a request twice.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use hyper::{Method, StatusCode};
+use tokio::time::{Instant, sleep};
+
+use super::{Answer, Client, Endpoint, Payload};
+use crate::failure::{Problem, Usage};
+
+/// How long a node may take to report its readiness. A frozen one still accepts connections.
+const PROBE_MAX: Duration = Duration::from_secs(2);
+
+/// How long a request is retried after its first failure. This covers several elections.
+const RETRY_MAX: Duration = Duration::from_secs(6);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Client {
+    pub(super) async fn exchange_with_failover(
+        &mut self,
+        method: Method,
+        endpoint: Endpoint,
+        headers: &[(&str, &str)],
+        mut body: Payload,
+    ) -> Result<Answer> {
+        let (bytes, mut deadline) = (body.parts().0, None);
+        let has_key = headers
+            .iter()
+            .any(|(name, _)| name.eq_ignore_ascii_case("idempotency-key"));
+        loop {
+            self.select_node().await?;
+            // A key protects only within the deduplication window, so its retries end soon.
+            deadline = deadline.or(has_key.then(|| Instant::now() + RETRY_MAX));
+            let result = self
+                .exchange_once(method.clone(), endpoint.clone(), headers, body)
+                .await;
+            let is_safe = has_key || is_read(&method, &endpoint);
+            let may_retry = match &result {
+                Ok(response)
+                    if !response.status.is_server_error() || endpoint.as_str() == "/readyz" =>
+                {
+                    false
+                }
+                Ok(response) => match Problem::read(response.status.as_u16(), &response.body)
+                    .code
+                    .as_str()
+                {
+                    "no_quorum" | "not_ready" => is_safe || !has_steps(&endpoint),
+                    _ => {
+                        is_safe
+                            && [StatusCode::BAD_GATEWAY, StatusCode::GATEWAY_TIMEOUT]
+                                .contains(&response.status)
+                    }
+                },
+                Err(error) if error.is::<Usage>() => false,
+                Err(error) if !is_safe => {
+                    bail!("{error:#}\n  The request may have taken effect, so it was not repeated")
+                }
+                Err(_) => true,
+            };
+            if !may_retry
+                || Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + RETRY_MAX)
+            {
+                return result;
+            }
+            self.rotate();
+            body = Payload::bytes(bytes.clone());
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Unless a connection is open, selects the first node that is ready, or else the first that
+    /// responds: it can still report the cluster's status.
+    pub(super) async fn select_node(&mut self) -> Result<()> {
+        if self.alternatives.is_empty()
+            || self.connection.as_ref().is_some_and(|it| !it.is_closed())
+        {
+            return Ok(());
+        }
+        let (mut unready, mut failures) = (None, Vec::new());
+        for place in 0..=self.alternatives.len() {
+            let probe = self.request(
+                Method::GET,
+                &Endpoint::of(["readyz"]),
+                &[],
+                Payload::empty(),
+            )?;
+            match self.round_trip(probe, PROBE_MAX).await {
+                Ok(response) if response.status.is_success() => return Ok(()),
+                Ok(_) => unready = unready.or(Some(place)),
+                Err(error) => failures.extend(error.to_string().lines().next().map(str::to_owned)),
+            }
+            self.rotate();
+        }
+        let Some(place) = unready else {
+            bail!("no node responds:\n  {}", failures.join("\n  "))
+        };
+        (0..place).for_each(|_| self.rotate());
+        Ok(())
+    }
+
+    fn rotate(&mut self) {
+        if let Some(next) = self.alternatives.pop_front() {
+            self.alternatives
+                .push_back(std::mem::replace(&mut self.authority, next));
+        }
+        self.connection = None;
+    }
+}
+
+/// Receives count as reads: lost leases expire, and their acks can be repeated.
+fn is_read(method: &Method, endpoint: &Endpoint) -> bool {
+    let reads = ["/search", "/dead-letters/count", "/receive"];
+    method == Method::GET
+        || (method == Method::POST && reads.iter().any(|it| endpoint.as_str().ends_with(it)))
+}
+
+/// Whether a request commits several times, and so can fail after it has had an effect.
+fn has_steps(endpoint: &Endpoint) -> bool {
+    ["/purge", "/redrive", "/rewind"]
+        .iter()
+        .any(|it| endpoint.as_str().ends_with(it))
+}
