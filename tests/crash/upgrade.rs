@@ -114,8 +114,10 @@ fn versions(cluster: &Cluster) -> Vec<u64> {
 /// Every node tells what every node supports, and so does the command.
 fn says_so(cluster: &Cluster) {
     let nodes = status(cluster, 1)["nodes"].clone();
-    let one =
-        |node| json!({"node": node, "format_version_min": FIRST, "format_version_max": NEWEST});
+    let one = |node| {
+        json!({"node": node, "format_version_min": FIRST, "format_version_max": NEWEST,
+            "address": cluster.member(node).split_once('=').unwrap().1})
+    };
     assert_eq!(nodes, json!([one(1), one(2), one(3)]));
     let output = cluster.command(1, &["status", "--output", "json"]);
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -149,7 +151,7 @@ fn refuses_the_way_back(cluster: &mut Cluster, node: u64) {
 }
 
 /// All files with a digest of what they hold.
-fn files(dir: &Path) -> BTreeMap<PathBuf, u64> {
+pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, u64> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(dir).expect("a directory") {
         let path = entry.expect("an entry").path();

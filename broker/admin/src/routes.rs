@@ -39,12 +39,17 @@ use crate::api::jobs::redrives::{self, RedriveView, StartRedriveBody};
 use crate::api::observe::alarm::notifier::{self, NotifierTest};
 use crate::api::observe::alarm::state::{self, AlarmRecordView, StatesPage};
 use crate::api::observe::alarm::{self, AlarmCheck};
+use crate::api::observe::dead_letters::{
+    self, LetterCounts, LetterRedrive, LetterSearch, LettersProcessed,
+};
 use crate::api::observe::events::{self, EventView};
 use crate::api::observe::health::{self, Health};
 use crate::api::observe::history::{self, Diagnosis, HistoryView, SeriesList};
 use crate::api::observe::live::{self, LiveView};
 use crate::api::observe::object_metrics;
 use crate::api::observe::plugin_log::{self, LogAnswer};
+use crate::api::observe::push_attempts::{self, PushAttempts};
+use crate::api::observe::search::{self, FoundEvents, FoundMessages, QueueSearch, TopicSearch};
 use crate::api::rollout::backtest::{self, BacktestView};
 use crate::api::rollout::deployment::{self, DeploymentView, ReasonBody};
 use crate::api::rollout::redo::{self, RedoBody, RedoView};
@@ -73,6 +78,7 @@ const READY: &[u16] = &[400, 500, 503];
 fn table() -> Vec<Route> {
     vec![
         get("/v1/topics/{topic}/events", "list_events", events::list).query(events::LIST).gives::<Page<EventView<'_>>>(200).refuses(ASK),
+        post("/v1/topics/{topic}/search", "search_topic", search::topic).takes::<TopicSearch>(false).gives::<FoundEvents<'_>>(200).refuses(VERB),
         get("/v1/topics/{topic}/events/{sequence}", "get_event", events::show).query(events::SHOW).gives::<EventView<'_>>(200).refuses(ASK),
 
         get("/v1/topics/{topic}/subscriptions", "list_subscriptions", subscription::list).query(COUNTED_PAGE).gives::<Page<SubscriptionView<'_>>>(200).refuses(READ),
@@ -85,6 +91,11 @@ fn table() -> Vec<Route> {
         get("/v1/queues/{queue}/redrives/{sequence}", "get_redrive", redrives::show).gives::<RedriveView>(200).refuses(ASK),
         post("/v1/queues/{queue}/redrives", "start_redrive", redrives::start).keyed().takes::<StartRedriveBody>(false).gives::<RedriveView>(202).refuses(VERB),
         delete("/v1/queues/{queue}/redrives/{sequence}", "stop_redrive", redrives::stop).gives::<RedriveView>(200).refuses(ASK),
+        post("/v1/queues/{queue}/search", "search_queue", search::queue).takes::<QueueSearch>(false).gives::<FoundMessages<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/dead-letters/count", "count_dead_letters", dead_letters::count).takes::<LetterSearch>(false).gives::<LetterCounts>(200).refuses(VERB),
+        post("/v1/queues/{queue}/dead-letters/redrive", "redrive_dead_letters", dead_letters::redrive).takes::<LetterRedrive>(false).gives::<LettersProcessed>(200).refuses(VERB),
+        post("/v1/queues/{queue}/dead-letters/purge", "purge_dead_letters", dead_letters::purge).takes::<LetterSearch>(false).gives::<LettersProcessed>(200).refuses(VERB),
+        get("/v1/queues/{queue}/attempts", "list_push_attempts", push_attempts::list).gives::<PushAttempts>(200).refuses(ASK),
         get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).gives::<Diagnosis>(200).refuses(ASK),
 
         get("/v1/series", "list_series", history::series).gives::<SeriesList>(200).refuses(LOOK),

@@ -20,6 +20,7 @@ use openraft::storage::EntryResponder;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::bad_entry;
 use crate::position::{self, SnapshotMeta};
 use crate::types::{Body, Membership, Outcomes, Position, StoredMembership, TypeConfig};
 use crate::{codec, platform};
@@ -76,7 +77,16 @@ impl ApplyLane {
 
     /// Applies entries in order. They must be durable on this node.
     pub(crate) fn apply(&self, entries: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
-        let apply = || self.call(|applier| applier.apply_unless_failed(entries));
+        let apply = || {
+            let mut applier = self.lock();
+            let result = applier
+                .as_mut()
+                .ok_or_else(stopped)?
+                .apply_unless_failed(entries);
+            // No reader may see a half-applied entry.
+            applier.take_if(|it| it.view.bad_entry.get().is_some());
+            result
+        };
         // On a full disk, applying waits for space for the log or the rows, with no time limit.
         if self.tables.is_short() || self.log.space().full {
             platform::waiting(apply)
@@ -309,7 +319,8 @@ impl Applier {
     }
 
     fn apply_batch(&mut self, index: u64, body: &[u8]) -> Result<Vec<Outcome>, Fault> {
-        let applied = self.machine.apply(index, body)?;
+        let applied = bad_entry::apply(&mut self.machine, self.group, index, body)
+            .inspect_err(|it| self.view.halt(it))??;
         for (queue, receivable) in applied.receivable {
             self.view.waiters.update(self.group, queue, receivable);
             self.show_queue(queue);

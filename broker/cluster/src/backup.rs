@@ -15,6 +15,7 @@ mod exports;
 mod folder;
 mod gather;
 mod restore;
+mod salvage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,7 @@ use crate::{platform, request};
 
 pub use folder::{BackupError, BackupWriter, GroupBackup, Manifest, verify};
 pub use restore::restore;
+pub use salvage::{SalvageReport, SalvagedGroup, salvage};
 
 pub(crate) use exports::Exports;
 pub(crate) use gather::pause_relays;

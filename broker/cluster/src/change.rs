@@ -39,7 +39,13 @@ pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
     for member in &mut status.members {
         let is_own = member.node == node.options().node;
         let reaches = || is_own || node.peers().reaches(member.node);
-        member.reachable.get_or_insert_with(reaches);
+        // A follower names its last leader until it hears of another, and so does that leader.
+        if !*member.reachable.get_or_insert_with(reaches) && status.leader == Some(member.node) {
+            status.leader = None;
+        }
+        if member.state == "leader" && status.leader != Some(member.node) {
+            "follower".clone_into(&mut member.state);
+        }
     }
     status
 }

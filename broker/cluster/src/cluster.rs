@@ -11,15 +11,19 @@ use millrace_model::board::Board;
 use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
+use millrace_model::push_status::PushHistory;
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
-use millrace_model::{BoxFuture, ClusterAdmin, Fault, NodeReports, ReplicatedLog, Unavailable};
+use millrace_model::{
+    BoxFuture, ClusterAdmin, Fault, NodeReports, QueueId, ReplicatedLog, Unavailable,
+};
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::backup::{self, Exports};
+use crate::bad_entry::BadEntry;
 use crate::controller::Controller;
 use crate::group::Group;
 use crate::hosting::{self, Replicas};
@@ -208,26 +212,32 @@ impl Cluster {
     /// Waits until a node that is the only voter has applied what its log held. Others cannot tell
     /// before they hear from a leader, and a leader applies all before it answers anything.
     async fn recover(&self) -> Result<(), Fault> {
-        /// A log of many segments takes a while to be applied again.
-        const PATIENCE: Duration = Duration::from_secs(600);
         for group in self.node.groups() {
-            let (_, voters) = group.members().await?;
-            if !voters.iter().eq([&self.membership.own.node]) || !group.is_past_fence() {
-                continue;
-            }
-            // The only voter need not wait for an election timeout.
-            let elected = group.raft().trigger().elect(false).await;
-            elected.map_err(|error| Fault::new("recover", error))?;
-            let recovered = group.raft().wait_for_recovery(Some(PATIENCE)).await;
-            recovered
-                .map_err(|error| Fault::new("recover", format!("group {}: {error}", group.id())))?;
-            let deadline = Instant::now() + PATIENCE;
-            let leadership = self.node.possible_routes()[group.id().0 as usize].leadership();
-            let mut leader = leadership.subscribe();
-            let _ = tokio::time::timeout_at(deadline, leader.wait_for(|it| *it != Leader::Unknown))
-                .await;
+            let recovered = self.recover_group(&group).await;
+            self.node.possible_routes()[group.id().0 as usize].unless_halted(recovered)?;
         }
         self.warn_of_list().await
+    }
+
+    async fn recover_group(&self, group: &Group) -> Result<(), Fault> {
+        /// A log of many segments takes a while to be applied again.
+        const PATIENCE: Duration = Duration::from_secs(600);
+        let (_, voters) = group.members().await?;
+        if !voters.iter().eq([&self.membership.own.node]) || !group.is_past_fence() {
+            return Ok(());
+        }
+        // The only voter need not wait for an election timeout.
+        let elected = group.raft().trigger().elect(false).await;
+        elected.map_err(|error| Fault::new("recover", error))?;
+        let recovered = group.raft().wait_for_recovery(Some(PATIENCE)).await;
+        recovered
+            .map_err(|error| Fault::new("recover", format!("group {}: {error}", group.id())))?;
+        let deadline = Instant::now() + PATIENCE;
+        let leadership = self.node.possible_routes()[group.id().0 as usize].leadership();
+        let mut leader = leadership.subscribe();
+        let _ =
+            tokio::time::timeout_at(deadline, leader.wait_for(|it| *it != Leader::Unknown)).await;
+        Ok(())
     }
 
     /// Warns if `--cluster` differs from the actual members. The list counts at the first start
@@ -270,6 +280,12 @@ impl Cluster {
                 tokio::time::sleep_until(millrace_transport::next_tick(FAILURE_INTERVAL)).await;
             }
         })
+    }
+
+    /// The entry of group 0 that could not be applied, if that is why the node has failed.
+    #[must_use]
+    pub fn bad_catalog_entry(&self) -> Option<&BadEntry> {
+        self.node.meta_route().bad_entry()
     }
 
     /// Hands every group that this node leads to another voter that is up to date, if there is one;
@@ -356,6 +372,17 @@ impl ClusterAdmin for Cluster {
             Status {
                 groups: join_all(groups).await,
                 nodes: self.formats(),
+                addresses: self
+                    .membership
+                    .members
+                    .get()
+                    .iter()
+                    .map(|(node, it)| (*node, it.address.clone()))
+                    .collect(),
+                halted: routes
+                    .iter()
+                    .filter_map(|it| Some((it.id(), it.bad_entry()?.to_string())))
+                    .collect(),
                 ..self.status()
             }
         })
@@ -397,6 +424,10 @@ impl NodeReports for Cluster {
 
     fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
         Box::pin(node_reports::backtests(&self.node, wanted))
+    }
+
+    fn push_attempts(&self, queue: QueueId) -> BoxFuture<'_, ByNode<PushHistory>> {
+        Box::pin(node_reports::push_attempts(&self.node, queue))
     }
 
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {

@@ -101,7 +101,8 @@ pub(crate) async fn form(
         group.id().0 <= membership.own.data_groups && group.fence() == Fence::default()
     };
     for group in node.groups().filter(is_original) {
-        group.found(&founders).await?;
+        node.possible_routes()[group.id().0 as usize]
+            .unless_halted(group.found(&founders).await)?;
     }
     if founders.len() > 1 {
         tracing::info!(%cluster, members = ?founders.keys().collect::<Vec<_>>(), "the cluster is formed");

@@ -20,6 +20,7 @@ use millrace_model::outcome::{Accepted, Lease};
 use millrace_model::partition::Handover;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{GroupStatus, Message};
+use millrace_model::push_status::PushHistory;
 use millrace_model::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
 use millrace_model::queue::QueueCounters;
 use millrace_model::redo::RedoTask;
@@ -29,8 +30,8 @@ use millrace_model::score::{DeploymentId, Score};
 use millrace_model::state;
 use millrace_model::trail::Linked;
 use millrace_model::{
-    Answer, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, Receipt, Refusal, Revision,
-    SubscriptionId, Timestamp, Unavailable,
+    Answer, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, QueueId, Receipt, Refusal,
+    Revision, SubscriptionId, Timestamp, Unavailable,
 };
 use millrace_transport::NoAnswer;
 use serde::{Deserialize, Serialize};
@@ -88,6 +89,8 @@ pub(crate) enum Request {
         receive: Receive,
         settle: Settle,
     },
+    /// The recent attempts of a push queue. Since format 2.
+    PushAttempts(QueueId),
 }
 
 /// The answer. Variants are only ever added at the end.
@@ -114,7 +117,9 @@ pub(crate) enum Reply {
     /// The version is written down. Since version 2.
     Prepared,
     /// Bytes that must be freed before the disk has enough room again.
-    Room { lacking: u64 },
+    Room {
+        lacking: u64,
+    },
     /// Lines of the log of the node's plugins.
     PluginLog(NodeLog),
     /// The score of a deployment on the node.
@@ -127,6 +132,7 @@ pub(crate) enum Reply {
     Placement(placement::PlacementReply),
     /// The outcome of the settlement, and the leases as in [`Reply::Received`].
     SettledAndReceived(Outcome, Vec<Lease>, Vec<u32>),
+    PushAttempts(PushHistory),
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

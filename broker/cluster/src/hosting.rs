@@ -66,7 +66,7 @@ impl Replicas {
                 None => Slot::open(node, route, dropped).await?,
             };
             if !slot.is_dropped() {
-                slot.start(node).await?;
+                route.unless_halted(slot.start(node).await)?;
             }
             slots.insert(route.id(), slot);
         }
@@ -85,7 +85,11 @@ impl Replicas {
         for slot in self.slots.values_mut() {
             slot.tasks.shutdown().await;
         }
-        for slot in self.slots.values() {
+        for slot in self
+            .slots
+            .values()
+            .filter(|it| it.route.bad_entry().is_none())
+        {
             slot.lane.call_blocking(Applier::flush).await?;
             if let Some(group) = slot.route.replica() {
                 group.raft().shutdown().await.map_err(stop_failed)?;
@@ -98,6 +102,15 @@ impl Replicas {
     /// Moves one group towards the layout. Returns whether it matches.
     async fn adjust(&mut self, route: &Arc<Route>) -> Result<bool, Fault> {
         let (node, id) = (&self.node, route.id());
+        if let Some(slot) = self
+            .slots
+            .get_mut(&id)
+            .filter(|_| route.bad_entry().is_some())
+        {
+            // Its data stays, whatever the layout says.
+            slot.stop().await?;
+            return spill::remove(node.spiller(), id).await.map(|()| true);
+        }
         let layout = Arc::clone(&node.catalog().layout);
         if layout.dissolved.contains(&id) {
             // Catalog changes that began before the dissolution may still wait for this group.
@@ -240,6 +253,7 @@ impl Slot {
             tasks.spawn(mover::run(own(), group()));
             tasks.spawn(topic_mover::run(own(), group()));
             tasks.spawn(enable_elections(group()));
+            tasks.spawn(report_halt(own(), route()));
         }
     }
 
@@ -366,6 +380,12 @@ impl Slot {
 
 fn stop_failed(error: impl std::fmt::Display) -> Fault {
     Fault::new("stop a group", error)
+}
+
+/// Wakes [`run`] when the replica halts.
+async fn report_halt(node: Arc<Node>, route: Arc<Route>) {
+    route.view.halted.notified().await;
+    node.meta().view().layout.send_modify(|_| {});
 }
 
 async fn enable_elections(group: Arc<Group>) {

@@ -12,6 +12,7 @@ mod apply;
 mod arrivals;
 mod backlog;
 mod backup;
+mod bad_entry;
 mod balance;
 mod batcher;
 mod catalog;
@@ -67,7 +68,11 @@ mod types;
 mod version;
 mod waiters;
 
-pub use backup::{BackupError, BackupWriter, GroupBackup, Manifest, restore, verify};
+pub use backup::{
+    BackupError, BackupWriter, GroupBackup, Manifest, SalvageReport, SalvagedGroup, restore,
+    salvage, verify,
+};
+pub use bad_entry::BadEntry;
 pub use cluster::Cluster;
 pub use identity::check_format;
 pub use join::{Applicant, Enrolment, enrol};

@@ -106,7 +106,13 @@ impl MembershipView {
         if self.own.cluster_now().is_none() {
             self.objections.note(reason);
         }
-        if self.is_news(&format!("{peer}: {reason}")) {
+        if !self.is_news(&format!("{peer}: {reason}")) {
+            return;
+        }
+        // Expected while a new node waits for `cluster add`. Refusals travel as text.
+        if reason.contains(admission::NOT_ADDED) {
+            tracing::info!(peer, "{reason}");
+        } else {
             tracing::warn!(peer, "{reason}");
         }
     }

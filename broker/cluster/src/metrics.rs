@@ -242,6 +242,17 @@ fn members(page: &mut Page<'_>, node: &Node) -> fmt::Result {
 }
 
 fn placement(page: &mut Page<'_>, node: &Node) -> fmt::Result {
+    let family = gauge(
+        "millrace_halted_replicas",
+        "Replicas on this node that have halted at a bad log entry.",
+    );
+    page.one(
+        family,
+        node.routes()
+            .iter()
+            .filter(|it| it.bad_entry().is_some())
+            .count() as u64,
+    )?;
     let family = gauge("millrace_replicas", "Replicas of data groups on this node.");
     page.one(family, node.data().len() as u64)
 }

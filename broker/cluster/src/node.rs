@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use millrace_model::command::CatalogCommand;
 use millrace_model::command::Receive;
 use millrace_model::outcome::Lease;
 use millrace_model::ports::{GroupStatus, Message};
@@ -197,6 +198,11 @@ impl Node {
     /// Why nothing of `group` can be served through this node.
     fn objection(&self, group: &GroupStatus) -> Option<String> {
         let id = group.id;
+        if let Some(index) = self.routes[id.0 as usize].halted_at() {
+            // All replicas halt, and a load balancer still needs a node for the other groups.
+            let serves_others = self.data_routes().iter().any(|it| it.bad_entry().is_none());
+            return (!serves_others).then(|| format!("group {id} has halted at log entry {index}"));
+        }
         let Some(leader) = group.leader else {
             return Some(format!("group {id} has no leader with a majority"));
         };
@@ -246,7 +252,11 @@ impl Node {
         group: GroupId,
         proposal: Proposal,
     ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
-        let changes_catalog = matches!(proposal.command, Command::Catalog(_));
+        // An audit record precedes operations on one group, which must not wait for the others.
+        let changes_catalog = match &proposal.command {
+            Command::Catalog(it) => !matches!(it, CatalogCommand::Note { .. }),
+            _ => false,
+        };
         let proposed = if !proposal.payloads.is_empty() && self.is_full() {
             Err(Unavailable::StorageFull)
         } else {
@@ -256,9 +266,10 @@ impl Node {
             let outcome = proposed?.await?;
             if changes_catalog && !matches!(outcome, Outcome::Refused(_)) {
                 let revision = self.catalog.load().revision;
+                let mut routes = self.data_routes();
+                routes.retain(|it| it.halted_at().is_none());
                 // Boxed, to keep the future small for commands that do not change the catalog.
-                let adopted =
-                    catalog::adopted(self.data_routes(), revision, self.options.commit_timeout);
+                let adopted = catalog::adopted(routes, revision, self.options.commit_timeout);
                 Box::pin(adopted).await?;
             }
             Ok(outcome)

@@ -9,9 +9,10 @@ use millrace_machine::Outbox;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::metric::{GroupFigures, NodeFigures, ReceiverFigures};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::push_status::PushHistory;
 use millrace_model::report::{Counts, Report, Usage};
 use millrace_model::score::{DeploymentId, Score};
-use millrace_model::{QueueId, Timestamp};
+use millrace_model::{Feature, QueueId, Timestamp};
 use tokio::time::Instant;
 
 use crate::apply::Applier;
@@ -74,6 +75,30 @@ pub(crate) async fn backtests(
     all(node, own, Request::Backtests(wanted), read).await
 }
 
+/// The push attempts of all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn push_attempts(
+    node: &Node,
+    queue: QueueId,
+) -> BTreeMap<u64, Option<PushHistory>> {
+    let own = node.options().push_status.history(queue);
+    if !node.catalog().has(Feature::PushAttempts) {
+        let mut histories: BTreeMap<_, _> = node
+            .membership()
+            .members
+            .get()
+            .keys()
+            .map(|it| (*it, None))
+            .collect();
+        histories.insert(node.options().node, Some(own));
+        return histories;
+    }
+    let read = |reply| match reply {
+        Reply::PushAttempts(history) => Some(history),
+        _ => None,
+    };
+    all(node, own, Request::PushAttempts(queue), read).await
+}
+
 /// What this node tells of itself.
 pub(crate) async fn own_report(node: &Node) -> Report {
     let groups = node.statuses();
@@ -129,7 +154,7 @@ fn usage(node: &Node) -> Usage {
 /// Who receives from queues at this node, pushes among them.
 fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
     let mut receivers = node.waiters().figures();
-    for queue in node.options().failing_pushes.queues() {
+    for queue in node.options().push_status.failing() {
         receivers.entry(queue).or_default().push_fails = 1;
     }
     receivers

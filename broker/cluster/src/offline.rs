@@ -11,12 +11,13 @@ use millrace_store::spill;
 use millrace_store::tables::TableHandle;
 use openraft::EntryPayload;
 
+use crate::bad_entry;
 use crate::codec;
 use crate::identity;
 use crate::node;
 use crate::options::ClusterOptions;
 use crate::position;
-use crate::types::Body;
+use crate::types::{Body, Entry};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 8 << 20;
@@ -74,7 +75,7 @@ pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
             let (outside, leftovers) = (handle.outside(), tables.leftovers());
             let applied = position::applied(&tables)?.map(|position| position.index);
             let mut machine = Machine::open(group, tables)?;
-            let last = replay(&mut machine, &entries, applied)?;
+            let last = replay(&mut machine, group, &entries, applied)?;
             let (digest, rows) = machine.digest()?;
             violations.extend(machine.audit()?);
             let replay = replay_all(group, &entries)?;
@@ -104,31 +105,44 @@ fn replay_all(group: GroupId, entries: &GroupLog) -> Result<Option<Digest>, Faul
         return Ok(None);
     }
     let mut machine = Machine::open(group, MemoryTables::default())?;
-    replay(&mut machine, entries, None)?;
+    replay(&mut machine, group, entries, None)?;
     Ok(Some(machine.digest()?.0))
 }
 
 /// Applies all entries after `applied`; the index of the last one.
 fn replay(
     machine: &mut Machine<dyn Tables>,
+    group: GroupId,
     entries: &GroupLog,
     applied: Option<u64>,
 ) -> Result<u64, Fault> {
-    let mut last = applied;
-    loop {
-        let from = last.map_or(Bound::Unbounded, Bound::Excluded);
-        let records = entries.read((from, Bound::Unbounded), READ_BYTES);
-        let records = records.map_err(|error| Fault::new("read the log", error))?;
-        if records.is_empty() {
-            return Ok(last.unwrap_or(0));
-        }
-        for record in records {
-            last = Some(record.index);
-            let entry =
-                codec::to_entry(record).map_err(|error| Fault::new("read the log", error))?;
-            if let EntryPayload::Normal(Body(body)) = entry.payload {
-                machine.apply(entry.log_id.index, &body)?;
-            }
+    let mut last = applied.unwrap_or(0);
+    for entry in entries_after(entries, applied) {
+        let entry = entry?;
+        last = entry.log_id.index;
+        if let EntryPayload::Normal(Body(body)) = entry.payload {
+            bad_entry::apply(machine, group, last, &body)??;
         }
     }
+    Ok(last)
+}
+
+/// The entries after the index `last`, committed or not.
+pub(crate) fn entries_after(
+    log: &GroupLog,
+    mut last: Option<u64>,
+) -> impl Iterator<Item = Result<Entry, Fault>> {
+    let mut records = Vec::new().into_iter();
+    std::iter::from_fn(move || {
+        if records.len() == 0 {
+            let from = last.map_or(Bound::Unbounded, Bound::Excluded);
+            match log.read((from, Bound::Unbounded), READ_BYTES) {
+                Ok(read) => records = read.into_iter(),
+                Err(error) => return Some(Err(Fault::new("read the log", error))),
+            }
+        }
+        let record = records.next()?;
+        last = Some(record.index);
+        Some(codec::to_entry(record).map_err(|error| Fault::new("read the log", error)))
+    })
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use millrace_model::FormatVersion;
 use millrace_model::backtest::LocalBacktests;
 use millrace_model::plugin_log::PluginLog;
-use millrace_model::report::{Expiry, FailingPushes, Usage};
+use millrace_model::push_status::PushStatus;
+use millrace_model::report::{Expiry, Usage};
 use millrace_model::score::Scores;
 use millrace_transport::Encryption;
 
@@ -63,7 +64,7 @@ pub struct ClusterOptions {
     /// Tells what the process takes of its machine, for all nodes to read.
     pub usage: fn() -> Usage,
     /// The queues whose endpoints take nothing, for all nodes to read.
-    pub failing_pushes: Arc<FailingPushes>,
+    pub push_status: Arc<PushStatus>,
     /// The backtests of this node, for all nodes to read.
     pub backtests: Option<Arc<dyn LocalBacktests>>,
     /// When payloads are moved out of the log.
@@ -100,7 +101,7 @@ impl ClusterOptions {
             scores: None,
             certificates: None,
             usage: Usage::default,
-            failing_pushes: Arc::default(),
+            push_status: Arc::default(),
             backtests: None,
             spill: millrace_store::spill::SpillOptions::default(),
             log: millrace_store::log::LogOptions::default(),

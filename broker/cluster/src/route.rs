@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::apply::View;
+use crate::bad_entry::BadEntry;
 use crate::forward::placement::Claim;
 use crate::group::Group;
 use crate::leadership::{Leader, Leadership};
@@ -139,10 +140,31 @@ impl Route {
         local.unwrap_or_else(|| self.leaderless())
     }
 
+    /// The entry at which the local replica has halted.
+    pub(crate) fn bad_entry(&self) -> Option<&BadEntry> {
+        self.view.bad_entry.get()
+    }
+
+    /// The index of that entry, unless another node is known to serve the group.
+    pub(crate) fn halted_at(&self) -> Option<u64> {
+        self.bad_entry()
+            .filter(|_| !matches!(self.leader(), Leader::At(_)))
+            .map(|it| it.index)
+    }
+
+    /// Ignores the errors of a halted data group, since the node continues without it.
+    pub(crate) fn unless_halted(&self, result: Result<(), Fault>) -> Result<(), Fault> {
+        match self.bad_entry() {
+            None => result,
+            Some(entry) if self.id == GroupId::CATALOG => Err(entry.clone().into()),
+            Some(_) => Ok(()),
+        }
+    }
+
     /// Why the local replica has failed, if it has.
     pub(crate) async fn failure(&self) -> Option<Fault> {
         let group = self.replica()?;
-        let fault = group.failure().await?;
+        let fault = self.unless_halted(Err(group.failure().await?)).err()?;
         // Ignore a deliberate shutdown, which removes the replica from the route first.
         Arc::ptr_eq(&self.replica()?, &group).then_some(fault)
     }

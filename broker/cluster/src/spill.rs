@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use millrace_model::Fault;
+use millrace_model::{Fault, GroupId};
 use millrace_store::spill::Spiller;
 use millrace_store::tables::TableHandle;
 use tokio::time::Instant;
@@ -53,6 +53,13 @@ pub(crate) async fn add(spiller: &Shared, tables: TableHandle) -> Result<(), Fau
     let spiller = Arc::clone(spiller);
     let added = platform::blocking(move || lock(&spiller).add(tables)).await;
     added.map_err(|panic| Fault::new("open a group", panic))
+}
+
+/// Removes the tables of a group, after the current round.
+pub(crate) async fn remove(spiller: &Shared, group: GroupId) -> Result<(), Fault> {
+    let spiller = Arc::clone(spiller);
+    let removed = platform::blocking(move || lock(&spiller).remove(group)).await;
+    removed.map_err(|panic| Fault::new("stop a group", panic))
 }
 
 /// Waits for the end of a round. With the tables closed there will be no further one.

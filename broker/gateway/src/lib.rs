@@ -20,6 +20,8 @@ pub mod response;
 mod secrets;
 pub mod server;
 
+pub use crate::api::messaging::dead_letter::LetterView;
+pub use crate::api::messaging::peek::{PeekedMessage, peeked_message};
 pub use crate::api::messaging::routes::messaging_routes;
 pub use crate::http::config::{Docs, DocsFile, GatewayConfig, HeaderEncoding};
 pub use crate::http::rfc3339;

@@ -42,7 +42,7 @@ pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
 pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Routed, Send};
 pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
-pub use redrives::{Redrive, RedriveStep, StartRedrive, StopRedrive};
+pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
 pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
 pub use topic_move::TakeTopic;
 
@@ -119,6 +119,8 @@ pub enum Command {
     RedriveStep(RedriveStep),
     /// Takes over a part of a topic that moves here.
     TakeTopic(TakeTopic),
+    /// Moves chosen dead letters back.
+    RedriveSelected(RedriveSelected),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -25,12 +25,12 @@ pub struct Finding {
 pub enum Cause {
     /// The group of the queue has no leader.
     NoLeader,
+    /// All pushes to the queue's endpoint fail.
+    PushFails,
     /// The queue rejects new events.
     Full,
     /// Each new event deletes the oldest message.
     DropsOldest,
-    /// All pushes to the queue's endpoint fail.
-    PushFails,
     /// Messages are ready, but no consumer is receiving.
     NoReceivers,
     /// The limit of leased messages is reached.
@@ -41,6 +41,8 @@ pub enum Cause {
     FeedStalled,
     /// The queue holds dead letters from other queues.
     DeadLetters,
+    /// The endpoint accepts some pushes, but many need retries.
+    PushRetries,
     /// Many messages are redelivered repeatedly.
     LeasesEndTooSoon,
     /// One message is redelivered repeatedly.
@@ -96,6 +98,9 @@ pub struct Evidence {
     /// A share, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ratio: Option<f64>,
+    /// The status or connection error of the last push.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
     /// The queues, topics, subscriptions or groups involved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]

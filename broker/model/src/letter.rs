@@ -7,7 +7,7 @@ use crate::id::QueueId;
 use crate::time::Timestamp;
 
 /// Why a message became a dead letter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Death {
     /// It reached the queue's maximum number of receives.

@@ -43,6 +43,7 @@ pub mod plugin;
 pub mod plugin_log;
 pub mod ports;
 pub mod push;
+pub mod push_status;
 pub mod query;
 pub mod queue;
 pub mod receipt;

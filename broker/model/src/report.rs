@@ -1,9 +1,8 @@
 //! The report of a node: facts that the node alone knows. Each node asks all others every few
 //! seconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
@@ -55,28 +54,6 @@ pub struct Usage {
     pub open_files_max: u64,
     /// Syncs of the log.
     pub syncs: Spent,
-}
-
-/// The queues whose endpoints take nothing, as the one who pushes on this node finds.
-#[derive(Debug, Default)]
-pub struct FailingPushes(Mutex<BTreeSet<QueueId>>);
-
-impl FailingPushes {
-    /// Notes how the endpoint of a queue does.
-    pub fn note(&self, queue: QueueId, is_failing: bool) {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match is_failing {
-            true => queues.insert(queue),
-            false => queues.remove(&queue),
-        };
-    }
-
-    /// The queues.
-    #[must_use]
-    pub fn queues(&self) -> BTreeSet<QueueId> {
-        let queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        queues.clone()
-    }
 }
 
 /// What a node has counted since its start. At most [`crate::limit::REPORT_COUNTS_MAX`] of each.

@@ -111,6 +111,10 @@ pub enum Feature {
     Partitions,
     /// A node forwards acknowledgements and the next receive in one request.
     SettleAndReceive,
+    /// The command that redrives chosen dead letters.
+    SelectiveRedrive,
+    /// Nodes ask each other for the recent attempts of a push queue.
+    PushAttempts,
 }
 
 impl Feature {
@@ -149,6 +153,8 @@ impl Feature {
             | Self::Partitions
             | Self::SettleAndReceive
             | Self::TopicMoves
+            | Self::SelectiveRedrive
+            | Self::PushAttempts
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

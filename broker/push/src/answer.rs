@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use http::StatusCode;
 use http::header::{HeaderMap, RETRY_AFTER};
-use http_body_util::{BodyExt as _, Collected, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use millrace_model::limit;
 
@@ -40,23 +40,37 @@ pub(crate) enum Verdict {
 
 /// Reads an answer. With `has_credentials` its body is not quoted in the reason: an endpoint may
 /// repeat the headers that it refuses.
-pub(crate) async fn read(answer: http::Response<Incoming>, has_credentials: bool) -> Verdict {
+///
+/// Also returns the start of the body of an error, under the same condition.
+pub(crate) async fn read(
+    answer: http::Response<Incoming>,
+    has_credentials: bool,
+) -> (Verdict, String) {
     let (head, body) = answer.into_parts();
-    let body = Limited::new(body, BODY_BYTES_MAX).collect();
-    let body = tokio::time::timeout(BODY_MAX, body).await;
-    match head.status {
-        status if status.is_success() => Verdict::Taken,
-        StatusCode::GONE => Verdict::Gone,
-        status => {
-            let body = body.ok().and_then(Result::ok).filter(|_| !has_credentials);
-            let body = body.map_or_else(Default::default, Collected::to_bytes);
-            Verdict::Refused {
-                blame: blame(status),
-                reason: reason(status, &body),
-                retry_after: retry_after(status, &head.headers),
+    let is_quoted = !has_credentials && !head.status.is_success();
+    let (mut body, mut start) = (Limited::new(body, BODY_BYTES_MAX), Vec::new());
+    let _ = tokio::time::timeout(BODY_MAX, async {
+        while let Some(Ok(frame)) = body.frame().await {
+            if let Some(data) = frame.data_ref().filter(|_| is_quoted) {
+                start.extend_from_slice(data);
             }
         }
-    }
+    })
+    .await;
+    let verdict = match head.status {
+        status if status.is_success() => Verdict::Taken,
+        StatusCode::GONE => Verdict::Gone,
+        status => Verdict::Refused {
+            blame: blame(status),
+            reason: reason(status, &start),
+            retry_after: retry_after(status, &head.headers),
+        },
+    };
+    start.truncate(limit::REJECT_REASON_BYTES_MAX);
+    (
+        verdict,
+        shortened(String::from_utf8_lossy(&start).into_owned()),
+    )
 }
 
 /// The likely cause of a refusal. Many endpoints answer 500 to a message that they cannot read.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::QueueId;
-use millrace_model::report::FailingPushes;
+use millrace_model::push_status::PushStatus;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -23,20 +23,20 @@ pub(crate) struct Metrics {
     pub(crate) queues: Gauge,
     /// The queues among these whose endpoint is away.
     away: Gauge,
-    /// The ids of the queues whose endpoint is away, which are reported to other nodes.
-    failing: Arc<FailingPushes>,
+    /// The state of the endpoints, which is reported to other nodes.
+    pub(crate) status: Arc<PushStatus>,
 }
 
 impl Metrics {
     /// Counters at zero, known to `registry`. The queues whose endpoint is away are in `failing`.
-    pub(crate) fn new(failing: Arc<FailingPushes>, registry: &mut Registry) -> Self {
+    pub(crate) fn new(failing: Arc<PushStatus>, registry: &mut Registry) -> Self {
         let metrics = Self {
             requests: Family::default(),
             // From a millisecond to half a minute.
             times: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
             queues: Gauge::default(),
             away: Gauge::default(),
-            failing,
+            status: failing,
         };
         for outcome in ["taken", "refused", "silent"] {
             drop(metrics.requests.get_or_create(&[("outcome", outcome)]));
@@ -54,7 +54,7 @@ impl Metrics {
 
     /// The endpoint of a queue is away from now on, or there again.
     pub(crate) fn note_away(&self, queue: QueueId, is_away: bool) {
-        self.failing.note(queue, is_away);
+        self.status.set_failing(queue, is_away);
         self.away.inc_by(if is_away { 1 } else { -1 });
     }
 

@@ -332,7 +332,7 @@ impl NotificationSender {
             .send(Method::POST, &url, headers, Bytes::from(body), TIMEOUT);
         let (reason, blame, is_final) = match answer.await {
             Err(reason) => (reason, Blame::Endpoint, false),
-            Ok(answer) => match answer::read(answer, false).await {
+            Ok(answer) => match answer::read(answer, false).await.0 {
                 Verdict::Taken => return Ok(()),
                 Verdict::Refused {
                     blame,

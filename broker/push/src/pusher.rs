@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::limit;
-use millrace_model::report::FailingPushes;
+use millrace_model::push_status::PushStatus;
 use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
 use prometheus_client::registry::Registry;
 
@@ -33,7 +33,7 @@ impl Pusher {
     pub fn new(
         service: &Service,
         outgoing: &Outgoing,
-        failing: Arc<FailingPushes>,
+        failing: Arc<PushStatus>,
         registry: &mut Registry,
     ) -> Self {
         Self(Arc::new(Shared {

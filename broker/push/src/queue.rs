@@ -13,6 +13,7 @@ use millrace_model::ports::Message;
 use millrace_model::push::{Push, PushFormat};
 use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::Instant;
 
 use crate::form::{BATCH_MAX, parcels};
 use crate::handshake;
@@ -143,6 +144,10 @@ impl Pushed {
                 self.keys.get_or_init(|| keys);
                 return;
             }
+            self.record_obstacle(
+                Instant::now(),
+                "the node lacks the shared secret for the queue's keys or headers",
+            );
             if !std::mem::replace(&mut is_told, true) {
                 let queue = &self.queue.name;
                 tracing::warn!(%queue, "cannot push: the node lacks the shared secret that \
@@ -160,7 +165,10 @@ impl Pushed {
         while self.push.handshake.is_some() {
             self.health.rested(true).await;
             let (origin, custom) = (&self.shared.origin, self.custom_headers());
-            match handshake::ask(&self.poster, &self.url, origin, &custom, self.timeout()).await {
+            let began = Instant::now();
+            let asked =
+                handshake::ask(&self.poster, &self.url, origin, &custom, self.timeout()).await;
+            match asked.inspect_err(|reason| self.record_obstacle(began, reason)) {
                 Ok(agreed) => {
                     self.agreed_origin.get_or_init(|| agreed.origin);
                     let least = own.into_iter().chain(agreed.rate).reduce(f64::min);

@@ -1,5 +1,7 @@
 //! `millrace backup` and `millrace restore`.
 
+mod report;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -23,6 +25,11 @@ pub(crate) struct BackupArgs {
     /// Directory to write the backup to; must be new or empty
     #[arg(long, value_name = "DIR", required = true)]
     to: Option<PathBuf>,
+    /// Back up the data directories of stopped nodes, without a quorum; they are not changed
+    ///
+    /// Give all directories that have survived. --to needs space for a temporary copy of each.
+    #[arg(long, value_name = "DIR", num_args = 1..)]
+    data: Vec<PathBuf>,
     #[command(subcommand)]
     verb: Option<BackupVerb>,
 }
@@ -54,13 +61,19 @@ pub(crate) struct RestoreArgs {
 /// # Errors
 /// What the broker refuses, or [`Problem`] with the code of what is wrong with the backup.
 pub(crate) fn run(args: BackupArgs) -> Result<()> {
-    let (client, out) = args.client.open()?;
+    let out = args.client.output();
     let (sentence, manifest) = match (args.verb, args.to) {
         (Some(BackupVerb::Verify { dir }), _) => {
             let manifest = millrace_cluster::verify(&dir).map_err(told)?;
             (format!("{} is intact", dir.display()), manifest)
         }
+        (None, Some(to)) if !args.data.is_empty() => {
+            permissions::restrict_new_files();
+            let report = millrace_cluster::salvage(&args.data, &to, &output::tell).map_err(told)?;
+            return out.done(&report::text(&to, &report), &json!(report));
+        }
         (None, to) => {
+            let (client, _) = args.client.open()?;
             let to = to.unwrap_or_default();
             let manifest = millrace_cli::start(take(client, &to))?;
             (format!("backup written to {}", to.display()), manifest)
@@ -119,6 +132,7 @@ fn told(error: BackupError) -> Problem {
     let code = match &error {
         BackupError::Damaged(_) => "backup_damaged",
         BackupError::Incomplete(_) => "backup_incomplete",
+        BackupError::Source(_) => "data_unusable",
         BackupError::NotEmpty(_) => "not_empty",
         BackupError::Io(..) | BackupError::Fault(_) => "disk_failed",
     };

@@ -13,6 +13,8 @@ pub(crate) const FOUND: &[Code] = &[
         .fix("Use an older backup; `millrace backup verify DIR` checks one. Then check the disk that stores them."),
     found("backup_incomplete", "The backup was interrupted, or one of its files is missing.")
         .fix("Copy all files of the backup, or take a new one."),
+    found("data_unusable", "An offline backup cannot use the given data directories.")
+        .fix("Stop their brokers, and give only data directories of one cluster, at least one of them intact."),
     found("disk_failed", "The command could not read or write its files.")
         .fix("Check the permissions of the file named in the error, and the free disk space."),
     found("not_empty", "The target directory is not empty.")

@@ -1,16 +1,17 @@
 //! The applied state of a group, for readers that do not take the applier's lock.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use millrace_machine::{Departure, Outbox};
 use millrace_model::board::Board;
 use millrace_model::{Catalog, GroupId, Revision, Timestamp};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::bad_entry::BadEntry;
 use crate::waiters::WaitersByQueue;
 
 /// The state of a group that other tasks can read. The group's applier keeps it up to date.
@@ -54,6 +55,10 @@ pub(crate) struct View {
     pub(crate) built: Timed,
     /// Snapshots of other nodes installed here.
     pub(crate) installed: Timed,
+    /// The entry at which the replica has halted.
+    pub(crate) bad_entry: OnceLock<BadEntry>,
+    /// Notified when `bad_entry` is set.
+    pub(crate) halted: Notify,
 }
 
 /// How often something was done, and how long it took in all.
@@ -72,6 +77,12 @@ impl Timed {
 }
 
 impl View {
+    pub(super) fn halt(&self, entry: &BadEntry) {
+        tracing::error!("{entry}");
+        self.bad_entry.get_or_init(|| entry.clone());
+        self.halted.notify_one();
+    }
+
     /// The deliveries that wait for group `to`.
     pub(crate) fn outbox(&self, to: GroupId) -> Outbox {
         self.outboxes.borrow().get(&to).copied().unwrap_or_default()
@@ -99,6 +110,8 @@ impl View {
             kept_bytes: AtomicU64::new(0),
             built: Timed::default(),
             installed: Timed::default(),
+            bad_entry: OnceLock::new(),
+            halted: Notify::new(),
         }
     }
 }

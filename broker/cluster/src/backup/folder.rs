@@ -27,6 +27,9 @@ pub enum BackupError {
     /// The directory that is to be written has something in it.
     #[error("{} is not empty", .0.display())]
     NotEmpty(PathBuf),
+    /// The data directories for an offline backup cannot be used.
+    #[error("{0}")]
+    Source(String),
     /// The disk refused.
     #[error("cannot use {}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),

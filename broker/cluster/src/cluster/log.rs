@@ -119,7 +119,7 @@ impl ReplicatedLog for Cluster {
             storage_full: self.node.is_full(),
             groups,
             version: self.catalog().version,
-            nodes: Vec::new(),
+            ..Status::default()
         }
     }
 }

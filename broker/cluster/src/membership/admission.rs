@@ -7,6 +7,9 @@ use super::MembershipView;
 use super::handshake::{Hello, Purpose, Refused, Welcome, replaced};
 use crate::types::ClusterId;
 
+/// Part of the refusal of a node that has yet to be added.
+pub(super) const NOT_ADDED: &str = "is not a member of this running cluster";
+
 impl MembershipView {
     /// Whether the node that says `hello` may come in.
     ///
@@ -57,8 +60,7 @@ impl MembershipView {
             Some(_) => Err(Refused::new(replaced(hello.from))),
             None if is_of_cluster => Ok(()),
             None => Err(Refused::new(format!(
-                "node {0} is not a member of this running cluster: add it with `millrace cluster \
-                 add {0}=HOST:PORT`",
+                "node {0} {NOT_ADDED}: add it with `millrace cluster add {0}=HOST:PORT`",
                 hello.from
             ))),
         }

@@ -52,6 +52,11 @@ impl Node {
     pub(crate) fn route(&self, id: GroupId) -> Result<&Arc<Route>, Unavailable> {
         let may_exist = id.0 <= self.membership().own.data_groups || self.is_balanced();
         let found = self.routes.get(id.0 as usize).filter(|_| may_exist);
+        if let Some(index) = found.and_then(|it| it.halted_at()) {
+            return Err(Unavailable::NotReady(format!(
+                "group {id} has halted at log entry {index}: see `millrace doctor`"
+            )));
+        }
         found.ok_or_else(|| Unavailable::NotReady(format!("this node has no group {id}")))
     }
 

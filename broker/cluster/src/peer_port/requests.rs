@@ -93,6 +93,9 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::Report => bare(Reply::Report(Box::new(
             node_reports::own_report(node).await,
         ))),
+        Request::PushAttempts(queue) => bare(Reply::PushAttempts(
+            node.options().push_status.history(queue),
+        )),
         Request::Backtests(wanted) => {
             let tasks = node_reports::own_backtests(node, &wanted);
             bare(Reply::Backtests(row::encode_json(&tasks)))

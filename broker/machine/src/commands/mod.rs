@@ -61,6 +61,7 @@ impl Machine<dyn Tables> {
             Command::Purge(purge) => return self.purge(purge),
             Command::Redrive(redrive) => return self.redrive(&redrive),
             Command::RedriveStep(step) => return self.redrive_step(step),
+            Command::RedriveSelected(it) => return self.redrive_selected(&it),
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(stop),
             Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, places),

@@ -1,6 +1,6 @@
 //! A redrive: dead letters go back to the queues that they came from.
 
-use millrace_model::command::{CarriedTo, Redrive, RedriveStep};
+use millrace_model::command::{CarriedTo, Redrive, RedriveSelected, RedriveStep};
 use millrace_model::redrive::{RedriveCursor, RedriveProgress};
 use millrace_model::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, limit};
@@ -33,6 +33,30 @@ impl Machine<dyn Tables> {
             moved: scanned.moved,
             next: (!cursor.is_at_end()).then_some(cursor),
         }))
+    }
+
+    /// Moves the chosen entries that are ready. They overtake those of their FIFO key that were not
+    /// chosen, but never one that is leased, or that was chosen and stays.
+    pub(crate) fn redrive_selected(&mut self, command: &RedriveSelected) -> Result<Outcome, Fault> {
+        let redrive = &command.redrive;
+        if let Err(refusal) = self.redrivable(redrive) {
+            return Ok(Outcome::Refused(refusal));
+        }
+        let (mut cursor, mut moved) = (RedriveCursor::new(u64::MAX), 0);
+        let most = redrive.max.min(limit::REDRIVE_MESSAGES_MAX) as usize;
+        for &sequence in command.sequences.iter().take(most) {
+            let queue = self.queues.get(redrive.queue).expect("it was found");
+            if !cursor.is_at_end()
+                && let Ok(Some(entry)) = queue.find(&self.tables, sequence)?
+            {
+                // Within one command, whatever holds back an entry also holds back its successors.
+                cursor.retry_from = None;
+                moved += u64::from(self.redrive_entry(redrive, &mut cursor, (sequence, &entry))?);
+            }
+        }
+        let queue = self.queues.touch(redrive.queue).expect("it was found");
+        queue.skip_removed(&self.tables)?;
+        Ok(Outcome::Redriven(moved))
     }
 
     /// Advances the cursor of a redrive that is not refused, over at most `budget` entries.

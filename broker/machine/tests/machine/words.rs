@@ -7,8 +7,8 @@ mod wrappers;
 use bytes::Bytes;
 use millrace_model::command::{
     CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
-    Publish, Purge, Redrive, RedriveParked, RedriveStep, Rewind, Send, Settlement, StartRedrive,
-    StopRedrive, Verb,
+    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, Rewind, Send, Settlement,
+    StartRedrive, StopRedrive, Verb,
 };
 use millrace_model::deployment::{Cause, OldState};
 use millrace_model::document::JsonDocument;
@@ -450,6 +450,10 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         "redrive-step" => Command::RedriveStep(RedriveStep {
             redrive: redrive(line, revision),
             cursor: None,
+        }),
+        "redrive-only" => Command::RedriveSelected(RedriveSelected {
+            redrive: redrive(line, revision),
+            sequences: line.words[1..].iter().flat_map(|it| it.parse()).collect(),
         }),
         "start-redrive" => Command::StartRedrive(StartRedrive {
             queue: queue(),

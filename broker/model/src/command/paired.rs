@@ -2,8 +2,9 @@
 
 use super::{
     Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
-    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveStep, Replay, Rewind, Send,
-    SetState, Settle, StartRedo, StartRedrive, StopRedo, StopRedrive, TakeOver,
+    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected, RedriveStep,
+    Replay, Rewind, Send, SetState, Settle, StartRedo, StartRedrive, StopRedo, StopRedrive,
+    TakeOver,
 };
 use crate::Timestamp;
 use crate::cursor::Cursor;
@@ -52,6 +53,7 @@ paired! {
     Purge => Purged(u64),
     Close => Closed(Option<Timestamp>),
     Redrive => Redriven(u64),
+    RedriveSelected => Redriven(u64),
     RedriveStep => RedriveProgress(RedriveProgress),
     Rewind => Rewound(Rewound),
     StartRedrive => RedriveTask(RedriveTask),

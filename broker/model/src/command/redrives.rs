@@ -56,3 +56,13 @@ pub struct RedriveStep {
     /// Where the previous step stopped; `None` for the first one.
     pub cursor: Option<RedriveCursor>,
 }
+
+/// Redrives the entries with these sequences, as far as they are ready. Needs
+/// [`Feature::SelectiveRedrive`](crate::Feature::SelectiveRedrive).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedriveSelected {
+    /// The queue and the target. Its `max` limits the sequences that are examined.
+    pub redrive: Redrive,
+    /// In ascending order.
+    pub sequences: Vec<u64>,
+}

@@ -26,3 +26,9 @@ pub const PUSH_HEADER_VALUE_BYTES_MAX: usize = 4_096;
 
 /// Most bytes of the certificate authorities of one push, as PEM: about eight certificates.
 pub const PUSH_CA_BYTES_MAX: usize = 16 * 1024;
+
+/// Failed attempts that a node keeps for a push queue; it keeps as many successful ones.
+pub const PUSH_ATTEMPTS_KEPT_MAX: usize = 10;
+
+/// Queues for which a node keeps push attempts.
+pub const PUSH_HISTORIES_MAX: usize = 4_096;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::backtest::{BacktestTask, BacktestsWanted};
 use crate::future::BoxFuture;
+use crate::id::QueueId;
 use crate::plugin_log::{LogQuery, NodeLog};
+use crate::push_status::PushHistory;
 use crate::report::Report;
 use crate::score::{DeploymentId, Score};
 
@@ -21,6 +23,9 @@ pub trait NodeReports: Send + Sync + 'static {
 
     /// Lists backtests, and cancels them if `wanted` says so.
     fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>>;
+
+    /// The recent attempts of a push queue. At format 1, only this node reports them.
+    fn push_attempts(&self, queue: QueueId) -> BoxFuture<'_, ByNode<PushHistory>>;
 
     /// Each node's statistics, including the offset of its clock from that of this node.
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>>;

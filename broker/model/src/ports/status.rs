@@ -1,5 +1,7 @@
 //! The status of a node and of its Raft groups.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::id::GroupId;
@@ -22,6 +24,10 @@ pub struct Status {
     pub version: FormatVersion,
     /// What the members support; only when it was asked for the cluster.
     pub nodes: Vec<NodeFormats>,
+    /// The peer address of each member; only when it was asked for the cluster.
+    pub addresses: BTreeMap<u64, String>,
+    /// Why a replica on this node has stopped applying its log; only when asked for the cluster.
+    pub halted: BTreeMap<GroupId, String>,
 }
 
 /// Which formats a node supports.

@@ -8,6 +8,7 @@ use http::Method;
 use http::header::{HeaderMap, HeaderValue};
 use millrace_model::ports::Message;
 use millrace_model::push::PushFormat;
+use millrace_model::push_status::PushAttempt;
 use millrace_model::{Event, QueueKind, Receipt};
 use millrace_service::{Principal, SettleAction};
 use millrace_trust::webhook;
@@ -151,16 +152,50 @@ impl Pushed {
         let (timeout, began) = (self.timeout(), Instant::now());
         let poster = &self.poster;
         let answer = poster.send(Method::POST, &self.url, headers, body, timeout);
-        let verdict = match answer.await {
-            Ok(answer) => answer::read(answer, has_credentials).await,
-            Err(reason) => Verdict::Silent(reason),
+        let (status, (verdict, text)) = match answer.await {
+            Ok(answer) => (
+                Some(answer.status().as_u16()),
+                answer::read(answer, has_credentials).await,
+            ),
+            Err(reason) => (None, (Verdict::Silent(reason.clone()), reason)),
         };
+        let message = parcel
+            .messages
+            .first()
+            .map(|it| (it.lease.receipt.sequence, it.lease.receipt.receive_count));
+        self.record(
+            began,
+            PushAttempt {
+                message,
+                status,
+                text,
+                ..PushAttempt::default()
+            },
+        );
         let (attempt, took) = (self.attempt(&parcel.messages), began.elapsed());
         self.shared.metrics.count(&verdict, took);
         self.rotation()
             .posted(attempt == Attempt::Retry, verdict == Verdict::Taken, took);
         self.note(&verdict, attempt).await;
         verdict
+    }
+
+    /// Adds an attempt that ends now to the queue's history.
+    pub(super) fn record(&self, began: Instant, mut attempt: PushAttempt) {
+        attempt.at = self.shared.service.context().clock().now();
+        attempt.micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.shared.metrics.status.record(self.queue.id, attempt);
+    }
+
+    /// Records a failure that keeps all messages from being posted.
+    pub(super) fn record_obstacle(&self, began: Instant, reason: &str) {
+        self.record(
+            began,
+            PushAttempt {
+                text: answer::shortened(reason.to_owned()),
+                ..PushAttempt::default()
+            },
+        );
     }
 
     fn attempt(&self, messages: &[Message]) -> Attempt {

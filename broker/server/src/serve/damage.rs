@@ -37,7 +37,8 @@ fn remedies(config: &Config) -> String {
     format!(
         "  If other nodes of the cluster are running, rebuild this node from them:
     millrace cluster replace {node}={address} --data {data} --server http://OTHER-NODE:7440
-  Otherwise, create a new cluster from a backup:
+  Otherwise, keep all data directories, and create a new cluster from them or an earlier backup:
+    millrace backup --data INTACT-DIRECTORIES --to BACKUP
     millrace restore BACKUP --data NEW-DIRECTORY"
     )
 }

@@ -85,7 +85,10 @@ impl Lifecycle<'_> {
 
     fn failed(&self, fault: &Fault) -> anyhow::Error {
         tracing::error!(%fault, "the broker has failed and is stopping");
-        damage::while_running(self.config, fault)
+        match self.cluster.bad_catalog_entry() {
+            Some(entry) => entry.clone().into(),
+            None => damage::while_running(self.config, fault),
+        }
     }
 
     /// Starts the HTTP servers and applies the startup file. Returns only with an error.

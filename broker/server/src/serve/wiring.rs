@@ -10,7 +10,7 @@ use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_compat::{CompatAdapter, Settings};
 use millrace_gateway::{Docs, DocsFile, Gateway, GatewayConfig, ProtocolAdapter, Providers};
 use millrace_model::board::Board;
-use millrace_model::report::FailingPushes;
+use millrace_model::push_status::PushStatus;
 use millrace_model::{FormatVersion, ReplicatedLog};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
 use millrace_push::{Mailer, NotificationSender, Outgoing, Pusher};
@@ -56,7 +56,7 @@ pub(super) async fn run(
     options.scores = Some(Arc::clone(&scores) as _);
     let backtests = Arc::new(Backtests::default());
     options.backtests = Some(Arc::clone(&backtests) as _);
-    let failing = Arc::clone(&options.failing_pushes);
+    let failing = Arc::clone(&options.push_status);
     let tokens = tokens::load(&config, is_local)?;
     options.credentials = tokens.clone().map(super::join::credentials);
     let providers = tokens::providers(&config)?;
@@ -211,7 +211,7 @@ fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
 /// of them add their metrics to `registry`.
 fn front(
     (cluster, host, watcher, backtests): (&Arc<Cluster>, &Arc<Host>, &Arc<Watcher>, Arc<Backtests>),
-    (config, mailer, outgoing, failing): (&Config, Option<Mailer>, Outgoing, Arc<FailingPushes>),
+    (config, mailer, outgoing, failing): (&Config, Option<Mailer>, Outgoing, Arc<PushStatus>),
     (certificates, tokens, providers, is_local): Proofs<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
     mut registry: Registry,

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::command::{Delivery, Elsewhere, RedriveStep};
+use millrace_model::command::{Delivery, Elsewhere, RedriveSelected, RedriveStep};
 use millrace_model::ports::Relay;
 use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
@@ -45,7 +45,9 @@ impl Context {
             Command::RedriveParked(it) => planned!(it, event => event),
             Command::Advance(it) => planned!(it, event => event),
             Command::Redo(it) => planned!(it, event => event),
-            Command::Redrive(it) | Command::RedriveStep(RedriveStep { redrive: it, .. }) => {
+            Command::Redrive(it)
+            | Command::RedriveSelected(RedriveSelected { redrive: it, .. })
+            | Command::RedriveStep(RedriveStep { redrive: it, .. }) => {
                 let catalog = self.full_catalog();
                 let is_partitioned = it
                     .to

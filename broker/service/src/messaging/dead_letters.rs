@@ -166,7 +166,7 @@ impl Messaging<'_> {
     }
 }
 
-fn command(
+pub(super) fn command(
     catalog: &Catalog,
     queue: &Queue,
     request: &RedriveRequest,

@@ -13,9 +13,12 @@ pub(crate) mod plugin_lines;
 pub(crate) mod plugin_state;
 pub(crate) mod publish;
 pub(crate) mod receive;
+pub(crate) mod repair;
 pub(crate) mod replan;
 pub(crate) mod retained;
 pub(crate) mod rewind;
+pub(crate) mod scan;
+pub(crate) mod search;
 pub(crate) mod send;
 pub(crate) mod settle;
 pub(crate) mod storage_quota;
@@ -24,6 +27,7 @@ pub(crate) mod transactions;
 
 use std::sync::Arc;
 
+use millrace_lane::Lane;
 use millrace_model::{NodeReports, Watch, limit};
 use tokio::sync::Semaphore;
 
@@ -47,6 +51,7 @@ pub struct MessagingState {
     rates: Rates,
     partitions: partitions::Partitions,
     storage: StorageUsage,
+    scans: Lane,
     /// Limits the open message streams.
     streams: Arc<Semaphore>,
 }
@@ -67,6 +72,7 @@ impl MessagingState {
             rates: Rates::default(),
             partitions: partitions::Partitions::default(),
             storage: StorageUsage::default(),
+            scans: Lane::default(),
             streams: Arc::new(Semaphore::new(limit::STREAMS_MAX)),
         })
     }

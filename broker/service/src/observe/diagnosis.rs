@@ -12,6 +12,7 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Queue;
 use millrace_model::cursor::Obstacle;
 use millrace_model::finding::Finding;
+use millrace_model::push_status::PushHistory;
 use millrace_model::query::{Peeked, States};
 use millrace_model::queue::QueueCounters;
 use millrace_model::subscription::DestinationRef;
@@ -87,7 +88,12 @@ impl Observe<'_> {
             let flow = Throughput::read(&*self.state.watch, Thing::Topic(feed.topic), now);
             flow.has_jumped()
         });
+        let pushes = match queue.settings.config.push {
+            Some(_) => self.push_history(queue.id).await.0,
+            None => PushHistory::default(),
+        };
         let facts = Facts {
+            pushes,
             queue,
             account: self.context.account(),
             counters,

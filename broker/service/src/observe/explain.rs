@@ -82,6 +82,9 @@ impl Observe<'_> {
         explainer.add_log_lines(&event.items).await;
         let mut subscriptions = explainer.explained;
         self.redact_decisions(principal, name, &mut subscriptions);
+        let home = route.topic.left.is_empty().then_some(route.topic.group);
+        self.find_messages(principal, home, &event.items, &mut subscriptions)
+            .await;
         let explained = subscriptions
             .iter()
             .map(SubscriptionDecision::bytes)

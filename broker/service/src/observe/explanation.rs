@@ -3,7 +3,7 @@
 use millrace_model::Name;
 use millrace_model::decision::Verdict;
 use millrace_model::plugin_log::LogLine;
-use millrace_model::query::{EntryState, KeptEvent};
+use millrace_model::query::{EntryState, KeptEvent, Peeked};
 
 use crate::limits::memory::Listed;
 
@@ -61,6 +61,10 @@ pub struct DeliveryStatus {
     pub sequence: Option<u64>,
     /// Where the event is now; `None` for a topic.
     pub state: Option<DeliveryState>,
+    /// The queue that now has a message that is gone or carried, and its entry there.
+    pub found: Option<(Name, Peeked)>,
+    /// Whether a queue that could have it was not searched to its end.
+    pub is_search_incomplete: bool,
 }
 
 /// Where a delivery or parked event is now.

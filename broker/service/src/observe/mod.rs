@@ -4,9 +4,11 @@ pub(crate) mod alarms;
 pub(crate) mod diagnosis;
 pub(crate) mod explain;
 pub(crate) mod explanation;
+mod follow;
 pub(crate) mod history;
 pub(crate) mod live_streams;
 pub(crate) mod plugin_log;
+mod push_attempts;
 pub(crate) mod reports;
 
 use std::sync::{Arc, Mutex};

@@ -54,6 +54,9 @@ pub struct SegmentUse {
 }
 
 impl Log {
+    /// The file in its directory that an open log locks exclusively.
+    pub const LOCK_FILE: &str = recovery::LOCK;
+
     /// Opens the log in `dir`, creating it (and the folder) when there is none. Blocks while it
     /// verifies every live segment; starts the writer thread.
     ///

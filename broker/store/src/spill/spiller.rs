@@ -70,6 +70,11 @@ impl Spiller {
         self.groups.push(group);
     }
 
+    /// Stops moving the payloads of a group.
+    pub fn remove(&mut self, group: millrace_model::GroupId) {
+        self.groups.retain(|it| it.id() != group);
+    }
+
     /// Looks whether segments are to be emptied and empties some. Nearly free when there are none;
     /// else it reads every row, and takes seconds: call it where blocking is fine, and not without
     /// a pause. How many segments were emptied.

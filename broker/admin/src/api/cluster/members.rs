@@ -34,6 +34,8 @@ pub(crate) struct Node {
     format_version_min: Option<u16>,
     /// The newest format it reads and writes.
     format_version_max: Option<u16>,
+    /// Its peer address, `HOST:PORT`.
+    address: Option<String>,
 }
 
 /// One group.
@@ -49,6 +51,10 @@ pub(crate) struct Group {
     applied: u64,
     /// Its members.
     members: Vec<Member>,
+    /// Why the replica on this node has halted at a log entry, and what to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    halted: Option<String>,
 }
 
 /// One member of a group.
@@ -102,6 +108,7 @@ pub(crate) async fn show(call: Call) -> Reply {
     };
     let group = |group: GroupStatus| Group {
         id: group.id.0,
+        halted: status.halted.get(&group.id).cloned(),
         leader: group.leader,
         term: group.term,
         applied: group.applied,
@@ -109,6 +116,7 @@ pub(crate) async fn show(call: Call) -> Reply {
     };
     let node = |formats: NodeFormats| Node {
         node: formats.node,
+        address: status.addresses.get(&formats.node).cloned(),
         format_version_min: formats.range.map(|(min, _)| min.0),
         format_version_max: formats.range.map(|(_, max)| max.0),
     };

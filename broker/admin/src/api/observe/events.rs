@@ -123,7 +123,7 @@ fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
     Ok(since.map_or(EventSelection::From(first), EventSelection::Since))
 }
 
-fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'_>, Failure> {
+pub(super) fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'_>, Failure> {
     Ok(EventView {
         sequence: kept.sequence,
         accepted_at: rfc3339::text(kept.accepted_at),

@@ -1,5 +1,6 @@
 //! An explained event, as answers show it.
 
+use millrace_gateway::LetterView;
 use millrace_model::Name;
 use millrace_service::{DeliveryState, DeliveryStatus, SubscriptionDecision};
 use serde::Serialize;
@@ -68,6 +69,27 @@ pub(crate) struct PlaceView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     state: Option<&'static str>,
+    /// Where a message that is `gone` or `carried` is now, if it was found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    found: Option<FoundView<'a>>,
+    /// Set if a queue that could have it was too long or unavailable, or you may not peek at it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    search_incomplete: bool,
+}
+
+/// A message in a dead-letter queue, after a redrive, or in another data group.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FoundView<'a> {
+    queue: &'a str,
+    sequence: u64,
+    /// `ready`, `delayed` or `leased`.
+    state: &'static str,
+    /// Why it is a dead letter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    dead_letter: Option<LetterView<'a>>,
 }
 
 impl<'a> From<&'a SubscriptionDecision> for DecisionView<'a> {
@@ -94,6 +116,13 @@ impl<'a> From<&'a DeliveryStatus> for PlaceView<'a> {
             topic: place.topic.as_ref().map(Name::as_str),
             sequence: place.sequence,
             state: place.state.map(DeliveryState::as_str),
+            found: place.found.as_ref().map(|(queue, entry)| FoundView {
+                queue: queue.as_str(),
+                sequence: entry.sequence,
+                state: DeliveryState::from(entry.state).as_str(),
+                dead_letter: entry.dead_letter.as_deref().map(LetterView::from),
+            }),
+            search_incomplete: place.is_search_incomplete,
         }
     }
 }

@@ -6,9 +6,12 @@ use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as 
 use millrace_model::layout::{ClusterPlan, LayoutChange};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
+use millrace_model::push_status::PushHistory;
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
-use millrace_model::{BoxFuture, ClusterAdmin, Fault, NodeReports, ReplicatedLog, Unavailable};
+use millrace_model::{
+    BoxFuture, ClusterAdmin, Fault, NodeReports, QueueId, ReplicatedLog, Unavailable,
+};
 use std::collections::BTreeMap;
 
 impl ClusterAdmin for MemoryLedger {
@@ -51,6 +54,10 @@ impl NodeReports for MemoryLedger {
     /// No plugin runs here.
     fn plugin_logs(&self, _: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
         Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
+    }
+
+    fn push_attempts(&self, _: QueueId) -> BoxFuture<'_, ByNode<PushHistory>> {
+        Box::pin(async { BTreeMap::from([(1, Some(PushHistory::default()))]) })
     }
 
     fn scores(&self, _: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {

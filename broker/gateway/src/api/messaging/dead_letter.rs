@@ -7,9 +7,9 @@ use utoipa::ToSchema;
 use crate::http::rfc3339;
 
 /// The origin of a dead letter.
-#[derive(Serialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Letter)]
-pub(crate) struct LetterView<'a> {
+pub struct LetterView<'a> {
     /// The source queue.
     queue: &'a str,
     /// Its sequence in the source queue.

@@ -1,10 +1,10 @@
 //! The path of an event: publish, send, receive, settle, and the other message operations.
 
-mod dead_letter;
+pub(crate) mod dead_letter;
 pub(crate) mod decode;
 mod import;
 mod maintenance;
-mod peek;
+pub(crate) mod peek;
 mod publish;
 mod receive;
 mod rewind;

@@ -26,8 +26,8 @@ pub(crate) const PEEK: &[Param] = &[
 ];
 
 /// A queue entry, as returned by peek.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct PeekedMessage<'a> {
+#[derive(Debug, Serialize, ToSchema)]
+pub struct PeekedMessage<'a> {
     /// Its sequence in the queue.
     sequence: u64,
     /// `ready`, `delayed` or `leased`.
@@ -79,14 +79,24 @@ pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
         .messaging()
         .peek(call.principal, call.param("queue"), request);
     let listed = listed.await?;
-    let items = listed.items.iter().map(|(entry, event)| show(entry, event));
+    let items = listed
+        .items
+        .iter()
+        .map(|(entry, event)| peeked_message(entry, event));
     let items = items.collect::<Result<Vec<_>, _>>()?;
     let next = listed.next.map(|sequence| sequence.to_string());
     let text = json::text(&Page { items, next }, listed.bytes);
     Ok(json::charged(listed.charge, text))
 }
 
-fn show<'a>(entry: &'a Peeked, event: &'a [u8]) -> Result<PeekedMessage<'a>, Failure> {
+/// An entry as responses show it.
+///
+/// # Errors
+/// `internal` if the stored event is not JSON.
+pub fn peeked_message<'a>(
+    entry: &'a Peeked,
+    event: &'a [u8],
+) -> Result<PeekedMessage<'a>, Failure> {
     Ok(PeekedMessage {
         sequence: entry.sequence,
         state: match entry.state {

@@ -82,6 +82,7 @@ impl Naive {
             Command::StopRedrive(stop) => self.stop_redrive(*stop),
             Command::TakeOver(_)
             | Command::TakeTopic(_)
+            | Command::RedriveSelected(_)
             | Command::Import(_)
             | Command::Keyed(_)
             | Command::Close(_)

@@ -1,8 +1,11 @@
 //! The rules that turn the facts about a queue into findings.
 
+mod push;
+
 use millrace_model::catalog::Queue;
 use millrace_model::cursor::Obstacle;
 use millrace_model::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::push_status::PushHistory;
 use millrace_model::queue::{Overflow, QueueCounters};
 use millrace_model::{Account, Name, limit};
 
@@ -28,9 +31,6 @@ const FULL: (f64, f64) = (0.8, 0.98);
 
 const MAKE_SPACE: &str = "Consume messages, or raise `max_entries` or `max_bytes` of the queue.";
 
-/// Where to look when an endpoint takes nothing.
-const ENDPOINT: &str = "Check the broker's log for the endpoint's responses.";
-
 /// What is known of a queue.
 pub(super) struct Facts<'q> {
     pub(super) queue: &'q Queue,
@@ -52,6 +52,7 @@ pub(super) struct Facts<'q> {
     /// The topics that refuse what the queue refuses, as far as the caller may see them.
     pub(super) refusing: Vec<String>,
     pub(super) flow: Throughput,
+    pub(super) pushes: PushHistory,
 }
 
 /// The finding of a queue whose group cannot be asked.
@@ -75,20 +76,28 @@ pub(super) fn no_leader(queue: &Queue) -> Finding {
 impl Facts<'_> {
     /// All findings, the worst first. There is always one.
     pub(super) fn findings(&self) -> Vec<Finding> {
+        let delivery = match &self.queue.settings.config.push {
+            Some(push) => self.push_findings(push),
+            None => [
+                self.receivers(),
+                self.leased_limit(),
+                self.again(),
+                self.poison(),
+                self.growing(),
+            ]
+            .into_iter()
+            .flatten()
+            .collect(),
+        };
         let all = [
             self.full_partition().or_else(|| self.room()),
-            self.receivers(),
-            self.leased_limit(),
             self.letters(),
-            self.again(),
-            self.poison(),
             self.dying(),
-            self.growing(),
             self.stalled(),
             self.jumped(),
             self.moving(),
         ];
-        let mut found: Vec<_> = all.into_iter().flatten().collect();
+        let mut found: Vec<_> = all.into_iter().flatten().chain(delivery).collect();
         found.sort_by_key(|finding| finding.code);
         if found.is_empty() {
             found.push(self.calm());
@@ -164,38 +173,24 @@ impl Facts<'_> {
         Some(finding(code, severity, text, evidence).with(MAKE_SPACE))
     }
 
+    /// Whether messages have been ready for a while, and none was received.
+    fn is_unattended(&self) -> bool {
+        self.counters.ready > 0
+            && self.counters.leased == 0
+            && self.age().min(self.flow.idle_seconds()) >= WAITED_MIN
+            && !self.has_letters
+    }
+
     /// Nobody takes what is ready.
     fn receivers(&self) -> Option<Finding> {
-        let (ready, age) = (self.counters.ready, self.age());
-        let config = &self.queue.settings.config;
+        if !self.is_unattended() {
+            return None;
+        }
+        let (ready, age, idle) = (self.counters.ready, self.age(), self.flow.idle_seconds());
         let evidence = Evidence {
             seconds: Some(age),
             ..counted(ready)
         };
-        if ready > 0 && config.push.as_ref().is_some_and(|push| push.paused) {
-            let text = format!("Push delivery is paused: {} waiting.", are(ready));
-            let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
-            return Some(
-                found.with("Resume push delivery: set `push.paused` of the queue to false."),
-            );
-        }
-        let idle = self.flow.idle_seconds();
-        let is_idle = self.counters.leased == 0 && age >= WAITED_MIN && idle >= WAITED_MIN.min(age);
-        if let Some(found) = self.resting() {
-            return Some(found);
-        }
-        if ready == 0 || !is_idle || self.has_letters {
-            return None;
-        }
-        if config.push.is_some() {
-            let text = format!(
-                "The endpoint accepts no messages: {} waiting, the oldest for {}.",
-                are(ready),
-                time(age)
-            );
-            let found = finding(Cause::PushFails, Severity::Bad, text, evidence);
-            return Some(found.with(ENDPOINT));
-        }
         let text = format!(
             "No consumer is receiving: {} ready, the oldest for {}, and none was received for {}.",
             are(ready),
@@ -207,24 +202,6 @@ impl Facts<'_> {
             self.command("peek", &self.queue.name)
         );
         Some(finding(Cause::NoReceivers, Severity::Bad, text, evidence).with(fix))
-    }
-
-    /// The endpoint has taken nothing, and all messages rest before the next try.
-    fn resting(&self) -> Option<Finding> {
-        let messages = self.counters.delayed;
-        let push = self.queue.settings.config.push.as_ref();
-        let is_tried = push.is_some_and(|push| !push.paused) && self.receives > 0;
-        let takes_others = self.flow.lately().is_some_and(|(it, _)| it.left > 0);
-        if !is_tried || takes_others || messages == 0 || messages != self.counters.entries() {
-            return None;
-        }
-        let text = format!(
-            "The endpoint accepts no messages: {} waiting for a retry.",
-            are(messages)
-        );
-        let evidence = counted(messages);
-        let found = finding(Cause::PushFails, Severity::Bad, text, evidence);
-        Some(found.with(ENDPOINT))
     }
 
     fn leased_limit(&self) -> Option<Finding> {
@@ -255,7 +232,7 @@ impl Facts<'_> {
         };
         let fix = format!(
             "Find out why they failed with {}, then redrive them with {}.",
-            self.command("peek", &self.queue.name),
+            self.command("dead-letters", &self.queue.name),
             self.command("redrive", &self.queue.name)
         );
         Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))

@@ -44,6 +44,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
         },
         partitions: Vec::new(),
         receives: 0,
+        pushes: Default::default(),
         has_letters: false,
         letters_of: Vec::new(),
         jumped: Vec::new(),

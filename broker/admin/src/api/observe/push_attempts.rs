@@ -1,0 +1,92 @@
+//! `GET /v1/queues/{queue}/attempts`
+
+use std::cmp::Reverse;
+
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::rfc3339;
+use millrace_model::push_status::PushAttempt;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::api::reply::{Reply, ok};
+
+/// The recent attempts of a push queue.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct PushAttempts {
+    /// The last 10 failures and the last 10 successes, newest first.
+    items: Vec<AttemptView>,
+    /// Since when all attempts have failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    failing_since: Option<String>,
+    /// The nodes whose attempts are missing, because they did not respond.
+    missing_nodes: Vec<u64>,
+}
+
+/// One request to a push endpoint.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AttemptView {
+    /// When it ended.
+    #[schema(format = DateTime)]
+    at: String,
+    /// Whether the endpoint accepted it.
+    ok: bool,
+    duration_ms: u64,
+    /// The sequence of its first message; absent for a handshake or missing keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sequence: Option<u64>,
+    /// Which attempt it was for that message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    attempt: Option<u32>,
+    /// The HTTP status of the response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    status: Option<u16>,
+    /// Why there is no status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    error: Option<String>,
+    /// The first 256 bytes of an error response, unless the queue has custom headers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    response: Option<String>,
+}
+
+impl From<PushAttempt> for AttemptView {
+    fn from(it: PushAttempt) -> Self {
+        let (ok, (sequence, attempt)) = (it.is_success(), it.message.unzip());
+        let text = Some(it.text).filter(|text| !text.is_empty());
+        let (response, error) = if it.status.is_some() {
+            (text, None)
+        } else {
+            (None, text)
+        };
+        Self {
+            at: rfc3339::text(it.at),
+            ok,
+            duration_ms: it.micros.div_ceil(1_000),
+            sequence,
+            attempt,
+            status: it.status,
+            error,
+            response,
+        }
+    }
+}
+
+pub(crate) async fn list(call: Call) -> Reply {
+    let (history, missing_nodes) = call
+        .service()
+        .observe()
+        .push_attempts(call.principal, call.param("queue"))
+        .await?;
+    let mut attempts = Vec::from_iter(history.successes.into_iter().chain(history.failures));
+    attempts.sort_by_key(|it| Reverse(it.at));
+    Ok(ok(&PushAttempts {
+        items: attempts.into_iter().map(Into::into).collect(),
+        failing_since: history.failing_since.map(rfc3339::text),
+        missing_nodes,
+    }))
+}

@@ -1,0 +1,247 @@
+//! Counts, redrives and deletes the dead letters that match a search.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use futures::future::join_all;
+use millrace_model::access::{Action, Resource};
+use millrace_model::command::{Purge, RedriveSelected};
+use millrace_model::letter::Death;
+use millrace_model::query::Peeked;
+use millrace_model::{Feature, Name, QueueId, QueueKind, Refusal, limit};
+
+use super::Messaging;
+use super::dead_letters::{self, RedriveRequest};
+use super::scan::ScanProgress;
+use super::search::{LetterSelection, Search, stop_if};
+use crate::context::locate::Binding;
+use crate::{Principal, ServiceError};
+
+/// What dead letters are counted by.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LetterCause {
+    /// The queue that they come from.
+    pub source: String,
+    /// Why they became dead letters.
+    pub reason: Death,
+    /// The text of the rejection; empty without one.
+    pub detail: String,
+}
+
+/// The dead letters that one request has counted.
+#[derive(Debug, Default)]
+pub struct LetterCount {
+    /// At most [`limit::PAGE_ITEMS_MAX`] causes: the request ends there.
+    pub causes: BTreeMap<LetterCause, u64>,
+    /// The highest sequence among them.
+    pub last_sequence: Option<u64>,
+}
+
+/// What to do with selected dead letters.
+#[derive(Clone, Debug)]
+pub enum Repair {
+    /// Move them to this queue, or back to their sources.
+    Redrive(Option<Name>),
+    /// Delete them.
+    Purge,
+}
+
+/// The result of one request of a [`Repair`].
+#[derive(Clone, Copy, Debug)]
+pub struct Repaired {
+    /// The letters that were moved or deleted.
+    pub processed: u64,
+    /// The matching letters that were not.
+    pub skipped: u64,
+}
+
+impl Messaging<'_> {
+    /// Counts matching dead letters for the time of one request.
+    ///
+    /// # Errors
+    /// As [`Self::search_queue`].
+    pub async fn count_dead_letters(
+        self,
+        principal: Principal,
+        queue: &str,
+        search: Search,
+        letters: LetterSelection,
+    ) -> Result<(LetterCount, ScanProgress), ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Queue(queue))
+            .await?;
+        let queue = queue.to_owned();
+        self.in_scan_lane(async move |this| {
+            let mut count = LetterCount::default();
+            let progress = this
+                .each_match(&queue, &search, Some(&letters), false, &mut |entry, _| {
+                    count.add(entry)
+                })
+                .await?;
+            Ok((count, progress))
+        })
+        .await
+    }
+
+    /// Redrives or deletes up to [`limit::REDRIVE_MESSAGES_MAX`] matching dead letters.
+    ///
+    /// # Errors
+    /// `upgrade_first`, or as [`Self::search_queue`] and [`Self::redrive`].
+    pub async fn repair_dead_letters(
+        self,
+        principal: Principal,
+        name: &str,
+        search: Search,
+        letters: LetterSelection,
+        repair: Repair,
+    ) -> Result<(Repaired, ScanProgress), ServiceError> {
+        self.authorize_repair(principal, name, &repair).await?;
+        self.context.fresh().await?;
+        let (queue, owned_name) = (self.context.queue(name).await?, name.to_owned());
+        let (sequences, mut progress) = self
+            .in_scan_lane(async move |this| {
+                let mut sequences = Vec::new();
+                let progress = this
+                    .each_match(
+                        &owned_name,
+                        &search,
+                        Some(&letters),
+                        false,
+                        &mut |entry, _| {
+                            sequences.push(entry.sequence);
+                            stop_if(sequences.len() >= limit::REDRIVE_MESSAGES_MAX as usize)
+                        },
+                    )
+                    .await?;
+                Ok((sequences, progress))
+            })
+            .await?;
+        let keeps_order =
+            matches!(repair, Repair::Redrive(_)) && queue.settings.config.kind == QueueKind::Fifo;
+        let processed = match repair {
+            Repair::Redrive(to) => {
+                self.redrive_selected(name, queue.id, &sequences, to)
+                    .await?
+            }
+            Repair::Purge => join_all(
+                sequences
+                    .iter()
+                    .map(|it| self.delete_letter(name, queue.id, *it)),
+            )
+            .await
+            .into_iter()
+            .sum::<Result<u64, _>>()?,
+        };
+        let skipped = sequences.len() as u64 - processed;
+        if keeps_order && skipped > 0 {
+            // The letters of a later request could overtake those that stayed.
+            progress.next = None;
+        }
+        Ok((Repaired { processed, skipped }, progress))
+    }
+
+    async fn authorize_repair(
+        self,
+        principal: Principal,
+        queue: &str,
+        repair: &Repair,
+    ) -> Result<(), ServiceError> {
+        let action = if matches!(repair, Repair::Purge) {
+            Action::Purge
+        } else {
+            Action::Redrive
+        };
+        // The number of matches of a filter reveals what the messages contain.
+        for action in [action, Action::Peek] {
+            self.auth()
+                .authorize(principal, action, Resource::Queue(queue))
+                .await?;
+        }
+        if let Repair::Redrive(Some(to)) = repair {
+            self.authorize_moving(principal, queue, to).await?;
+        }
+        if action == Action::Redrive && !self.context.format().has(Feature::SelectiveRedrive) {
+            let detail = format!(
+                "redriving a selection requires format {}: upgrade all nodes, or \
+                     redrive the whole queue",
+                Feature::SelectiveRedrive.since()
+            );
+            return Err(ServiceError::problem("", "upgrade_first", detail));
+        }
+        self.auth()
+            .audit(principal, action, Resource::Queue(queue))
+            .await
+    }
+
+    async fn redrive_selected(
+        self,
+        name: &str,
+        id: QueueId,
+        sequences: &[u64],
+        to: Option<Name>,
+    ) -> Result<u64, ServiceError> {
+        let request = &RedriveRequest {
+            to,
+            max: limit::REDRIVE_MESSAGES_MAX,
+        };
+        self.context
+            .locate_as(name, Binding::Id(id), |catalog, queue| async move {
+                let redrive = dead_letters::command(&catalog, &queue, request)?;
+                self.context
+                    .commit_bare(
+                        queue.group,
+                        RedriveSelected {
+                            redrive,
+                            sequences: sequences.to_vec(),
+                        },
+                    )
+                    .await
+            })
+            .await
+    }
+
+    /// Returns 0 for a letter that is leased or gone. Concurrent calls share a log entry.
+    async fn delete_letter(
+        self,
+        name: &str,
+        id: QueueId,
+        sequence: u64,
+    ) -> Result<u64, ServiceError> {
+        self.context
+            .locate_as(name, Binding::Id(id), |_, queue| async move {
+                let queue = queue.partition_with(sequence);
+                Ok(
+                    match self
+                        .context
+                        .commit_bare(
+                            queue.group,
+                            Purge {
+                                queue: queue.id,
+                                sequence: Some(sequence),
+                            },
+                        )
+                        .await?
+                    {
+                        Err(Refusal::MessageLeased(_)) => Ok(0),
+                        other => other,
+                    },
+                )
+            })
+            .await
+    }
+}
+
+impl LetterCount {
+    fn add(&mut self, entry: Peeked) -> ControlFlow<()> {
+        if let Some(letter) = entry.dead_letter {
+            let cause = LetterCause {
+                source: letter.name,
+                reason: letter.death,
+                detail: letter.reason.unwrap_or_default(),
+            };
+            *self.causes.entry(cause).or_default() += 1;
+            self.last_sequence = Some(entry.sequence);
+        }
+        stop_if(self.causes.len() >= limit::PAGE_ITEMS_MAX as usize)
+    }
+}

@@ -1,0 +1,291 @@
+//! Searches topics and queues by time and filter.
+
+use std::collections::BTreeSet;
+use std::ops::{ControlFlow, Range, RangeInclusive};
+
+use bytes::Bytes;
+use millrace_model::access::{Action, Resource};
+use millrace_model::filter::{Budget, FilterConfig, Places};
+use millrace_model::letter::Death;
+use millrace_model::query::{KeptEvent, Peeked};
+use millrace_model::{Event, Filter, PayloadRef, Timestamp, limit};
+use tokio::time::Instant;
+
+use super::Messaging;
+
+use super::scan::{QueueScan, SCAN_TIME, ScanPosition, ScanProgress};
+use crate::base::lookup;
+use crate::limits::memory::answer_bytes;
+use crate::{Listed, Principal, ServiceError};
+
+/// The events that a scan looks for, and where it continues.
+#[derive(Clone, Debug, Default)]
+pub struct Search {
+    /// A filter as subscriptions have it.
+    pub filter: Option<FilterConfig>,
+    /// Only events that entered the topic or queue at this time or later.
+    pub from_time: Option<Timestamp>,
+    /// Only those that entered before this time.
+    pub to_time: Option<Timestamp>,
+    /// The position that the previous request returned.
+    pub after: Option<ScanPosition>,
+}
+
+/// Conditions on dead letters, all of which must hold. The default selects every dead letter.
+#[derive(Clone, Debug, Default)]
+pub struct LetterSelection {
+    /// The queue that they come from.
+    pub source: Option<String>,
+    /// Why they became dead letters.
+    pub reason: Option<Death>,
+    /// The exact text of the rejection; empty for those without one.
+    pub detail: Option<String>,
+    /// Their sequences in the dead-letter queue.
+    pub sequences: Option<BTreeSet<u64>>,
+    /// The highest sequence. It excludes letters that arrive after a count.
+    pub to_sequence: Option<u64>,
+}
+
+impl LetterSelection {
+    fn range(&self) -> Result<RangeInclusive<u64>, ServiceError> {
+        let last = self.to_sequence.unwrap_or(u64::MAX);
+        let Some(chosen) = &self.sequences else {
+            return Ok(0..=last);
+        };
+        match chosen.first().zip(chosen.last()) {
+            Some((first, end)) if chosen.len() <= limit::REDRIVE_MESSAGES_MAX as usize => {
+                Ok(*first..=last.min(*end))
+            }
+            _ => Err(ServiceError::problem(
+                "/dead_letter/sequences",
+                "out_of_range",
+                format!("must have 1 to {} items", limit::REDRIVE_MESSAGES_MAX),
+            )),
+        }
+    }
+
+    fn selects(&self, entry: &Peeked) -> bool {
+        let Some(letter) = &entry.dead_letter else {
+            return false;
+        };
+        self.source.as_ref().is_none_or(|it| *it == letter.name)
+            && self.reason.is_none_or(|it| it == letter.death)
+            && self
+                .detail
+                .as_ref()
+                .is_none_or(|it| it == letter.reason.as_deref().unwrap_or_default())
+            && self
+                .sequences
+                .as_ref()
+                .is_none_or(|it| it.contains(&entry.sequence))
+    }
+}
+
+/// A compiled [`Search`].
+struct Matcher {
+    times: Range<Timestamp>,
+    filter: Option<(Places, Filter)>,
+    undecided: u64,
+}
+
+impl Matcher {
+    fn new(search: &Search) -> Result<Self, ServiceError> {
+        let times = search.from_time.unwrap_or_default()..search.to_time.unwrap_or(Timestamp::MAX);
+        if times.start > times.end {
+            return Err(ServiceError::problem(
+                "/to_time",
+                "invalid_value",
+                "must not be before `from_time`",
+            ));
+        }
+        ServiceError::check(
+            search
+                .filter
+                .iter()
+                .filter_map(FilterConfig::path_problem)
+                .collect(),
+        )?;
+        let filter = search
+            .filter
+            .as_ref()
+            .map(Filter::compile)
+            .transpose()
+            .map_err(ServiceError::Problems)?;
+        Ok(Self {
+            times,
+            filter: filter.map(|it| (Places::of([&it]), it)),
+            undecided: 0,
+        })
+    }
+
+    fn matches(&mut self, stored: &Bytes) -> bool {
+        let Some((places, filter)) = &self.filter else {
+            return true;
+        };
+        let mut budget = Budget::new(limit::EVENT_FILTER_STEPS_MAX);
+        let event = Event::from_stored(stored.clone()).ok();
+        let result = event.and_then(|it| {
+            filter
+                .takes_with(&it, || places.read(&it), &mut budget)
+                .ok()
+        });
+        self.undecided += u64::from(result.is_none());
+        result == Some(true)
+    }
+}
+
+/// The matches of one response.
+struct Matches<T> {
+    items: Vec<(T, Bytes)>,
+    limit: usize,
+    bytes: u64,
+}
+
+impl<T> Matches<T> {
+    fn new(limit: u32) -> Result<Self, ServiceError> {
+        ServiceError::check_range("/limit", limit.into(), 1, limit::PAGE_ITEMS_MAX.into())?;
+        Ok(Self {
+            items: Vec::new(),
+            limit: limit as usize,
+            bytes: 0,
+        })
+    }
+
+    fn add(&mut self, item: T, event: &[u8]) -> ControlFlow<()> {
+        // A slice would keep the buffer of its whole page alive.
+        self.items.push((item, Bytes::copy_from_slice(event)));
+        self.bytes += event.len() as u64;
+        stop_if(self.items.len() >= self.limit || self.bytes >= limit::RECEIVE_BYTES_MAX)
+    }
+
+    async fn charged(
+        self,
+        messaging: Messaging<'_>,
+        place: fn(&T) -> PayloadRef,
+    ) -> Result<Listed<T>, ServiceError> {
+        let bytes = answer_bytes(self.items.iter().map(|(item, _)| place(item)));
+        let charge = messaging.context.responses().take(bytes).await?;
+        Ok(Listed {
+            items: self.items,
+            next: None,
+            bytes,
+            charge,
+        })
+    }
+}
+
+pub(crate) fn stop_if(condition: bool) -> ControlFlow<()> {
+    if condition {
+        ControlFlow::Break(())
+    } else {
+        ControlFlow::Continue(())
+    }
+}
+
+impl Messaging<'_> {
+    /// Scans retained events until `limit` of them match, or the time of one request is over.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `invalid_filter`, `invalid_value`, `out_of_range`, or an availability
+    /// error.
+    pub async fn search_topic(
+        self,
+        principal: Principal,
+        topic: &str,
+        search: Search,
+        limit: u32,
+    ) -> Result<(Listed<KeptEvent>, ScanProgress), ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Topic(topic))
+            .await?;
+        let mut found = Matches::new(limit)?;
+        let topic = lookup::topic(&*self.context.fresh_for_topic(topic).await?, topic)?
+            .topic
+            .clone();
+        self.in_scan_lane(async move |this| {
+            let mut matcher = Matcher::new(&search)?;
+            let from = match search.after {
+                Some(position) => position,
+                None => {
+                    this.topic_span(&topic, matcher.times.start, matcher.times.end)
+                        .await?
+                }
+            };
+            let mut visit = |kept, event| {
+                stop_if(matcher.matches(&event) && found.add(kept, &event).is_break())
+            };
+            let progress = this.scan_topic(&topic, from, &mut visit).await?;
+            Ok((
+                found.charged(this, |it| it.payload).await?,
+                ScanProgress {
+                    undecided: matcher.undecided,
+                    ..progress
+                },
+            ))
+        })
+        .await
+    }
+
+    /// The same for the messages of a queue, in any state. With `letters`, only dead letters match.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `queue_moving`, or as [`Self::search_topic`].
+    pub async fn search_queue(
+        self,
+        principal: Principal,
+        queue: &str,
+        search: Search,
+        letters: Option<LetterSelection>,
+        limit: u32,
+    ) -> Result<(Listed<Peeked>, ScanProgress), ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Peek, Resource::Queue(queue))
+            .await?;
+        let (mut found, queue) = (Matches::new(limit)?, queue.to_owned());
+        self.in_scan_lane(async move |this| {
+            let progress = this
+                .each_match(
+                    &queue,
+                    &search,
+                    letters.as_ref(),
+                    true,
+                    &mut |entry, event| found.add(entry, event),
+                )
+                .await?;
+            Ok((found.charged(this, |it| it.payload).await?, progress))
+        })
+        .await
+    }
+
+    /// Visits the matching messages of a queue for the time of one request.
+    pub(super) async fn each_match(
+        self,
+        queue: &str,
+        search: &Search,
+        letters: Option<&LetterSelection>,
+        needs_events: bool,
+        visit: &mut dyn FnMut(Peeked, &[u8]) -> ControlFlow<()>,
+    ) -> Result<ScanProgress, ServiceError> {
+        let mut matcher = Matcher::new(search)?;
+        let times = matcher.times.clone();
+        let scan = QueueScan {
+            queue,
+            sequences: letters.map_or(Ok(0..=u64::MAX), LetterSelection::range)?,
+            from: search.after,
+            deadline: Instant::now() + SCAN_TIME,
+            selects: &|entry| {
+                times.contains(&entry.enqueued_at) && letters.is_none_or(|it| it.selects(entry))
+            },
+            reads_events: needs_events || search.filter.is_some(),
+        };
+        let progress = self
+            .scan_queue(&scan, &mut |entry, event| {
+                stop_if(matcher.matches(&event) && visit(entry, &event).is_break())
+            })
+            .await?;
+        Ok(ScanProgress {
+            undecided: matcher.undecided,
+            ..progress
+        })
+    }
+}

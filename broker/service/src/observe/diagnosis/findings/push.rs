@@ -1,0 +1,127 @@
+//! The findings for a push queue, which replace those about consumers.
+
+use millrace_model::Push;
+use millrace_model::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::push_status::PushAttempt;
+
+use super::{Facts, Fix, are, counted, finding};
+
+/// After a success, this many failures in a row count as an outage.
+const OUTAGE_FAILURES_MIN: usize = 3;
+
+impl Facts<'_> {
+    pub(super) fn push_findings(&self, push: &Push) -> Vec<Finding> {
+        if push.paused {
+            return Vec::from_iter(self.paused());
+        }
+        let fix = format!(
+            "Check the endpoint. {} shows its responses.",
+            self.command("attempts", &self.queue.name)
+        );
+        if let Some(outage) = self.outage().or_else(|| self.outage_without_attempts()) {
+            return vec![outage.with(fix)];
+        }
+        let retries = self.again().map(|it| {
+            let percent = (it.evidence.ratio.unwrap_or_default() * 100.0).round();
+            let text = format!(
+                "{percent} % of recent pushes were retries.{}",
+                self.last_failure()
+            );
+            finding(Cause::PushRetries, Severity::Warn, text, it.evidence).with(fix)
+        });
+        let poison = self.poison().map(|it| Finding {
+            text: format!(
+                "The oldest message was pushed {} times without success.{}",
+                self.receives,
+                self.last_failure()
+            ),
+            ..it
+        });
+        let slow = self.growing().map(|it| {
+            it.with(
+                "Raise `push.max_in_flight` or `push.max_per_second`, or speed up the endpoint.",
+            )
+        });
+        [retries, poison, slow].into_iter().flatten().collect()
+    }
+
+    fn paused(&self) -> Option<Finding> {
+        let ready = self.counters.ready;
+        let is_gone = self.pushes.failing_since.is_some()
+            && self
+                .pushes
+                .failures
+                .front()
+                .is_some_and(|it| it.status == Some(410));
+        let why = if is_gone {
+            ", because the endpoint responded with 410 Gone"
+        } else {
+            ""
+        };
+        let text = format!("Push delivery is paused{why}: {} waiting.", are(ready));
+        let evidence = Evidence {
+            seconds: Some(self.age()),
+            ..counted(ready)
+        };
+        let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
+        (ready > 0)
+            .then(|| found.with("Resume push delivery: set `push.paused` of the queue to false."))
+    }
+
+    fn outage(&self) -> Option<Finding> {
+        let (since, last) = (self.pushes.failing_since?, self.pushes.failures.front()?);
+        let streak = || self.pushes.failures.iter().filter(|it| it.at >= since);
+        let sequence = |it: &PushAttempt| it.message.map(|(sequence, _)| sequence);
+        let is_one_message = streak().all(|it| {
+            sequence(it) == sequence(last) && matches!(it.status, Some(400 | 413 | 415 | 422 | 500))
+        });
+        let may_work = !self.pushes.successes.is_empty()
+            && (is_one_message || streak().count() < OUTAGE_FAILURES_MIN);
+        let entries = self.counters.entries();
+        if may_work || (entries == 0 && self.dying().is_none()) {
+            return None;
+        }
+        let text = format!(
+            "Pushes have failed since {since}: {}. {} waiting.",
+            cause(last),
+            are(entries)
+        );
+        let evidence = Evidence {
+            cause: Some(cause(last)),
+            ..counted(entries)
+        };
+        Some(finding(Cause::PushFails, Severity::Bad, text, evidence))
+    }
+
+    /// Judges by the queue alone, since a restart erases the attempts.
+    fn outage_without_attempts(&self) -> Option<Finding> {
+        let entries = self.counters.entries();
+        let accepts_others = !self.pushes.successes.is_empty()
+            || self.flow.lately().is_some_and(|(it, _)| it.left > 0);
+        let all_rest =
+            self.receives > 0 && !accepts_others && entries > 0 && entries == self.counters.delayed;
+        let text = format!(
+            "The endpoint accepts no messages: {} waiting for a retry.{}",
+            are(entries),
+            self.last_failure()
+        );
+        (all_rest || self.is_unattended())
+            .then(|| finding(Cause::PushFails, Severity::Bad, text, counted(entries)))
+    }
+
+    fn last_failure(&self) -> String {
+        self.pushes
+            .failures
+            .front()
+            .map(|it| format!(" Last failure: {}.", cause(it)))
+            .unwrap_or_default()
+    }
+}
+
+/// Leaves out the response, which the reader of a diagnosis may not be allowed to see.
+fn cause(attempt: &PushAttempt) -> String {
+    attempt.status.map_or_else(
+        || attempt.text.clone(),
+        |it| format!("the endpoint responded with status {it}"),
+    )
+}
