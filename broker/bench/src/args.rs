@@ -42,6 +42,8 @@ pub(crate) enum Scenario {
     Idle,
     /// Backtest a plugin against itself on retained events
     Backtest,
+    /// Search retained events, alone and beside publishers at --rate
+    Search,
     /// Deduplicate with event-counter, before and after --entries of its keys have expired
     Expiry,
     /// Measure a bare HTTP echo server, as a baseline for the machine
@@ -93,7 +95,7 @@ pub struct BenchArgs {
     bytes: u32,
     /// Make the data an order with many small fields, instead of one long string
     #[arg(long)]
-    structured: bool,
+    pub(crate) structured: bool,
     /// Use FIFO queues, and spread the events over this many keys
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) keys: Option<u64>,
@@ -112,8 +114,8 @@ pub struct BenchArgs {
     /// Number of queues in fan-out
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     queues: u32,
-    /// Number of events to prefill [default: 1000000 for backlog and expiry, 200000 for receive and
-    /// backtest]
+    /// Number of events to prefill [default: 1000000 for backlog and expiry, 200000 for receive,
+    /// backtest and search]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     entries: Option<u64>,
     /// Maximum events per receive [default: 64, or --batch if larger]

@@ -27,6 +27,7 @@ mod publish;
 mod receive;
 mod report;
 mod request;
+mod search;
 mod slowness;
 mod stage;
 mod tally;
@@ -105,6 +106,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         Scenario::Backlog => backlog::run(args, &mut target).await,
         Scenario::Idle => idle::run(args, &mut target).await,
         Scenario::Backtest => backtest::run(args, &mut target).await,
+        Scenario::Search => search::run(args, &mut target).await,
         Scenario::Expiry => expiry::run(args, &mut target).await,
         Scenario::Floor => unreachable!("handled above"),
     };

@@ -86,7 +86,7 @@ async fn send(args: &BenchArgs, target: &Target, request: Request) -> Result<Rep
     Ok(Report::new(args, &tally, &spent))
 }
 
-async fn publish(args: &BenchArgs, target: &Target, stage: &Stage) -> Result<Report> {
+pub(crate) async fn publish(args: &BenchArgs, target: &Target, stage: &Stage) -> Result<Report> {
     let authority = target.authority();
     let request = Request::publish(&authority, &stage.publish_path(), args.events(args.batch()));
     send(args, target, request).await

@@ -111,12 +111,19 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
     if out.is_json() {
         return out.object(&answer);
     }
-    let rows = members(&decode(&answer)?);
+    let cluster: Cluster = decode(&answer)?;
+    cluster
+        .groups
+        .iter()
+        .filter_map(|it| it.halted.as_deref())
+        .for_each(crate::failure::note);
+    let rows = members(&cluster);
     let columns = [
         "group",
         "leader",
         "term",
         "node",
+        "address",
         "state",
         "match_index",
         "format",
@@ -178,15 +185,17 @@ fn members(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
     for group in &cluster.groups {
         for member in &group.members {
-            let mut state = member.state.clone();
-            if member.reachable == Some(false) {
-                state += ", unreachable";
-            }
+            let state = if member.reachable == Some(false) {
+                "unreachable"
+            } else {
+                &member.state
+            };
             let node = cluster.nodes.iter().find(|it| it.node == member.node);
             let formats = node.and_then(|it| it.format_version_min.zip(it.format_version_max));
             rows.push(json!({
                 "group": group.id, "leader": group.leader, "term": group.term, "node": member.node,
                 "state": state, "match_index": member.match_index, "format": cluster.format_version,
+                "address": node.map(|it| &it.address),
                 "supports": formats.map(|(min, max)| format!("{min}–{max}")),
             }));
         }

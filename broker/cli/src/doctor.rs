@@ -71,6 +71,15 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     }
     let firing = alarms::look(&mut nodes[0], &findings).await?;
     findings.extend(firing);
+    if findings
+        .iter()
+        .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()))
+    {
+        // These only repeat that cause.
+        findings.retain(|it| {
+            it.code != "queues_unseen" && !(it.code == "not_ready" && it.text.contains("group "))
+        });
+    }
     for finding in &mut findings {
         finding.fix = nodes[0].hints.complete(&finding.fix);
     }

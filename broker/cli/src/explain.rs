@@ -50,6 +50,16 @@ struct Place {
     queue: Option<String>,
     sequence: Option<u64>,
     state: Option<String>,
+    found: Option<Box<Place>>,
+    dead_letter: Option<Letter>,
+    #[serde(default)]
+    search_incomplete: bool,
+}
+
+#[derive(Deserialize)]
+struct Letter {
+    reason: String,
+    detail: Option<String>,
 }
 
 /// Prints what became of an event that a topic keeps.
@@ -124,6 +134,24 @@ fn place(place: &Place) -> String {
     if let Some(topic) = &place.topic {
         return format!("topic {topic}");
     }
+    if let Some(found) = &place.found {
+        let Some(letter) = &found.dead_letter else {
+            return self::place(found);
+        };
+        let why = letter
+            .detail
+            .as_deref()
+            .unwrap_or(match letter.reason.as_str() {
+                "receives" => "too many receives",
+                other => other,
+            });
+        return format!("a dead letter in {}: {why}", self::place(found));
+    }
+    let doubt = if place.search_incomplete {
+        "; not searched fully"
+    } else {
+        ""
+    };
     let (queue, state, sequence) = (
         place.queue.as_deref(),
         place.state.as_deref(),
@@ -132,7 +160,7 @@ fn place(place: &Place) -> String {
     let number = sequence.map_or_else(String::new, |sequence| format!(" {sequence}"));
     match (queue, state.unwrap_or_default()) {
         (None, "parked") => format!("parked{number}"),
-        (queue, state) => format!("{}{number} ({state})", queue.unwrap_or("parked")),
+        (queue, state) => format!("{}{number} ({state}{doubt})", queue.unwrap_or("parked")),
     }
 }
 

@@ -42,6 +42,7 @@ mod resource;
 mod resource_policy;
 pub mod response;
 mod schedule;
+mod search;
 mod settle;
 mod shipped;
 mod silence;

@@ -287,15 +287,18 @@ fn page(response: &Value, list: &str, columns: &[&str], empty: &str) -> String {
     text
 }
 
+/// A column is the path of a member, or `PATH as TITLE`.
 fn rows(items: &[Value], columns: &[&str]) -> String {
     let mut table = table();
     let title = |column: &&str| {
         let name = column.strip_prefix("counters/").unwrap_or(column);
+        let name = name.split_once(" as ").map_or(name, |(_, title)| title);
         name.replace(['/', '_'], " ")
     };
     table.set_header(columns.iter().map(title));
     for item in items {
         table.add_row(columns.iter().map(|column| {
+            let column = &column.split(" as ").next().unwrap_or(column);
             let value = item
                 .pointer(&format!("/{column}"))
                 .filter(|it| !it.is_null());

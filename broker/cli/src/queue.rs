@@ -1,5 +1,6 @@
 //! `millrace queue …`
 
+mod dead_letters;
 mod diagnosis;
 mod kind;
 mod push;
@@ -14,10 +15,11 @@ use serde_json::{Value, json};
 use crate::choice::{Pair, SecondsOrUnlimited, labels};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
-use crate::output::{self, Output};
+use crate::output::{self, Output, Verbatim};
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
 use crate::response::{Counters, Queue, decode};
+use crate::search::SearchArgs;
 use kind::QueueKind;
 
 #[derive(Debug, Subcommand)]
@@ -54,6 +56,17 @@ pub(crate) enum QueueVerb {
     },
     /// List a queue's events without receiving them
     Peek(PeekArgs),
+    /// Search a queue's events by time and filter
+    Search(SearchArgs),
+    /// Show the recent attempts of a push queue
+    Attempts {
+        /// Name of the queue
+        name: String,
+    },
+    /// Count dead letters by source and reason, and redrive or delete a selection
+    ///
+    /// Without --redrive or --delete, nothing is changed.
+    DeadLetters(dead_letters::DeadLetterArgs),
     /// Restore acknowledged events; requires `rewind_seconds` on the queue
     Rewind {
         /// Name of the queue
@@ -313,6 +326,9 @@ impl Verbs for QueueVerb {
             Self::Purge { name, sequence } => purge(client, out, &name, sequence).await,
             Self::Peek(peek) => peek.run(client, out).await,
             Self::Rewind { name, to, sequence } => rewind(client, out, &name, to, sequence).await,
+            Self::Search(search) => search.run(client, out, "queues", message_columns).await,
+            Self::Attempts { name } => diagnosis::attempts(client, out, &name).await,
+            Self::DeadLetters(letters) => letters.run(client, out).await,
             Self::Prepare(prepare) => prepare.run(client, out).await,
             Self::Commit(end) => end.commit(client, out).await,
             Self::Rollback(end) => end.roll_back(client, out).await,
@@ -386,7 +402,7 @@ impl PeekArgs {
             (None, []) => format!("{} is empty", self.name),
             _ => format!("{} has no matching events", self.name),
         };
-        out.event_rows(&answer, "items", &PEEK_COLUMNS, &empty)
+        out.event_rows(&answer, "items", message_columns(&answer), &empty)
     }
 }
 
@@ -395,6 +411,18 @@ const USERS: &str = "\
 `millrace subscription delete TOPIC NAME` deletes a subscription that delivers to the queue;
   `millrace schedule delete NAME` deletes a schedule that sends to it;
   `millrace queue update NAME --unset dead_letter` stops another queue from dead-lettering to it.";
+
+/// The columns for a page of messages, which differ if it has dead letters.
+fn message_columns(page: &Verbatim) -> &'static [&'static str] {
+    match page.member("items") {
+        Some(Verbatim::Array(items))
+            if items.iter().any(|it| it.member("dead_letter").is_some()) =>
+        {
+            &dead_letters::COLUMNS
+        }
+        _ => &PEEK_COLUMNS,
+    }
+}
 
 const PEEK_COLUMNS: [&str; 6] = [
     "sequence",

@@ -142,6 +142,7 @@ pub(crate) struct Node {
     pub(crate) node: u64,
     pub(crate) format_version_min: Option<u16>,
     pub(crate) format_version_max: Option<u16>,
+    pub(crate) address: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -150,6 +151,7 @@ pub(crate) struct Group {
     pub(crate) leader: Option<u64>,
     pub(crate) term: u64,
     pub(crate) members: Vec<Member>,
+    pub(crate) halted: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -149,7 +149,7 @@ fn destination(text: &str) -> Result<(String, Destination), String> {
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Scope {
+pub(crate) enum Scope {
     /// The attributes of the event
     Attributes,
     /// The JSON data of the event

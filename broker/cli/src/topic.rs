@@ -11,11 +11,14 @@ use crate::choice::{JsonArg, Pair, PluginVersion, SecondsOrUnlimited, binding, l
 use crate::failure::Usage;
 use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
+use crate::search::SearchArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicVerb {
     /// List a topic's retained events, oldest first
     Events(events::EventsArgs),
+    /// Search a topic's retained events by time and filter
+    Search(SearchArgs),
     /// Manage a topic's resource policy, which applies in addition to user policies
     #[command(subcommand)]
     Policy(ResourcePolicyVerb),
@@ -139,6 +142,11 @@ impl Verbs for TopicVerb {
         let (client, out) = (&mut topics.client, topics.out);
         match self {
             Self::Events(events) => events.run(client, out).await,
+            Self::Search(search) => {
+                search
+                    .run(client, out, "topics", |_| &events::COLUMNS)
+                    .await
+            }
             Self::Policy(verb) => verb.run(client, out, "topics").await,
         }
     }

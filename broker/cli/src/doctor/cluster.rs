@@ -21,38 +21,82 @@ pub(super) async fn look(client: &mut Client) -> Result<Vec<Finding>> {
 }
 
 fn judge(cluster: &Cluster) -> Vec<Finding> {
-    let mut findings: Vec<_> = cluster.groups.iter().flat_map(judge_group).collect();
+    let mut findings = Vec::from_iter(leaderless(cluster));
+    for group in &cluster.groups {
+        findings.extend(
+            group
+                .halted
+                .iter()
+                .map(|it| Finding::new(Severity::Bad, "group_halted", it.clone(), "")),
+        );
+        let index = |member: &Member| member.match_index.unwrap_or(0);
+        let last = group.members.iter().map(index).max().unwrap_or(0);
+        findings.extend(
+            group
+                .members
+                .iter()
+                .filter_map(|it| judge_member(cluster, group.id, it, last - index(it))),
+        );
+    }
     // A node that is away is missing in all groups.
     let mut told = BTreeSet::new();
     findings.retain(|finding| told.insert(finding.text.clone()));
     findings.extend(formats(cluster));
+    findings.extend(cluster.groups.first().and_then(even_voters));
     findings
 }
 
-fn judge_group(group: &Group) -> Vec<Finding> {
-    let id = group.id;
-    let headless = group.leader.is_none().then(|| {
-        let text = format!("group {id} has no leader: its topics and queues are unavailable");
-        let fix = "Start the missing nodes; `millrace cluster status` lists them.";
-        Finding::new(Severity::Bad, "no_leader", text, fix)
-    });
-    let members = || group.members.iter();
-    let index = |member: &Member| member.match_index.unwrap_or(0);
-    let last = members().map(index).max().unwrap_or(0);
-    let judge = |member| judge_member(id, member, last - index(member));
-    headless
-        .into_iter()
-        .chain(members().filter_map(judge))
-        .collect()
+fn leaderless(cluster: &Cluster) -> Option<Finding> {
+    let groups = cluster
+        .groups
+        .iter()
+        .filter(|it| it.leader.is_none() && it.halted.is_none());
+    let text = match &Vec::from_iter(groups.map(|it| it.id.to_string()))[..] {
+        [] => return None,
+        [id] => format!("group {id} has no leader: its topics and queues are unavailable"),
+        ids => format!(
+            "groups {} have no leader: their topics and queues are unavailable",
+            ids.join(", ")
+        ),
+    };
+    let fix = "Start the missing nodes. If they are lost for good, or all are running, keep all \
+               data directories and follow \"Disaster recovery\" in the manual.";
+    Some(Finding::new(Severity::Bad, "no_leader", text, fix))
 }
 
-fn judge_member(group: u32, member: &Member, lag: u64) -> Option<Finding> {
+fn even_voters(group: &Group) -> Option<Finding> {
+    let voters = group
+        .members
+        .iter()
+        .filter(|it| !["learner", "observer"].contains(&it.state.as_str()))
+        .count();
+    let text = format!(
+        "{voters} voting nodes survive no more failures than {}",
+        voters.checked_sub(1)?
+    );
+    (voters % 2 == 0)
+        .then(|| Finding::new(Severity::Info, "even_voters", text, "Add or remove a node."))
+}
+
+fn judge_member(cluster: &Cluster, group: u32, member: &Member, lag: u64) -> Option<Finding> {
     let node = member.node;
     if member.reachable == Some(false) {
-        let text = format!("node {node} is unreachable from the other nodes");
-        let fix = format!(
-            "Restart it. If its disk is lost: `millrace cluster replace {node}=HOST:PORT`."
-        );
+        let address = cluster
+            .nodes
+            .iter()
+            .find(|it| it.node == node)
+            .and_then(|it| it.address.as_deref());
+        let at = address.map(|it| format!(" at {it}")).unwrap_or_default();
+        let text = format!("node {node} is unreachable from the other nodes{at}");
+        let mut fix = String::new();
+        // Without a majority a replacement fails, and every data directory may be needed.
+        if cluster.groups.iter().all(|it| it.leader.is_some()) {
+            fix = format!(
+                "Start it if it is stopped. If it has lost its data, the others refuse it until \
+                 you run `millrace cluster replace {node}={}`.",
+                address.unwrap_or("HOST:PORT")
+            );
+        }
         return Some(Finding::new(Severity::Bad, "node_away", text, fix));
     }
     let text = format!("node {node} is {lag} entries behind in group {group}");
@@ -107,7 +151,13 @@ mod tests {
         let nodes = json!([node(1, Some(1)), node(2, Some(2))]);
         let alone = [member(1, 0, true), member(3, 0, false)];
         let groups = [group(0, None, &alone), group(1, Some(1), &late)];
-        let expected = ["no_leader", "node_away", "member_behind", "versions_differ"];
+        let expected = [
+            "no_leader",
+            "node_away",
+            "member_behind",
+            "versions_differ",
+            "even_voters",
+        ];
         assert_eq!(codes(&nodes, &groups), expected);
     }
 }

@@ -1,10 +1,12 @@
-//! `millrace queue diagnose`
+//! `millrace queue diagnose` and `attempts`
 
 use anyhow::Result;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::endpoint;
 use crate::client::Client;
+use crate::failure;
 use crate::output::{Output, wrapped};
 use crate::response::{Diagnosis, QueueFinding, decode};
 
@@ -29,6 +31,33 @@ fn told(finding: &QueueFinding) -> String {
         "" => said,
         fix => format!("{said}\n{}", wrapped(fix, "  ")),
     }
+}
+
+#[derive(Deserialize)]
+struct Attempts {
+    missing_nodes: Vec<u64>,
+}
+
+/// Shows the recent attempts of a push queue.
+pub(super) async fn attempts(client: &mut Client, out: Output, name: &str) -> Result<()> {
+    let response = client.get(endpoint(name).then("attempts")).await?;
+    for node in decode::<Attempts>(&response)?.missing_nodes {
+        failure::note(&format!("node {node} did not report its attempts"));
+    }
+    let columns = [
+        "at",
+        "sequence",
+        "attempt",
+        "status",
+        "duration_ms",
+        "error",
+        "response",
+    ];
+    out.items(
+        &response,
+        &columns,
+        &format!("{name} has no push attempts since the broker started"),
+    )
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub(crate) struct EventsArgs {
     after: Option<String>,
 }
 
-const COLUMNS: [&str; 5] = [
+pub(super) const COLUMNS: [&str; 5] = [
     "sequence",
     "accepted_at",
     "event/type",
