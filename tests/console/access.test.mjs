@@ -102,6 +102,15 @@ test('whoever lacks a right reads which one, in the words of policies', async ()
   await tab.assertAccessible()
 })
 
+test('a viewer sees a push queue without its attempts or a search form', async () => {
+  const push = { url: `${server}/hook`, paused: true }
+  await ask('PUT', '/v1/queues/orders', { push }, authorization)
+  await shows('Viewing attempts requires the queue:peek permission')
+  const attempts = page.getByRole('region', { name: 'Recent push attempts' })
+  assert.equal(await attempts.getByRole('alert').count(), 0)
+  assert.equal(await page.getByRole('search').count(), 0)
+})
+
 test('a right that is taken away under an open page leaves the reason, and no old figures', async () => {
   await ask('PUT', '/v1/users/ann', { policies: ['publisher'] }, authorization)
   await shows('{"actions": ["queue:get"], "resources": ["queue/orders"]}')

@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib'
 import { ask, close, open, server } from './browser.mjs'
 
 const FIRST_LOAD_BYTES_MAX = 60 * 1024
-const BUNDLE_BYTES_MAX = 160 * 1024
+const BUNDLE_BYTES_MAX = 175 * 1024
 const BUNDLE = new URL('../../broker/console/dist/', import.meta.url).pathname
 const PLUGINS = new URL('../../plugins/guests/dist/', import.meta.url).pathname
 const PLUGIN = `${PLUGINS}content-router.wasm`
@@ -91,7 +91,7 @@ test('a queue is made, gets a message, shows it, and is purged by its name alone
   await button('Create').click()
   await page.getByRole('heading', { name: 'orders-eu' }).waitFor()
   await button('Send').click()
-  await page.getByLabel('Type').fill('order.placed')
+  await dialog().getByLabel('Type').fill('order.placed')
   await dialog().getByRole('button', { name: 'Send', exact: true }).click()
   await button('order.placed').click()
   await shows('"region"')

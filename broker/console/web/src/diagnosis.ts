@@ -7,7 +7,8 @@ import { latest, rest, speed } from './past.svelte'
 export type Severity = Schemas['Severity']
 export type Cause = Schemas['Cause']
 export type Evidence = Schemas['Evidence']
-export type Finding = Pick<Schemas['Finding'], 'code' | 'severity' | 'evidence'>
+export type Finding = Pick<Schemas['Finding'], 'code' | 'severity' | 'evidence'> &
+  Partial<Schemas['Finding']>
 
 /** Messages wait so long, in seconds, before nobody seems to receive. */
 const WAITED_MIN = 45

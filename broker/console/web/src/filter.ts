@@ -6,11 +6,17 @@ type Filter = Schemas['FilterConfig'] | null | undefined
 export const WAYS = ['all', 'tags', 'keys', 'attributes', 'data', 'message', 'unmatched'] as const
 export type Way = (typeof WAYS)[number]
 
+/** Attributes that a search can compare with a value, without a filter policy. */
+export const ATTRIBUTES = ['subject', 'type', 'source', 'id'] as const
+export type Attribute = (typeof ATTRIBUTES)[number]
+
+export const isAttribute = (way: string): way is Attribute => ATTRIBUTES.includes(way as Attribute)
+
 /** What a filter policy may look at. */
 const SCOPES = ['attributes', 'data', 'message'] as const
 type Scope = (typeof SCOPES)[number]
 
-export function isScope(way: Way): way is Scope {
+export function isScope(way: string): way is Scope {
   return SCOPES.includes(way as Scope)
 }
 

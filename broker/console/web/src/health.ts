@@ -24,7 +24,7 @@ export interface Trouble {
 export type Checked = Subscription & Pick<Schemas['CursorView'], 'obstacle'>
 
 /** Limits of the extra requests in one refresh. Alarms cover the resources beyond them. */
-const [SUSPECTS_MAX, CURSORS_MAX] = [200, 10]
+const [SUSPECTS_MAX, CURSORS_MAX, DIAGNOSES_MAX] = [200, 10, 10]
 
 /** Obstacles under which a subscription still makes progress. */
 export const SLOWING = ['plugin_overloaded', 'plugin_slow', 'overloaded']
@@ -34,6 +34,12 @@ const ALARM_CAUSES: Record<string, Cause> = {
   'queue.push_fails': 'push_fails',
   'queue.redelivery_ratio': 'leases_end_too_soon',
   'queue.dead_lettered': 'dead_letters_grow',
+}
+
+/** A push queue has neither consumers nor leases. */
+const PUSH_CAUSES: Partial<Record<Cause, Cause>> = {
+  no_receivers: 'push_fails',
+  leases_end_too_soon: 'push_retries',
 }
 
 // A user may be allowed to list a resource but not to read it, or it may just have been deleted.
@@ -78,10 +84,21 @@ export async function withObstacles(
   )
 }
 
+/** Why the pushes of these queues fail, by name. A diagnosis does not require `peek`. */
+export async function pushCauses(names: string[], signal: AbortSignal) {
+  const causes = names.slice(0, DIAGNOSES_MAX).map(async (queue) => {
+    const path = { queue }
+    const found = await call('get', '/v1/queues/{queue}/diagnosis', { path, signal }).catch(ignore)
+    return [queue, found?.findings.find((one) => one.evidence.cause)?.evidence.cause] as const
+  })
+  return new Map(await Promise.all(causes))
+}
+
 /** Describes a firing alarm. */
-export function alarmTrouble(one: Schemas['AlarmState']): Trouble {
+export function alarmTrouble(one: Schemas['AlarmState'], isPush = false): Trouble {
   const { findings, overview } = language.text
-  const cause = ALARM_CAUSES[one.metric]
+  const usual = ALARM_CAUSES[one.metric]
+  const cause = (isPush && usual && PUSH_CAUSES[usual]) || usual
   const alarm = overview.alarm(one.alarm)
   const value = overview.whenNotified(measured(one))
   return {
@@ -92,25 +109,30 @@ export function alarmTrouble(one: Schemas['AlarmState']): Trouble {
 }
 
 /** The worst of a resource's own problem and its firing alarms. */
-function worst(kind: string, name: string, own?: Trouble): Trouble | undefined {
+function worst(kind: string, name: string, own?: Trouble, isPush = false): Trouble | undefined {
   const alarms = firing.items
     .filter(
       (one) => one.object === name && one.metric.startsWith(`${kind}.`) && one.severity !== 'info',
     )
-    .map(alarmTrouble)
+    .map((one) => alarmTrouble(one, isPush))
   return [own, ...alarms].find((one) => one?.severity === 'bad') ?? own ?? alarms[0]
 }
 
 export const topicTrouble = (name: string) => worst('topic', name)
 
-/** `sources` are the queues whose dead letters go to this one. */
-export function queueTrouble(queue: Queue, sources?: string[]): Trouble | undefined {
+/** `sources` are the queues whose dead letters go to this one; `cause` is why its pushes fail. */
+export function queueTrouble(
+  queue: Queue,
+  sources?: string[],
+  cause?: string | null,
+): Trouble | undefined {
   const { findings, queues: text } = language.text
   const { code, severity, evidence } = diagnose(queue, sources)
   let own: Trouble | undefined
-  if (severity === 'warn' || severity === 'bad') own = { severity, ...findings[code](evidence) }
-  else if (!queue.counters) own = { severity: 'warn', title: text.unknown, why: '' }
-  return worst('queue', queue.name, own)
+  if (severity === 'warn' || severity === 'bad') {
+    own = { severity, ...findings[code]({ ...evidence, cause }, !!queue.push) }
+  } else if (!queue.counters) own = { severity: 'warn', title: text.unknown, why: '' }
+  return worst('queue', queue.name, own, !!queue.push)
 }
 
 export const subscriptionTrouble = (one: Checked) =>

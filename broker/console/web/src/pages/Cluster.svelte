@@ -79,6 +79,14 @@
 </div>
 
 {#if deed.problem}<Refusal problem={deed.problem} />{/if}
+{#each shown.data?.groups.filter((group) => group.halted) ?? [] as group (group.id)}
+  <div class="notice halted" role="alert">
+    <h2 class="row bad">
+      <Icon name="alert" />{language.text.overview.halted(group.id, shown.data!.node)}
+    </h2>
+    <p>{group.halted}</p>
+  </div>
+{/each}
 {#each reasons.data ?? [] as reason (reason)}<p class="notice">{reason}</p>{/each}
 <State of={shown} height={240}>
   {#snippet children(cluster)}
@@ -203,6 +211,11 @@
     margin-bottom: 12px;
     border-radius: 8px;
     background: var(--warn-tint);
+  }
+
+  .halted {
+    background: var(--bad-tint);
+    overflow-wrap: anywhere;
   }
 
   .moves {

@@ -13,6 +13,7 @@
   import Title from '../ui/Title.svelte'
   import OwnPolicy from './access/OwnPolicy.svelte'
   import Actions from './queue/Actions.svelte'
+  import Attempts from './queue/Attempts.svelte'
   import Diagnosis from './queue/Diagnosis.svelte'
   import Messages from './queue/Messages.svelte'
   import Redrives from './queue/Redrives.svelte'
@@ -84,6 +85,7 @@
     {:else if tab === 'ways'}
       <Ways {queue} {sources} subscriptions={feeds} />
     {:else}
+      {#if queue.push}<Attempts queue={name} />{/if}
       {#if counters}
         <div class="panel figures">
           <Figure
@@ -127,7 +129,7 @@
           />
         </div>
       {/if}
-      <Messages {queue} />
+      <Messages {queue} isLetters={sources.length > 0} />
     {/if}
   {/snippet}
 </State>

@@ -3,11 +3,13 @@
   import type { Schemas } from '../api/client'
   import { language, whole } from '../language.svelte'
   import { link } from '../route.svelte'
+  import { incidents } from '../text/incidents'
   import Icon, { type IconName } from './Icon.svelte'
 
   let { decisions }: { decisions: Schemas['DecisionView'][] } = $props()
 
   const text = $derived(language.text.verdicts)
+  const followed = $derived(incidents().followed)
   /** What the broker says of a filter that did not match, in the words of the page. */
   function reasonOf(said: string): string {
     const parts = said.match(/^(\/filter\/\S+) wants (.+), and the event has ([^.]+|[\d.]+)$/)
@@ -22,7 +24,22 @@
     rejected: ['alert', 'bad'],
     waiting: ['pause', 'muted'],
     skipped: ['close', 'muted'],
+    dead: ['alert', 'bad'],
+    unknown: ['info', 'muted'],
   }
+
+  /** A delivery is no success if its message became a dead letter, or may have. */
+  function fateOf({ outcome, to }: Schemas['DecisionView']): string {
+    if (outcome !== 'delivered') return outcome
+    if (to.some((place) => place.found?.dead_letter)) return 'dead'
+    return to.some((place) => place.search_incomplete && !place.found) ? 'unknown' : outcome
+  }
+
+  const messageLink = (queue: string, sequence?: number) =>
+    link(
+      ['queues', queue],
+      sequence ? { after: String(sequence - 1), message: String(sequence) } : {},
+    )
 </script>
 
 {#if decisions.length === 0}
@@ -30,14 +47,17 @@
 {/if}
 <ul>
   {#each decisions as one, at (at)}
-    {@const [icon, tone] = signs[one.outcome] ?? ['alert', 'muted']}
+    {@const fate = fateOf(one)}
+    {@const [icon, tone] = signs[fate] ?? ['alert', 'muted']}
     <li>
       <span class={tone}><Icon name={icon} /></span>
       <div class="words">
         <div class="row wrap">
           <strong>{one.topic ? `${one.topic} / ` : ''}{one.name ?? text.forgotten}</strong>
           <span class="small {tone}">
-            {text.outcomes[one.outcome as 'delivered'] ?? one.outcome}
+            {fate === 'dead'
+              ? followed.dead
+              : (text.outcomes[one.outcome as 'delivered'] ?? one.outcome)}
           </span>
           {#if one.plugin}<span class="tag">{one.plugin}</span>{/if}
           {#if one.config_digest}<code class="small muted">{one.config_digest}</code>{/if}
@@ -48,20 +68,32 @@
             {#if place.queue}
               <a
                 class="link"
-                href={link(
-                  ['queues', place.queue],
-                  place.sequence
-                    ? { after: String(place.sequence - 1), message: String(place.sequence) }
-                    : {},
-                )}
+                href={messageLink(place.queue, place.found ? undefined : place.sequence)}
               >
                 {place.queue}
               </a>
             {:else if place.topic}
               <a class="link" href={link(['topics', place.topic])}>{place.topic}</a>
             {/if}
-            {#if place.state}<span class="muted">{text.places[place.state as 'ready']}</span>{/if}
+            {#if place.found}
+              {@const { queue, sequence, state, dead_letter } = place.found}
+              <span class="muted" aria-hidden="true">→</span>
+              <a class="link reason" href={messageLink(queue, sequence)}>
+                {dead_letter ? followed.letterIn(queue) : followed.nowIn(queue, sequence)}
+              </a>
+              {#if !dead_letter}<span class="muted">{text.places[state as 'ready']}</span>{/if}
+            {:else if place.state}<span class="muted">
+                {text.places[place.state as 'ready']}
+              </span>{/if}
           </div>
+          {#if place.found?.dead_letter}
+            {@const { reason, detail } = place.found.dead_letter}
+            <p class="small reason">
+              {language.text.queues.deaths[reason]}{detail ? `: ${detail}` : ''}
+            </p>
+          {:else if place.search_incomplete && !place.found}
+            <p class="small warn">{followed.incomplete}</p>
+          {/if}
         {/each}
         {#if one.reason}<p class="small muted reason">{reasonOf(one.reason)}</p>{/if}
         {#each one.log ?? [] as line (line.at + line.text)}

@@ -1,10 +1,17 @@
 <script lang="ts">
   // What somebody should look at, the worst first; else that all is well.
   import type { Schemas } from '../../api/client'
-  import type { Severity } from '../../diagnosis'
+  import { diagnose, type Severity } from '../../diagnosis'
   import type { Queue } from '../../figures'
-  import { alarmTrouble, queueTrouble, subscriptionTrouble, type Checked } from '../../health'
+  import {
+    alarmTrouble,
+    pushCauses,
+    queueTrouble,
+    subscriptionTrouble,
+    type Checked,
+  } from '../../health'
   import { language } from '../../language.svelte'
+  import { live, SELDOM } from '../../live.svelte'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { called, href } from '../alarm/words'
@@ -37,9 +44,18 @@
   const text = $derived(language.text.overview)
   let isWhole = $state(false)
 
+  // A string, so that refreshing the queues repeats the diagnoses only if other queues fail.
+  const failing = $derived(
+    queues
+      .filter((one) => one.push && diagnose(one).code === 'push_fails')
+      .map((one) => one.name)
+      .join(),
+  )
+  const causes = live((signal) => pushCauses(failing ? failing.split(',') : [], signal), SELDOM)
+
   const ofQueues = $derived(
     queues.flatMap((queue): Item[] => {
-      const trouble = queueTrouble(queue, sources.get(queue.name))
+      const trouble = queueTrouble(queue, sources.get(queue.name), causes.data?.get(queue.name))
       const href = link(['queues', queue.name])
       return trouble ? [{ key: `q ${queue.name}`, subject: queue.name, ...trouble, href }] : []
     }),
@@ -68,6 +84,9 @@
       href,
     })
     return [
+      ...groups
+        .filter((group) => group.halted)
+        .map((group) => item(text.halted(group.id, cluster!.node), text.haltedWhy)),
       ...groups
         .filter((group) => group.leader == null)
         .map((group) => item(text.noLeader(group.id), text.noLeaderWhy)),
@@ -170,6 +189,7 @@
   .words {
     display: grid;
     gap: 1px;
+    overflow-wrap: anywhere;
   }
 
   .first {

@@ -21,6 +21,7 @@
     'nearly_full',
     'push_paused',
     'push_fails',
+    'push_retries',
     'leases_end_too_soon',
     'poison',
   ]
@@ -28,14 +29,15 @@
   const toConsumers: Cause[] = ['no_receivers', 'receivers_slower']
 </script>
 
-{#each findings as { code, severity, evidence } (code)}
-  {@const words = language.text.findings[code](evidence)}
+{#each findings as { code, severity, evidence, text: title, fix } (code)}
+  <!-- A newer broker may report a code that this console does not know. -->
+  {@const words = language.text.findings[code]?.(evidence, !!queue.push) ?? { title, why: fix }}
   <div class="row wrap card {severity}">
     <span class="sign">
       <Icon name={signs[severity]} />
     </span>
     <p><strong>{words.title}</strong> <span>{words.why}</span></p>
-    {#if toSettings.includes(code)}
+    {#if toSettings.includes(code) || (queue.push && code === 'receivers_slower')}
       <a class="button small" href={link(['queues', queue.name], { tab: 'settings' })}>
         {text.settings}
       </a>
@@ -86,6 +88,7 @@
 
   p {
     flex: 1 1 260px;
+    overflow-wrap: anywhere;
   }
 
   strong {

@@ -11,9 +11,10 @@
     queue: Queue
     message: Schemas['PeekedMessage']
     onclose: () => void
+    onredrive: () => void
   }
 
-  let { queue, message, onclose }: Props = $props()
+  let { queue, message, onclose, onredrive }: Props = $props()
 
   const text = $derived(language.text.queues)
   const letter = $derived(message.dead_letter)
@@ -60,6 +61,8 @@
     {#each ['commit', 'rollback'] as const as one (one)}
       <button class="button small" onclick={() => (decision = one)}>{text.decide[one]}</button>
     {/each}
+  {:else if letter}
+    <button class="button small" onclick={onredrive}>{text.sendAgain}</button>
   {:else}
     <button class="button small" onclick={() => (isAgain = true)}>{text.sendAgain}</button>
   {/if}

@@ -5,23 +5,58 @@
   import { language, time } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { router } from '../../route.svelte'
+  import { Matches } from '../../search/matches.svelte'
+  import { Query } from '../../search/query.svelte'
+  import { scanning } from '../../search/scan.svelte'
+  import ScanStatus from '../../search/ScanStatus.svelte'
+  import Search from '../../search/Search.svelte'
   import { session } from '../../session.svelte'
-  import Excerpt from '../../ui/Excerpt.svelte'
+  import { incidents } from '../../text/incidents'
   import Split from '../../ui/Split.svelte'
   import State from '../../ui/State.svelte'
+  import DeadLetters from './DeadLetters.svelte'
+  import { causeText, type Action, type LetterCause, type Selection } from './letters.svelte'
   import Message from './Message.svelte'
+  import MessageTable from './MessageTable.svelte'
+  import Repair from './Repair.svelte'
 
   type Peeked = Schemas['PeekedMessage']
 
-  let { queue }: { queue: Queue } = $props()
+  let { queue, isLetters }: { queue: Queue; isLetters: boolean } = $props()
 
   const states = ['', 'ready', 'leased', 'delayed'] as const
   const ROWS = 50
+  /** The most sequences that a request may name. */
+  const SELECTED_MAX = 1_000
 
   const text = $derived(language.text.queues)
   const wanted = $derived(router.now.query.get('state') ?? '')
   const after = $derived(router.now.query.get('after') ?? '')
   const chosen = $derived(Number(router.now.query.get('message') ?? -1))
+
+  const name = $derived(queue.name)
+  const words = $derived(incidents())
+  const search = new Query()
+  let cause = $state.raw<LetterCause>()
+  let repair = $state.raw<{ action: Action; selection: Selection }>()
+  const selection = $derived(
+    (search.conditions || cause) && { ...search.conditions, dead_letter: cause },
+  )
+
+  const searching = scanning(
+    () =>
+      selection &&
+      new Matches<Peeked>((page, signal) =>
+        call('post', '/v1/queues/{queue}/search', {
+          path: { queue: name },
+          body: { ...selection, ...page },
+          signal,
+          isExact: true,
+          isQuestion: true,
+        }),
+      ),
+  )
+  const matches = $derived(searching.current)
 
   const shown = live((signal) => {
     const query = {
@@ -30,116 +65,136 @@
       after: after ? Number(after) : undefined,
     }
     return call('get', '/v1/queues/{queue}/messages', {
-      path: { queue: queue.name },
+      path: { queue: name },
       query,
       signal,
       isExact: true,
     })
   }, ONCE)
 
-  const find = (items: Peeked[]) => items.find((one) => one.sequence === chosen)
-  const why = ({ dead_letter: letter }: Peeked) =>
-    letter ? letter.detail || text.deaths[letter.reason] : ''
+  const items = $derived((matches ?? shown.data)?.items ?? [])
+  const message = $derived(items.find((one) => one.sequence === chosen))
+  const hasLetters = $derived(items.some((one) => one.dead_letter))
+  let checked = $state.raw(new Set<number>())
+  // Actions never apply to rows that are no longer listed.
+  const selected = $derived(items.map((one) => one.sequence).filter((one) => checked.has(one)))
+
+  const only = (sequences: number[]): Selection => ({ dead_letter: { sequences } })
   const close = () => router.set({ message: '' })
 </script>
 
-<div class="row spread wrap bar">
-  <div class="row" role="group" aria-label={text.state}>
-    {#each states as one (one)}
-      <button
-        class="button small"
-        class:on={wanted === one}
-        aria-pressed={wanted === one}
-        onclick={() => router.set({ state: one, after: '', message: '' })}
-      >
-        {one ? text[one] : language.text.actions.all}
-      </button>
-    {/each}
-  </div>
-  <div class="row small muted">
-    {#if shown.at}<span class="number mid">{text.asOf(time(shown.at))}</span>{/if}
-    <button class="button small" onclick={() => (session.changes += 1)}>{text.refresh}</button>
-  </div>
-</div>
+{#snippet repairs(selection: Selection, labels: Record<Action, string>, disabled = false)}
+  {#each ['redrive', 'purge'] as const as action (action)}
+    <button
+      class="button small"
+      class:danger={action === 'purge'}
+      {disabled}
+      onclick={() => (repair = { action, selection })}
+    >
+      {labels[action]}
+    </button>
+  {/each}
+{/snippet}
 
-<State of={shown} height={300}>
-  {#snippet children(found)}
-    {@const message = find(found.items)}
-    {@const hasLetters = found.items.some((one) => one.dead_letter)}
-    {#if found.items.length === 0}
-      <div class="panel none muted">{wanted || after ? text.noSuch : text.noMessages}</div>
+{#snippet list(next?: string)}
+  {#if items.length > 0}
+    <Split isOpen={message !== undefined} title={message?.event.type ?? ''} onclose={close}>
+      <div class="panel scroll">
+        <MessageTable {items} {message} {selected} onselect={(all) => (checked = new Set(all))} />
+        {#if !matches && (after || next)}
+          <div class="row more">
+            {#if after}<button
+                class="button small"
+                onclick={() => router.set({ after: '', message: '' })}
+              >
+                {text.first}
+              </button>{/if}
+            {#if next}<button
+                class="button small"
+                onclick={() => router.set({ after: next, message: '' })}
+              >
+                {language.text.actions.next}
+              </button>{/if}
+          </div>
+        {/if}
+      </div>
+      {#snippet detail()}
+        {#if message}<Message
+            {queue}
+            {message}
+            onclose={close}
+            onredrive={() => (repair = { action: 'redrive', selection: only([chosen]) })}
+          />{/if}
+      {/snippet}
+    </Split>
+  {:else if !matches || matches.state === 'done'}
+    <div class="panel none muted">{matches || wanted || after ? text.noSuch : text.noMessages}</div>
+  {/if}
+{/snippet}
+
+<Search query={search} isForbidden={shown.problem?.status === 403} onsearch={close}>
+  {#if isLetters || shown.data?.items.some((one) => one.dead_letter)}
+    <DeadLetters
+      queue={name}
+      conditions={search.conditions}
+      onshow={(one) => (cause = one)}
+      onrepair={(action, dead_letter) =>
+        (repair = { action, selection: { ...search.conditions, dead_letter } })}
+    />
+  {/if}
+  {#if cause}
+    <div class="row bar">
+      <span class="tag accent cut">{causeText(cause)}</span>
+      <button class="button small" onclick={() => (cause = undefined)}>
+        {words.letters.allReasons}
+      </button>
+    </div>
+  {/if}
+  <div class="row spread wrap bar">
+    {#if matches}
+      <ScanStatus scan={matches} summary={words.search.matches(items.length)} />
     {:else}
-      <Split isOpen={message !== undefined} title={message?.event.type ?? ''} onclose={close}>
-        <div class="panel">
-          <table class="list">
-            <thead>
-              <tr>
-                <th class="right">{text.sequence}</th>
-                <th class="mid">{text.came}</th>
-                <th>{text.type}</th>
-                {#if !message}<th class="wide">{text.data}</th>{/if}
-                {#if hasLetters}
-                  <th class="mid">{text.letterWhy}</th>
-                {:else}
-                  <th class="right mid">{text.receives}</th>
-                {/if}
-                <th>{text.state}</th>
-              </tr>
-            </thead>
-            <tbody>
-              {#each found.items as one (one.sequence)}
-                <tr class:chosen={one === message}>
-                  <td class="right muted">{one.sequence}</td>
-                  <td class="mid number muted">{time(one.enqueued_at)}</td>
-                  <td class={message ? 'grow cut' : 'cut type'}>
-                    <button
-                      class="row-link"
-                      onclick={() => router.set({ message: String(one.sequence) })}
-                    >
-                      {one.event.type}
-                    </button>
-                  </td>
-                  {#if !message}<td class="grow wide"><Excerpt event={one.event} /></td>{/if}
-                  {#if hasLetters}
-                    <td class="mid cut why">{why(one)}</td>
-                  {:else}
-                    <td class="right mid" class:muted={one.receive_count === 0}>
-                      {one.receive_count}
-                    </td>
-                  {/if}
-                  <td>
-                    <span class="tag" class:accent={one.state === 'leased'}>
-                      {text[one.state as 'ready']}
-                    </span>
-                  </td>
-                </tr>
-              {/each}
-            </tbody>
-          </table>
-          {#if after || found.next}
-            <div class="row more">
-              {#if after}<button
-                  class="button small"
-                  onclick={() => router.set({ after: '', message: '' })}
-                >
-                  {text.first}
-                </button>{/if}
-              {#if found.next}<button
-                  class="button small"
-                  onclick={() => router.set({ after: found.next!, message: '' })}
-                >
-                  {language.text.actions.next}
-                </button>{/if}
-            </div>
-          {/if}
-        </div>
-        {#snippet detail()}
-          {#if message}<Message {queue} {message} onclose={close} />{/if}
-        {/snippet}
-      </Split>
+      <div class="row" role="group" aria-label={text.state}>
+        {#each states as one (one)}
+          <button
+            class="button small"
+            class:on={wanted === one}
+            aria-pressed={wanted === one}
+            onclick={() => router.set({ state: one, after: '', message: '' })}
+          >
+            {one ? text[one] : language.text.actions.all}
+          </button>
+        {/each}
+      </div>
     {/if}
-  {/snippet}
-</State>
+    <div class="row wrap small">
+      {#if selected.length > 0}
+        {@const isTooMany = selected.length > SELECTED_MAX}
+        <span class:warn={isTooMany}>
+          {isTooMany
+            ? words.letters.tooMany(SELECTED_MAX)
+            : words.letters.selected(selected.length)}
+        </span>
+        {@render repairs(only(selected), words.letters.ofSelected, isTooMany)}
+      {:else if selection && hasLetters}
+        {@render repairs(selection, words.letters.ofMatches)}
+      {:else if shown.at && !matches}
+        <span class="number mid muted">{text.asOf(time(shown.at))}</span>
+      {/if}
+      <button class="button small" onclick={() => (session.changes += 1)}>{text.refresh}</button>
+    </div>
+  </div>
+
+  {#if matches}
+    {@render list()}
+  {:else}
+    <State of={shown} height={300}>
+      {#snippet children(found)}{@render list(found.next)}{/snippet}
+    </State>
+  {/if}
+</Search>
+
+{#if repair}<Repair queue={name} {...repair} onclose={() => (repair = undefined)} />{/if}
 
 <style>
   .bar {
@@ -152,24 +207,8 @@
     background: var(--tint);
   }
 
-  .type {
-    max-width: 240px;
-  }
-
-  .why {
-    max-width: 280px;
-  }
-
-  /* Where the data are left out, the type has their room. */
-  @media (max-width: 1100px) {
-    .type {
-      width: 100%;
-      max-width: 0;
-    }
-  }
-
-  .chosen {
-    background: var(--tint);
+  .scroll {
+    overflow-x: auto;
   }
 
   .none {

@@ -25,7 +25,7 @@
 </script>
 
 <Dialog title={text.redriveTitle} submit={text.redrive} {deed} {onclose} onsubmit={redrive}>
-  <p class="muted">{text.redriveWhy}</p>
+  <p>{text.redriveWhy(queue.counters?.ready ?? 0)}</p>
   <Field label={text.redriveTo} help={text.redriveToHelp}>
     <input bind:value={to} autocomplete="off" spellcheck="false" placeholder={text.sources} />
   </Field>

@@ -13,6 +13,7 @@
   import Confirm from '../../ui/Confirm.svelte'
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
+  import FilterInput from '../../ui/FilterInput.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { COMPILING } from '../plugin/catalog'
   import Stages, { isValid } from '../plugin/Stages.svelte'
@@ -68,20 +69,12 @@
       : (['park', 'skip', 'retry', 'stop'] as const),
   )
   const isPolicy = $derived(isScope(way))
-  const hasValue = $derived(way !== 'all' && way !== 'unmatched')
   const isGood = $derived(
     name !== '' &&
       places.every((place) => place.name) &&
       (!isPolicy || isJson(value)) &&
       drafts.every(isValid),
   )
-  const examples = {
-    attributes: '{"type": ["order.placed"]}',
-    data: '{"total": [{"numeric": [">", 100]}]}',
-    message: '{"shop": ["berlin"]}',
-    tags: 'eu, express',
-    keys: 'orders.*.eu',
-  }
 
   function to() {
     const place = ({ kind, name }: (typeof places)[number]) => ({ [kind]: name })
@@ -149,19 +142,7 @@
     </Field>
   {/if}
   <div class="pair">
-    <Field label={text.takes}>
-      <select bind:value={way}>
-        {#each WAYS as one (one)}<option value={one}>{text.ways[one]}</option>{/each}
-      </select>
-    </Field>
-    {#if hasValue}
-      <Field
-        label={isPolicy ? text.policy : text.words}
-        help={isPolicy && value && !isJson(value) ? language.text.settings.broken : ''}
-      >
-        <input class="mono" bind:value spellcheck="false" placeholder={examples[way as 'tags']} />
-      </Field>
-    {/if}
+    <FilterInput ways={WAYS} bind:way bind:value />
   </div>
   {#if !isFollower}
     <Field label={text.runs}>

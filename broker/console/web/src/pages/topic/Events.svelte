@@ -5,7 +5,13 @@
   import { language, time } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { router } from '../../route.svelte'
+  import { Matches } from '../../search/matches.svelte'
+  import { Query } from '../../search/query.svelte'
+  import { scanning } from '../../search/scan.svelte'
+  import ScanStatus from '../../search/ScanStatus.svelte'
+  import Search from '../../search/Search.svelte'
   import { session } from '../../session.svelte'
+  import { incidents } from '../../text/incidents'
   import EventView from '../../ui/EventView.svelte'
   import Excerpt from '../../ui/Excerpt.svelte'
   import Split from '../../ui/Split.svelte'
@@ -40,6 +46,22 @@
     return items.filter((one) => one.sequence < end).reverse()
   }, ONCE)
 
+  const search = new Query()
+  const searching = scanning(
+    () =>
+      search.conditions &&
+      new Matches<Kept>((page, signal) =>
+        call('post', '/v1/topics/{topic}/search', {
+          path: { topic: name },
+          body: { ...search.conditions, ...page },
+          signal,
+          isExact: true,
+          isQuestion: true,
+        }),
+      ),
+  )
+  const matches = $derived(searching.current)
+
   const explained = live(async (signal) => {
     if (!chosen) return undefined
     const path = { topic: name, sequence: chosen } as never
@@ -57,95 +79,116 @@
   const oldest = (items: Kept[]) => items.at(-1)?.sequence ?? 0
 </script>
 
-<div class="row spread wrap bar">
-  <input
-    type="search"
-    placeholder={text.findId}
-    aria-label={text.findId}
-    value={id}
-    onchange={(event) =>
-      router.set({ id: event.currentTarget.value.trim(), before: '', event: '' })}
-  />
-  <div class="row small muted">
-    {#if shown.at}<span class="number mid">{language.text.queues.asOf(time(shown.at))}</span>{/if}
-    <button class="button small" onclick={() => (session.changes += 1)}>
-      {language.text.queues.refresh}
-    </button>
-  </div>
-</div>
-
-<State of={shown} height={300}>
-  {#snippet children(items)}
-    {#if items.length === 0}
-      <div class="panel none muted">{id ? text.noSuchId : text.noEvents}</div>
-    {:else}
-      <Split isOpen={chosen !== ''} title={text.became(Number(chosen))} onclose={close}>
-        <div class="panel">
-          <table class="list">
-            <thead>
-              <tr>
-                <th class="right">{language.text.queues.sequence}</th>
-                <th class="mid">{language.text.queues.came}</th>
-                <th>{language.text.queues.type}</th>
-                {#if !chosen}<th class="wide">{language.text.queues.data}</th>{/if}
-              </tr>
-            </thead>
-            <tbody>
-              {#each items as one (one.sequence)}
-                <tr class:chosen={String(one.sequence) === chosen}>
-                  <td class="right muted">{one.sequence}</td>
-                  <td class="mid number muted">{time(one.accepted_at)}</td>
-                  <td class={chosen ? 'grow cut' : 'cut type'}>
-                    <button
-                      class="row-link"
-                      onclick={() => router.set({ event: String(one.sequence) })}
-                    >
-                      {one.event.type}
-                    </button>
-                  </td>
-                  {#if !chosen}<td class="grow wide"><Excerpt event={one.event} /></td>{/if}
-                </tr>
-              {/each}
-            </tbody>
-          </table>
-          {#if !id && (before || items.length === ROWS)}
-            <div class="row more">
-              {#if before}<button
-                  class="button small"
-                  onclick={() => router.set({ before: '', event: '' })}
-                >
-                  {text.newest}
-                </button>{/if}
-              {#if items.length === ROWS}<button
-                  class="button small"
-                  onclick={() => router.set({ before: String(oldest(items)), event: '' })}
-                >
-                  {text.older}
-                </button>{/if}
-            </div>
-          {/if}
-        </div>
-        {#snippet detail()}
-          <State of={explained} height={200}>
-            {#snippet children(event)}
-              {#if event}
-                <div class="detail">
-                  <Verdicts decisions={event.subscriptions ?? []} />
-                  <EventView event={event.event} />
-                  <div>
-                    <button class="button small" onclick={() => (again = event.event)}>
-                      {text.again}
-                    </button>
-                  </div>
-                </div>
-              {/if}
-            {/snippet}
-          </State>
-        {/snippet}
-      </Split>
+<Search
+  query={search}
+  isForbidden={shown.problem?.status === 403}
+  onsearch={() => router.set({ id: '', before: '', event: '' })}
+>
+  <div class="row spread wrap bar">
+    {#if matches}<ScanStatus
+        scan={matches}
+        summary={incidents().search.matches(matches.items.length)}
+      />{:else}
+      <input
+        type="search"
+        placeholder={text.findId}
+        aria-label={text.findId}
+        value={id}
+        onchange={(event) =>
+          router.set({ id: event.currentTarget.value.trim(), before: '', event: '' })}
+      />
     {/if}
-  {/snippet}
-</State>
+    <div class="row small muted">
+      {#if shown.at && !matches}<span class="number mid">
+          {language.text.queues.asOf(time(shown.at))}
+        </span>{/if}
+      <button class="button small" onclick={() => (session.changes += 1)}>
+        {language.text.queues.refresh}
+      </button>
+    </div>
+  </div>
+
+  {#if !matches}
+    <State of={shown} height={300} children={list} />
+  {:else if matches.items.length > 0}
+    {@render list(matches.items)}
+  {:else if matches.state === 'done'}
+    <div class="panel none muted">{incidents().search.noEvents}</div>
+  {/if}
+</Search>
+
+{#snippet list(items: Kept[])}
+  {#if items.length === 0}
+    <div class="panel none muted">{id ? text.noSuchId : text.noEvents}</div>
+  {:else}
+    <Split isOpen={chosen !== ''} title={text.became(Number(chosen))} onclose={close}>
+      <div class="panel">
+        <table class="list">
+          <thead>
+            <tr>
+              <th class="right">{language.text.queues.sequence}</th>
+              <th class="mid">{language.text.queues.came}</th>
+              <th>ID</th>
+              <th>{language.text.queues.type}</th>
+              {#if !chosen}<th class="wide">{language.text.queues.data}</th>{/if}
+            </tr>
+          </thead>
+          <tbody>
+            {#each items as one (one.sequence)}
+              <tr class:chosen={String(one.sequence) === chosen}>
+                <td class="right muted">{one.sequence}</td>
+                <td class="mid number muted">{time(one.accepted_at)}</td>
+                <td class="cut mono id" title={one.event.id}>{one.event.id}</td>
+                <td class={chosen ? 'grow cut' : 'cut type'}>
+                  <button
+                    class="row-link"
+                    onclick={() => router.set({ event: String(one.sequence) })}
+                  >
+                    {one.event.type}
+                  </button>
+                </td>
+                {#if !chosen}<td class="grow wide"><Excerpt event={one.event} /></td>{/if}
+              </tr>
+            {/each}
+          </tbody>
+        </table>
+        {#if !matches && !id && (before || items.length === ROWS)}
+          <div class="row more">
+            {#if before}<button
+                class="button small"
+                onclick={() => router.set({ before: '', event: '' })}
+              >
+                {text.newest}
+              </button>{/if}
+            {#if items.length === ROWS}<button
+                class="button small"
+                onclick={() => router.set({ before: String(oldest(items)), event: '' })}
+              >
+                {text.older}
+              </button>{/if}
+          </div>
+        {/if}
+      </div>
+      {#snippet detail()}
+        <State of={explained} height={200}>
+          {#snippet children(event)}
+            {#if event}
+              <div class="detail">
+                <Verdicts decisions={event.subscriptions ?? []} />
+                <EventView event={event.event} />
+                <div>
+                  <button class="button small" onclick={() => (again = event.event)}>
+                    {text.again}
+                  </button>
+                </div>
+              </div>
+            {/if}
+          {/snippet}
+        </State>
+      {/snippet}
+    </Split>
+  {/if}
+{/snippet}
 
 {#if again}<Publish topic={name} from={again} onclose={() => (again = undefined)} />{/if}
 
@@ -156,6 +199,10 @@
 
   .bar input {
     max-width: 260px;
+  }
+
+  .id {
+    max-width: max(110px, 11vw);
   }
 
   .type {

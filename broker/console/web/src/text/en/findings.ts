@@ -2,7 +2,7 @@ import type { Cause, Evidence } from '../../diagnosis'
 import { duration, pace, percent } from '../../numbers.svelte'
 import { some } from './some'
 
-type Words = (it: Evidence) => { title: string; why: string }
+type Words = (it: Evidence, isPush?: boolean) => { title: string; why: string }
 
 export const findings: Record<Cause, Words> = {
   no_leader: (it) => ({
@@ -18,8 +18,12 @@ export const findings: Record<Cause, Words> = {
     why: 'Each new event deletes the oldest message, as configured.',
   }),
   push_fails: (it) => ({
-    title: 'Push is failing',
-    why: `${some(it.messages ?? 0, 'message')} waiting. The broker's log shows the endpoint's responses.`,
+    title: `Push is failing${it.cause ? `: ${it.cause}` : ''}`,
+    why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint.`,
+  }),
+  push_retries: (it) => ({
+    title: 'Many pushes need retries',
+    why: `${percent(it.ratio ?? 0)} of recent pushes were retries. Check the endpoint.`,
   }),
   no_receivers: (it) => ({
     title: 'No active consumers',
@@ -41,17 +45,19 @@ export const findings: Record<Cause, Words> = {
     title: 'Leases expire before messages are acknowledged',
     why: `${percent(it.ratio ?? 0)} of recently received messages were redeliveries. Raise the visibility timeout, extend leases, or receive fewer messages at once.`,
   }),
-  poison: (it) => ({
-    title: `The oldest message was received ${some(it.messages ?? 0, 'time')} and never acknowledged`,
+  poison: (it, isPush) => ({
+    title: isPush
+      ? `The oldest message was pushed ${some(it.messages ?? 0, 'time')} without success`
+      : `The oldest message was received ${some(it.messages ?? 0, 'time')} and never acknowledged`,
     why: 'Inspect the message, and make sure that the queue has a dead-letter queue.',
   }),
   dead_letters_grow: (it) => ({
     title: 'Messages are being dead-lettered',
     why: `${some(it.messages ?? 0, 'message')} became dead letters within ${age(it)}. They are in ${names(it)}.`,
   }),
-  receivers_slower: (it) => ({
-    title: 'Consumers are falling behind',
-    why: `The queue is growing by ${pace(it.per_second ?? 0)} messages per second, although consumers are active.`,
+  receivers_slower: (it, isPush) => ({
+    title: isPush ? 'Push is falling behind' : 'Consumers are falling behind',
+    why: `The queue is growing by ${pace(it.per_second ?? 0)} messages per second${isPush ? '. Raise the push limits, or speed up the endpoint' : ', although consumers are active'}.`,
   }),
   feed_jumped: (it) => ({
     title: 'Incoming traffic has spiked',

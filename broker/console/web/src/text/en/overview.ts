@@ -22,6 +22,8 @@ export const overview = {
   noTopics: 'There are no topics yet.',
   silentNode: (node: number) => `Node ${node} is unreachable`,
   silentNodeWhy: 'The cluster is running without it. Another failure may cause an outage.',
+  halted: (group: number, node: number) => `Group ${group} has halted on node ${node}`,
+  haltedWhy: 'The cluster page shows the cause.',
   noLeader: (group: number) => `Group ${group} has no leader`,
   noLeaderWhy: 'Its topics and queues are unavailable until a majority of the nodes is reachable.',
   alarm: (name: string) => `Alarm ${name}`,

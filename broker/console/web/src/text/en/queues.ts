@@ -92,7 +92,8 @@ export const queues = {
   rewound: (count: number) => `Restored ${some(count, 'message')}`,
   redrive: 'Redrive',
   redriveTitle: 'Redrive dead letters',
-  redriveWhy: 'The messages that are currently ready leave this queue and are delivered again.',
+  redriveWhy: (count: number) =>
+    `This moves the ${some(count, 'message')} now ready. A message stays if its target is missing or full.`,
   redriveTo: 'To',
   redriveToHelp: 'Leave empty to return each message to its source queue.',
   sources: 'source queues',

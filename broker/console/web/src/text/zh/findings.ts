@@ -1,7 +1,7 @@
 import type { Cause, Evidence } from '../../diagnosis'
 import { duration, pace, percent, whole } from '../../numbers.svelte'
 
-type Words = (it: Evidence) => { title: string; why: string }
+type Words = (it: Evidence, isPush?: boolean) => { title: string; why: string }
 
 export const findings: Record<Cause, Words> = {
   no_leader: (it) => ({
@@ -17,8 +17,12 @@ export const findings: Record<Cause, Words> = {
     why: '按照设置，每个新事件都会删除最旧的一条消息。',
   }),
   push_fails: (it) => ({
-    title: '推送失败',
-    why: `${count(it)} 条消息在等待。服务器日志中有对方的回答。`,
+    title: `推送失败${it.cause ? `：${it.cause}` : ''}`,
+    why: `${count(it)} 条消息在等待推送。`,
+  }),
+  push_retries: (it) => ({
+    title: '大量推送需要重试',
+    why: `最近的推送中有 ${percent(it.ratio ?? 0)} 是重试。请检查端点。`,
   }),
   no_receivers: (it) => ({
     title: '没有人消费',
@@ -40,17 +44,21 @@ export const findings: Record<Cause, Words> = {
     title: '租约太短',
     why: `最近接收的消息中有 ${percent(it.ratio ?? 0)} 是重复投递。请延长租约，或让消费者每次少取一些。`,
   }),
-  poison: (it) => ({
+  poison: (it, isPush) => ({
     title: '最早的消息一再失败',
-    why: `它被接收了 ${count(it)} 次，从未被确认。要么租约太短，要么没有消费者能处理它。`,
+    why: isPush
+      ? `它被推送了 ${count(it)} 次，均未成功。请检查该消息，并确保队列设有死信队列。`
+      : `它被接收了 ${count(it)} 次，从未被确认。要么租约太短，要么没有消费者能处理它。`,
   }),
   dead_letters_grow: (it) => ({
     title: '有消息彻底失败',
     why: `${age(it)}内有 ${count(it)} 条消息成为死信，现在在 ${names(it)} 中。`,
   }),
-  receivers_slower: (it) => ({
-    title: '消费速度跟不上',
-    why: `虽然有人消费，队列仍以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。`,
+  receivers_slower: (it, isPush) => ({
+    title: isPush ? '推送速度跟不上' : '消费速度跟不上',
+    why: isPush
+      ? `队列以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。请提高推送上限，或加快端点的处理。`
+      : `虽然有人消费，队列仍以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。`,
   }),
   feed_jumped: (it) => ({ title: '流入突然增多', why: `来自 ${names(it)}。` }),
   feed_stalled: (it) => ({

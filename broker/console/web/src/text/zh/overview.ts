@@ -21,6 +21,8 @@ export const overview = {
   noTopics: '还没有主题。',
   silentNode: (node: number) => `节点 ${node} 没有响应`,
   silentNodeWhy: '其他节点继续工作。再失去一个节点可能导致停止。',
+  halted: (group: number, node: number) => `组 ${group} 已在节点 ${node} 上停止运行`,
+  haltedWhy: '原因见集群页面。',
   noLeader: (group: number) => `组 ${group} 没有领导者`,
   noLeaderWhy: '在多数节点恢复连接之前，它的主题和队列不接受任何请求。',
   alarm: (name: string) => `告警 ${name}`,

@@ -86,7 +86,8 @@ export const queues = {
   rewound: (count: number) => `已找回 ${whole(count)} 条消息`,
   redrive: '重新投递',
   redriveTitle: '送回死信',
-  redriveWhy: '现在就绪的消息会离开这个队列，重新投递。',
+  redriveWhy: (count: number) =>
+    `将移动当前就绪的 ${whole(count)} 条消息。目标不存在或已满的消息会留下。`,
   redriveTo: '目标',
   redriveToHelp: '除非指定队列，每条消息都回到它原来的队列。',
   sources: '原来的队列',

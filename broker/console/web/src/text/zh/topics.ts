@@ -48,7 +48,7 @@ export const topics = {
     message: '消息属性匹配',
     unmatched: '其他订阅都不要的',
   },
-  takes: '接收',
+  takes: '匹配方式',
   words: '任意一个',
   policy: '过滤策略',
   pluginConfig: '插件配置',

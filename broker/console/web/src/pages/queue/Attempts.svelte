@@ -1,0 +1,103 @@
+<script lang="ts">
+  // The recent requests to the endpoint of a push queue.
+  import { call } from '../../api/client'
+  import { language, time, whole } from '../../language.svelte'
+  import { live, OFTEN } from '../../live.svelte'
+  import { incidents } from '../../text/incidents'
+  import State from '../../ui/State.svelte'
+
+  let { queue }: { queue: string } = $props()
+
+  const ROWS = 4
+
+  const text = $derived(incidents().attempts)
+  const shown = live(
+    (signal) => call('get', '/v1/queues/{queue}/attempts', { path: { queue }, signal }),
+    2 * OFTEN,
+  )
+  let isWhole = $state(false)
+</script>
+
+<section class="panel" aria-label={text.title}>
+  <header class="row spread wrap">
+    <h2>{text.title}</h2>
+    {#if shown.data?.failing_since}
+      <span class="tag bad">{text.failingSince(time(shown.data.failing_since))}</span>
+    {/if}
+  </header>
+  {#if shown.problem?.status === 403}
+    <p class="small muted">{text.forbidden}</p>
+  {:else}
+    <State of={shown}>
+      {#snippet children({ items, missing_nodes })}
+        <!-- The last failure stays visible among newer successes. -->
+        {@const failure = items.find((one) => !one.ok)}
+        {@const rows = items.filter((one, at) => isWhole || at < ROWS || one === failure)}
+        {#if missing_nodes.length > 0}<p class="small warn">{text.missing(missing_nodes)}</p>{/if}
+        {#if items.length === 0}
+          <p class="small muted">{text.none}</p>
+        {:else}
+          <table class="list">
+            <thead>
+              <tr>
+                <th>{text.time}</th>
+                <th>{text.result}</th>
+                <th class="right mid">{language.text.queues.sequence}</th>
+                <th class="right mid">{text.attempt}</th>
+                <th class="right">{text.duration}</th>
+              </tr>
+            </thead>
+            <tbody>
+              {#each rows as one, at (at)}
+                <tr>
+                  <td class="number muted">{time(one.at)}</td>
+                  <td class="grow">
+                    <div class="result">
+                      <span class={one.ok ? 'good' : 'bad'}>
+                        {one.status ? `HTTP ${one.status}` : one.error}
+                      </span>
+                      {#if one.response}<code class="muted">{one.response}</code>{/if}
+                    </div>
+                  </td>
+                  <td class="right mid muted">{one.sequence ?? '–'}</td>
+                  <td class="right mid muted">{one.attempt ?? '–'}</td>
+                  <td class="right">{whole(one.duration_ms)} ms</td>
+                </tr>
+              {/each}
+            </tbody>
+          </table>
+        {/if}
+        {#if rows.length < items.length}
+          <p>
+            <button class="link small" onclick={() => (isWhole = true)}>
+              {language.text.overview.more(items.length - rows.length)}
+            </button>
+          </p>
+        {/if}
+      {/snippet}
+    </State>
+  {/if}
+</section>
+
+<style>
+  section {
+    margin-bottom: 12px;
+  }
+
+  header {
+    padding: 12px 16px 4px;
+  }
+
+  p {
+    padding: 0 16px 12px;
+  }
+
+  .result {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 12px;
+    padding-block: 6px;
+    white-space: normal;
+    overflow-wrap: anywhere;
+  }
+</style>
