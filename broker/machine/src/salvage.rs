@@ -92,6 +92,10 @@ pub fn reconcile(
     salvage.place_queues(&catalog)?;
     salvage.place_topics(&catalog)?;
     salvage.deliver(&catalog)?;
+    // The copies that lost would take space in the backup.
+    for group in salvage.ids() {
+        salvage.sweep(group)?;
+    }
     Ok(salvage.found)
 }
 

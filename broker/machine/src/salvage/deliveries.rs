@@ -129,7 +129,10 @@ impl Salvage<'_> {
         for (to, items) in by_group {
             let places = self.survivors.copy(from, to, &cargo.places)?;
             self.step(to, |it| {
-                it.inboxes.touch(from);
+                // An inbox marks a group whose entries may have times from another clock.
+                if from != to {
+                    it.inboxes.touch(from);
+                }
                 for item in items {
                     let payload = places[item.payload as usize];
                     dropped += u64::from(!it.take_in_one(item, payload)?);

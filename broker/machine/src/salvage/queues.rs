@@ -221,8 +221,7 @@ impl Salvage<'_> {
             "relocated",
             1,
             format!(
-                "Queue {} was taken from group {from}, so the limits of that group's \
-                     replica apply to it too.",
+                "Queue {} was taken from group {from}, and may lack what that group does.",
                 settings.name
             ),
         );

@@ -42,8 +42,7 @@ impl Salvage<'_> {
                     "relocated",
                     1,
                     format!(
-                        "Topic {name} was taken from group {from}, so the limits of that \
-                     group's replica apply to it too."
+                        "Topic {name} was taken from group {from}, and may lack what that group does."
                     ),
                 );
             }

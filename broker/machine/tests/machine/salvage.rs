@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use millrace_machine::{Machine, Survivors, reconcile, references};
 use millrace_model::{
-    Answer, Batch, Command, Fault, GroupId, PayloadRef, Proposal, Query, Tables, Timestamp,
+    Answer, Batch, Command, Fault, Feature, GroupId, PayloadRef, Proposal, Query, Tables, Timestamp,
 };
 
 use crate::move_groups::Groups;
@@ -60,14 +60,14 @@ impl Cut {
     }
 
     /// The events that any row refers to, once dead rows are swept.
-    fn events(&mut self, at: Timestamp, with_topics: bool) -> BTreeSet<String> {
+    fn events(&mut self, at: Timestamp, ignored: &[u8]) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         for group in self.0.values_mut() {
             while group.machine.next_due().is_some_and(|due| due <= at) {
                 group.run(at, Command::Tick);
             }
             for (key, value) in group.machine.tables().rows() {
-                if key[0] == b'v' && !with_topics {
+                if ignored.contains(&key[0]) {
                     continue;
                 }
                 references(key, value, &mut |it| _ = found.insert(group.text(it))).unwrap();
@@ -125,9 +125,11 @@ impl Cut {
 /// Whatever survives fits together, and an event that it has is lost only with a report.
 pub(crate) fn check_cuts(all: &Groups) {
     let ids = all.groups.keys().copied().collect();
-    // Some tests publish to topics that are in no catalog.
-    let with_topics = !all.meta.machine.catalog().topics.is_empty();
-    let never_removed = Cut::new(all, |it| it.log.len()).events(all.at, with_topics);
+    // Some tests publish to topics that are in no catalog, and format 1 moves no acked entries.
+    let catalog = all.meta.machine.catalog();
+    let mut ignored = Vec::from_iter(catalog.topics.is_empty().then_some(b'v'));
+    ignored.extend((!catalog.has(Feature::CompleteMoves)).then_some(b'n'));
+    let never_removed = Cut::new(all, |it| it.log.len()).events(all.at, &ignored);
     for round in 0..6 {
         let length = |it: &Group| {
             let random = BuildHasherDefault::<DefaultHasher>::default().hash_one((
@@ -161,8 +163,8 @@ pub(crate) fn check_cuts(all: &Groups) {
             "{found:?}"
         );
         let at = cut.machine(GroupId::CATALOG).at();
-        let lost = &(&never_removed & &Cut::new(all, length).events(at, with_topics))
-            - &cut.events(at, with_topics);
+        let lost = &(&never_removed & &Cut::new(all, length).events(at, &ignored))
+            - &cut.events(at, &ignored);
         assert!(
             lost.is_empty() || is_reported,
             "round {round}: {lost:?} {found:?}"
