@@ -1,7 +1,9 @@
 //! Clusters that grow, shrink and repair themselves under load. The controller evens out replicas
 //! only if 30 % or 32 GiB of the disk are free.
 
-use millrace_tests::{Cluster, Setting, millrace};
+use std::process::Command;
+
+use millrace_tests::{Cluster, LoopDisk, Setting, millrace};
 use serde_json::{Value, json};
 
 use crate::trial::Trial;
@@ -9,7 +11,7 @@ use crate::{alone, seed};
 
 const GROUPS: u64 = 6;
 
-fn zoned() -> Setting {
+pub(crate) fn zoned() -> Setting {
     let zone = |node: u64| {
         (
             node,
@@ -22,7 +24,7 @@ fn zoned() -> Setting {
     }
 }
 
-fn run(cluster: &Cluster, node: u64, args: &[&str]) {
+pub(crate) fn run(cluster: &Cluster, node: u64, args: &[&str]) {
     cluster.wait(&args.join(" "), |it| {
         it.command(node, args).status.success().then_some(())
     });
@@ -144,6 +146,78 @@ fn a_dead_node_is_replaced_and_a_second_loss_is_survived() {
     assert_eq!(
         (replicas(&plan, survivor), &plan["groups"][1]["joining"]),
         (1, &json!([]))
+    );
+    trial.goes_on(100);
+    trial.end();
+}
+
+#[test]
+fn a_disk_that_fills_up_is_relieved_and_the_move_can_be_cancelled() {
+    let _alone = alone();
+    let disks = (1..=4).map(|node| (node, LoopDisk::make(4096))).collect();
+    let mut trial = Trial::begin(
+        "disk relieved",
+        Cluster::start_on(
+            4,
+            Setting {
+                disks,
+                ..Setting::default()
+            },
+        ),
+        seed(),
+    );
+    run(&trial.cluster, 1, &["balance", "--groups", "1"]);
+    let plan = trial.cluster.wait_until_placed(1);
+    let [full, spare] =
+        [1, 0].map(|count| (1..=4).find(|it| replicas(&plan, *it) == count).unwrap());
+    let client = trial.cluster.client(full);
+    client.put("/v1/queues/bulk", &json!({})).expect(201);
+    // Enough for the log to be truncated, so that the new replica needs a snapshot.
+    for _ in 0..300 {
+        client
+            .post("/v1/queues/bulk/messages", &json!("x".repeat(512 << 10)))
+            .expect(200);
+    }
+    run(
+        &trial.cluster,
+        1,
+        &["balance", "--copy-mib-per-second", "1"],
+    );
+    let fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 250000000)) ballast";
+    assert!(
+        Command::new("sh")
+            .args(["-c", fill])
+            .current_dir(trial.cluster.disk(full).path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    let wait_for = |field: &str, value: Value| {
+        trial.cluster.wait(field, |_| {
+            Some(client.get("/v1/cluster/plan").json()).filter(|it| it["groups"][1][field] == value)
+        })
+    };
+    assert!(
+        wait_for("joining", json!([spare]))
+            .to_string()
+            .contains(&format!("the disk of node {full} is nearly full"))
+    );
+    run(
+        &trial.cluster,
+        1,
+        &["balance", "--cancel-move", "1", "--pause"],
+    );
+    assert_eq!(replicas(&wait_for("joining", json!([])), full), 1);
+    run(
+        &trial.cluster,
+        1,
+        &["balance", "--resume", "--copy-mib-per-second", "0"],
+    );
+    wait_for("nodes", json!(trial.others(&[full])));
+    trial.cluster.wait_until_placed(1);
+    assert_eq!(
+        client.get("/v1/queues/bulk").json()["counters"]["ready"],
+        300
     );
     trial.goes_on(100);
     trial.end();

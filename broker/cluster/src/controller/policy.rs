@@ -110,6 +110,8 @@ enum Need {
     Required,
     /// For balance: the zones must stay as good, and the disk must keep twice its reserve.
     Optional,
+    /// For a full disk: as for balance, but without waiting until the replica may return to a node.
+    Relief,
 }
 
 impl<'a> Policy<'a> {
@@ -161,7 +163,7 @@ impl<'a> Policy<'a> {
             };
             id == GroupId::CATALOG || it.free >= group.bytes + margin
         };
-        let mut free = self
+        let free = self
             .targets
             .iter()
             .filter(fits)
@@ -178,7 +180,13 @@ impl<'a> Policy<'a> {
             });
         }
         let most = neighbours(from?);
-        free.find(|it| neighbours(*it) <= most && !self.state.vacated.contains(&(id, *it)))
+        let has_left = |node: &u64| self.state.vacated.contains(&(id, *node));
+        let mut free = free.filter(|it| neighbours(*it) <= most);
+        if need == Need::Relief {
+            free.min_by_key(has_left)
+        } else {
+            free.find(|it| !has_left(it))
+        }
     }
 
     fn replace(
@@ -298,7 +306,7 @@ impl<'a> Policy<'a> {
             self.replace(
                 (id, group),
                 *from,
-                Need::Optional,
+                Need::Relief,
                 format!("the disk of node {from} is nearly full"),
             )
         })
