@@ -5,7 +5,6 @@ use std::path::Path;
 use std::pin::pin;
 use std::process::Command;
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::query::States;
@@ -34,38 +33,48 @@ fn leave_page_cache(folder: &Path) {
 #[tokio::test]
 #[ignore = "needs /var/tmp on a disk; run by tests/run unit"]
 async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
-    for is_at_once in [true, false] {
-        let mut rig = Rig::new(1);
-        // On a disk. The usual folder may be in memory, and the kernel never reads there at once.
-        rig.dirs.insert(1, TempDir::new_in("/var/tmp").unwrap());
-        let mut options = rig.options(1);
-        options.log.cache_bytes = 0;
-        let folder = options.dir.join("log");
-        let node = Cluster::start(options).await.unwrap();
-        let queue = queue(&node, "q", QueueConfig::default()).await;
-        send_text(&node, queue, "an event").await;
-        let peek = Query::Peek {
-            queue,
-            states: States {
-                ready: true,
-                delayed: false,
-                leased: false,
-            },
-            after: None,
-            limit: 1,
-        };
-        let peeked = node.query(GroupId::DATA, peek).await.unwrap();
-        let Answer::Peeked(entries) = peeked else {
-            panic!("{peeked:?}");
-        };
-        let places = [entries[0].payload];
-        if is_at_once {
-            assert!(reads_at_once(&node, &places).await);
-        } else {
-            reads_later(&node, &places, &folder).await;
+    assert!(new_node_reads_at_once(false).await);
+    // The kernel keeps a page that the log's writer touches again, and the node then caches its
+    // block. So each attempt needs a new node.
+    for _ in 0..50 {
+        if !new_node_reads_at_once(true).await {
+            return;
         }
-        node.stop().await.unwrap();
     }
+    panic!("read at once, 50 times, what was not in memory");
+}
+
+async fn new_node_reads_at_once(is_evicted: bool) -> bool {
+    let mut rig = Rig::new(1);
+    // On a disk. The usual folder may be in memory, and the kernel never reads there at once.
+    rig.dirs.insert(1, TempDir::new_in("/var/tmp").unwrap());
+    let mut options = rig.options(1);
+    options.log.cache_bytes = 0;
+    let folder = options.dir.join("log");
+    let node = Cluster::start(options).await.unwrap();
+    let queue = queue(&node, "q", QueueConfig::default()).await;
+    send_text(&node, queue, "an event").await;
+    let peek = Query::Peek {
+        queue,
+        states: States {
+            ready: true,
+            delayed: false,
+            leased: false,
+        },
+        after: None,
+        limit: 1,
+    };
+    let peeked = node.query(GroupId::DATA, peek).await.unwrap();
+    let Answer::Peeked(entries) = peeked else {
+        panic!("{peeked:?}");
+    };
+    let places = [entries[0].payload];
+    if is_evicted {
+        leave_page_cache(&folder);
+    }
+    let is_at_once = reads_at_once(&node, &places).await;
+    node.stop().await.unwrap();
+    is_at_once
 }
 
 /// Reads the one event; whether nothing was waited for.
@@ -79,17 +88,4 @@ async fn reads_at_once(node: &Cluster, places: &[PayloadRef]) -> bool {
     };
     assert_eq!(events.unwrap(), [Bytes::from("an event")]);
     is_at_once
-}
-
-/// The kernel keeps a page that the log's writer touches again in between, so it is asked more than
-/// once.
-async fn reads_later(node: &Cluster, places: &[PayloadRef], folder: &Path) {
-    for _ in 0..200 {
-        leave_page_cache(folder);
-        if !reads_at_once(node, places).await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("read at once, 200 times, what was not in memory");
 }
