@@ -53,7 +53,7 @@ fn publish(client: &Client) {
 }
 
 /// A node with three data groups.
-fn three_groups() -> Broker {
+pub(crate) fn three_groups() -> Broker {
     let mut broker = Broker::idle(&[
         "--listen",
         "127.0.0.1:0",
@@ -66,11 +66,11 @@ fn three_groups() -> Broker {
     broker
 }
 
-fn get(client: &Client, path: &str) -> Value {
+pub(crate) fn get(client: &Client, path: &str) -> Value {
     client.get(&format!("/v1/{path}")).with(200).json()
 }
 
-fn relocate(client: &Client, request: &Value) {
+pub(crate) fn relocate(client: &Client, request: &Value) {
     eventually("the move", PATIENCE, || {
         let response = client.post("/v1/cluster/move", request);
         assert!(
@@ -83,13 +83,13 @@ fn relocate(client: &Client, request: &Value) {
 }
 
 /// An event with one of 16 keys.
-fn numbered(number: u64) -> Value {
+pub(crate) fn numbered(number: u64) -> Value {
     json!({"specversion": "1.0", "id": number.to_string(), "source": "/", "type": "t",
         "partitionkey": (number % 16).to_string(), "data": number})
 }
 
 /// Posts a batch to `queues/NAME` or `topics/NAME`, and returns the result of each event.
-fn post_all(
+pub(crate) fn post_all(
     client: &Client,
     to: &str,
     key: Option<&str>,
@@ -111,7 +111,7 @@ fn post_all(
 }
 
 /// Receives and acks `count` messages, and checks that no other is left.
-fn consume(client: &Client, queue: &str, count: usize) -> Vec<Value> {
+pub(crate) fn consume(client: &Client, queue: &str, count: usize) -> Vec<Value> {
     let mut all = Vec::new();
     while all.len() < count {
         let messages = receive_with(client, queue, &json!({"max": 1000, "wait_seconds": 20}));
@@ -126,7 +126,7 @@ fn consume(client: &Client, queue: &str, count: usize) -> Vec<Value> {
     all
 }
 
-fn numbers(messages: &[Value]) -> Vec<u64> {
+pub(crate) fn numbers(messages: &[Value]) -> Vec<u64> {
     messages
         .iter()
         .map(|it| it["event"]["data"].as_u64().unwrap())
@@ -134,7 +134,7 @@ fn numbers(messages: &[Value]) -> Vec<u64> {
 }
 
 /// Checks that these are the numbers from 0 on, each once and in the order of its key.
-fn assert_in_key_order(mut numbers: Vec<u64>) {
+pub(crate) fn assert_in_key_order(mut numbers: Vec<u64>) {
     let mut expected = Vec::from_iter(0..numbers.len() as u64);
     expected.sort_by_key(|it| it % 16);
     numbers.sort_by_key(|it| it % 16);
@@ -142,7 +142,7 @@ fn assert_in_key_order(mut numbers: Vec<u64>) {
 }
 
 /// Stops the broker, and audits its data.
-fn audit(broker: &mut Broker) {
+pub(crate) fn audit(broker: &mut Broker) {
     assert!(broker.stop().success());
     let output = Command::new(millrace())
         .arg("check")
@@ -152,7 +152,7 @@ fn audit(broker: &mut Broker) {
     assert!(output.status.success(), "{output:?}");
 }
 
-fn ready(client: &Client, queue: &str) -> Value {
+pub(crate) fn ready(client: &Client, queue: &str) -> Value {
     client.get(&format!("/v1/queues/{queue}")).with(200).json()["counters"]["ready"].take()
 }
 

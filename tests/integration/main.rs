@@ -49,6 +49,7 @@ mod hostile;
 mod idempotency;
 mod ignored_parts;
 mod import;
+mod incidents;
 mod kept;
 mod kinds;
 mod life;

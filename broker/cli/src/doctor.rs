@@ -71,11 +71,12 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     }
     let firing = alarms::look(&mut nodes[0], &findings).await?;
     findings.extend(firing);
-    if findings
-        .iter()
-        .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()))
+    if !out.is_json()
+        && findings
+            .iter()
+            .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()))
     {
-        // These only repeat that cause.
+        // These only repeat that cause. Scripts may still look for their codes.
         findings.retain(|it| {
             it.code != "queues_unseen" && !(it.code == "not_ready" && it.text.contains("group "))
         });

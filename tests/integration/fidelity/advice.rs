@@ -54,10 +54,10 @@ fn printed_commands_reach_the_same_broker_account_and_queue() {
     run(&ack.replacen("millrace ack", "millrace reject", 1));
     let diagnosis = run(&format!("millrace queue diagnose {flags} -- -dead"));
     let commands: Vec<_> = diagnosis.split('`').skip(1).step_by(2).collect();
-    let [peek, redrive] = commands[..] else {
+    let [count, redrive] = commands[..] else {
         panic!("{diagnosis}");
     };
-    assert!(run(peek).contains("second"), "{peek}");
+    assert!(run(count).contains("1 dead letter selected"), "{count}");
     run(redrive);
     assert!(run(&format!("millrace queue peek {flags} -- -q")).contains("second"));
 }

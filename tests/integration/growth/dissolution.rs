@@ -25,6 +25,33 @@ fn resize(client: &Client, expected: &[u64]) {
     });
 }
 
+fn restart_and_restore(broker: &mut Broker, folder: &TempDir) -> [Broker; 2] {
+    broker.kill();
+    let run = |args: &[&str]| {
+        let output = Command::new(millrace())
+            .args(args)
+            .current_dir(folder)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    run(&[
+        "backup",
+        "--to",
+        "offline",
+        "--data",
+        broker.data().to_str().unwrap(),
+    ]);
+    broker.restart();
+    run(&["backup", "--to", "online", "--server", broker.url()]);
+    let restore = |name: &str| {
+        let data = format!("{name}-data");
+        run(&["restore", name, "--data", &data]);
+        Broker::start_in(&folder.path().join(data))
+    };
+    ["online", "offline"].map(restore)
+}
+
 #[test]
 fn a_dissolved_group_loses_nothing_and_stays_gone_after_a_restart_and_a_restore() {
     let mut broker = three_groups();
@@ -49,22 +76,9 @@ fn a_dissolved_group_loses_nothing_and_stays_gone_after_a_restart_and_a_restore(
         .refused(422, "unknown_group");
     assert!(problem.to_string().contains("are 1, 4"), "{problem}");
     relocate(&client, &json!({"queue": "q", "group": 4}));
-    broker.kill();
-    broker.restart();
-
     let folder = TempDir::new().unwrap();
-    for args in [
-        &["backup", "--to", "backup", "--server", broker.url()][..],
-        &["restore", "backup", "--data", "restored"],
-    ] {
-        let output = Command::new(millrace())
-            .args(args)
-            .current_dir(&folder)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-    }
-    for mut broker in [broker, Broker::start_in(&folder.path().join("restored"))] {
+    let [online, offline] = restart_and_restore(&mut broker, &folder);
+    for mut broker in [broker, online, offline] {
         let client = broker.client();
         assert_eq!(
             post_all(&client, "topics/t", Some("key"), (0..50).map(numbered)),

@@ -42,7 +42,8 @@ impl Client {
     }
 
     /// A client that repeats a request after `no_quorum`, which means that it had no effect.
-    pub(crate) fn retrying(url: &str) -> Self {
+    #[must_use]
+    pub fn retrying(url: &str) -> Self {
         Self {
             retries_for: Duration::from_secs(ANSWER_SECONDS_MAX),
             ..Self::new(url)

@@ -105,8 +105,12 @@ impl Facts<'_> {
             are(entries),
             self.last_failure()
         );
+        let evidence = Evidence {
+            cause: self.pushes.failures.front().map(cause),
+            ..counted(entries)
+        };
         (all_rest || self.is_unattended())
-            .then(|| finding(Cause::PushFails, Severity::Bad, text, counted(entries)))
+            .then(|| finding(Cause::PushFails, Severity::Bad, text, evidence))
     }
 
     fn last_failure(&self) -> String {

@@ -1,0 +1,147 @@
+//! Runs the commands of the recovery runbook as printed. Only the hosts are replaced.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use millrace_tests::{Client, Cluster, millrace, repository};
+use tempfile::TempDir;
+
+const HOSTS: [&str; 4] = ["one", "two", "three", "four"];
+
+pub(crate) struct Runbook {
+    folder: TempDir,
+    addresses: BTreeMap<String, String>,
+    brokers: Vec<Child>,
+}
+
+impl Runbook {
+    /// With hosts on which nothing runs.
+    pub(crate) fn new() -> Self {
+        let network = format!("127.{}.{}", fastrand::u8(1..250), fastrand::u8(1..250));
+        let addresses = HOSTS
+            .iter()
+            .zip(201..)
+            .flat_map(|(host, number)| {
+                [0, 1].map(|port| {
+                    (
+                        format!("{host}:744{port}"),
+                        format!("{network}.{number}:1744{port}"),
+                    )
+                })
+            })
+            .collect();
+        Self {
+            folder: TempDir::new().unwrap(),
+            addresses,
+            brokers: Vec::new(),
+        }
+    }
+
+    /// With the nodes of `cluster` as the first hosts.
+    pub(crate) fn on(cluster: &Cluster) -> Self {
+        let mut book = Self::new();
+        for (host, node) in HOSTS.iter().zip(cluster.numbers()) {
+            book.addresses.insert(
+                format!("{host}:7440"),
+                cluster.url(node).replace("http://", ""),
+            );
+            book.addresses.insert(
+                format!("{host}:7441"),
+                cluster.member(node).split_once('=').unwrap().1.to_owned(),
+            );
+        }
+        book
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(crate) fn client(&self, host: &str) -> Client {
+        Client::retrying(&format!(
+            "http://{}",
+            self.addresses[&format!("{host}:7440")]
+        ))
+    }
+
+    /// Runs a section, and returns the output of its commands.
+    pub(crate) fn follow(&mut self, heading: &str) -> String {
+        let page =
+            fs::read_to_string(repository().join("broker/docs/operate/recovery.md")).unwrap();
+        let section = page
+            .split("\n## ")
+            .find(|it| it.starts_with(heading))
+            .unwrap();
+        let mut printed = String::new();
+        for line in section
+            .lines()
+            .filter_map(|it| it.trim().strip_prefix("$ millrace "))
+        {
+            let line = self
+                .addresses
+                .iter()
+                .fold(line.to_owned(), |line, (name, address)| {
+                    line.replace(name, address)
+                });
+            let mut command = Command::new("sh");
+            command
+                .args(["-c", &format!("exec \"$0\" {line}")])
+                .arg(millrace())
+                .current_dir(&self.folder);
+            if let Some((_, rest)) = line.split_once("--listen ") {
+                self.serve(command, rest.split(' ').next().unwrap());
+            } else {
+                let output = command.output().unwrap();
+                printed += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
+                assert!(output.status.success(), "{line}: {printed}");
+            }
+        }
+        println!("{printed}");
+        printed
+    }
+
+    fn serve(&mut self, mut command: Command, address: &str) {
+        let log = File::create(self.path(address)).unwrap();
+        self.brokers.push(
+            command
+                .stdout(log.try_clone().unwrap())
+                .stderr(log)
+                .spawn()
+                .unwrap(),
+        );
+        let (client, began) = (Client::new(&format!("http://{address}")), Instant::now());
+        while !client
+            .call("GET", "/readyz", &[], None)
+            .is_ok_and(|it| it.status == 200)
+        {
+            let is_running = self
+                .brokers
+                .last_mut()
+                .unwrap()
+                .try_wait()
+                .unwrap()
+                .is_none();
+            assert!(
+                is_running && began.elapsed().as_secs() < 90,
+                "{}",
+                fs::read_to_string(self.path(address)).unwrap()
+            );
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    pub(crate) fn stop(&mut self) {
+        for mut broker in self.brokers.drain(..) {
+            let _ = broker.kill().and_then(|()| broker.wait());
+        }
+    }
+}
+
+impl Drop for Runbook {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

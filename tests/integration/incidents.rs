@@ -1,0 +1,59 @@
+//! What an operator uses when something has failed.
+
+mod dead_letters;
+mod failover;
+mod offline_backups;
+mod pushes;
+mod search;
+
+use std::process::Command;
+use std::time::Duration;
+
+use millrace_tests::{Client, millrace};
+use serde_json::Value;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The output of a command, as an error if it has failed.
+fn cli(server: &str, args: &[&str]) -> Result<String, String> {
+    let output = Command::new(millrace())
+        .args(args)
+        .env("MILLRACE_SERVER", server)
+        .output()
+        .unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    if output.status.success() {
+        Ok(text)
+    } else {
+        Err(text)
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text}");
+}
+
+/// All responses of a scan.
+fn scan(client: &Client, path: &str, mut body: Value) -> Vec<Value> {
+    let mut pages = Vec::new();
+    loop {
+        let page = client.post(&format!("/v1/{path}"), &body).with(200).json();
+        body["after"] = page["next"].clone();
+        pages.push(page);
+        if body["after"].is_null() {
+            return pages;
+        }
+    }
+}
+
+fn items(pages: &[Value]) -> Vec<Value> {
+    pages
+        .iter()
+        .flat_map(|it| it["items"].as_array().unwrap().clone())
+        .collect()
+}
+
+fn sum(pages: &[Value], field: &str) -> u64 {
+    pages.iter().map(|it| it[field].as_u64().unwrap()).sum()
+}
