@@ -213,6 +213,8 @@ fn a_disk_that_fills_up_is_relieved_and_the_move_can_be_cancelled() {
         1,
         &["balance", "--resume", "--copy-mib-per-second", "0"],
     );
+    // The controller waits a minute before it relieves a node again.
+    std::thread::sleep(std::time::Duration::from_secs(50));
     wait_for("nodes", json!(trial.others(&[full])));
     trial.cluster.wait_until_placed(1);
     assert_eq!(
