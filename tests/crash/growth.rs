@@ -221,6 +221,14 @@ fn a_disk_that_fills_up_is_relieved_and_the_move_can_be_cancelled() {
         client.get("/v1/queues/bulk").json()["counters"]["ready"],
         300
     );
+    // The final check expects every node to hold every group.
+    trial.load.point_to(&trial.cluster.urls_without(full));
+    run(
+        &trial.cluster,
+        spare,
+        &["drain", &full.to_string(), "--wait", "60"],
+    );
+    trial.cluster.forget(full);
     trial.goes_on(100);
     trial.end();
 }
