@@ -151,6 +151,15 @@ fn a_dead_node_is_replaced_and_a_second_loss_is_survived() {
     trial.end();
 }
 
+fn leave_250_mb(disk: &LoopDisk) {
+    let fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 250000000)) ballast";
+    let status = Command::new("sh")
+        .args(["-c", fill])
+        .current_dir(disk.path())
+        .status();
+    assert!(status.unwrap().success());
+}
+
 #[test]
 fn a_disk_that_fills_up_is_relieved_and_the_move_can_be_cancelled() {
     let _alone = alone();
@@ -183,15 +192,7 @@ fn a_disk_that_fills_up_is_relieved_and_the_move_can_be_cancelled() {
         1,
         &["balance", "--copy-mib-per-second", "1"],
     );
-    let fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 250000000)) ballast";
-    assert!(
-        Command::new("sh")
-            .args(["-c", fill])
-            .current_dir(trial.cluster.disk(full).path())
-            .status()
-            .unwrap()
-            .success()
-    );
+    leave_250_mb(trial.cluster.disk(full));
     let wait_for = |field: &str, value: Value| {
         trial.cluster.wait(field, |_| {
             Some(client.get("/v1/cluster/plan").json()).filter(|it| it["groups"][1][field] == value)
