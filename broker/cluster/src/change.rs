@@ -39,7 +39,7 @@ pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
     for member in &mut status.members {
         let is_own = member.node == node.options().node;
         let reaches = || is_own || node.peers().reaches(member.node);
-        // A follower names its last leader until it hears of another, and so does that leader.
+        // Raft reports the last known leader even after the quorum is lost.
         if !*member.reachable.get_or_insert_with(reaches) && status.leader == Some(member.node) {
             status.leader = None;
         }

@@ -145,7 +145,7 @@ impl Route {
         self.view.bad_entry.get()
     }
 
-    /// The index of that entry, unless another node is known to serve the group.
+    /// The index of the bad entry, unless another node is known to serve the group.
     pub(crate) fn halted_at(&self) -> Option<u64> {
         self.bad_entry()
             .filter(|_| !matches!(self.leader(), Leader::At(_)))

@@ -46,7 +46,7 @@ pub struct SalvagedGroup {
     pub until: Option<Timestamp>,
     /// The voters without a usable replica among the directories.
     pub absent_nodes: BTreeSet<u64>,
-    /// Whether those are too few to have acknowledged anything by themselves.
+    /// Whether the absent voters are less than a majority, so no acknowledged entry is missing.
     pub complete: bool,
     /// The entry before which the replica ends.
     pub bad_entry: Option<BadEntry>,

@@ -51,7 +51,7 @@ impl Salvage<'_> {
         Ok(())
     }
 
-    /// Completes the moves of which both sides have survived, and abandons the others.
+    /// Completes each move whose source and target both survived, and abandons the rest.
     fn end_topic_moves(&mut self) -> Result<Broken, Fault> {
         let mut moves = Broken::new();
         for group in self.ids() {
@@ -99,7 +99,7 @@ impl Salvage<'_> {
         Ok(moves)
     }
 
-    /// A group whose replica ends before it froze a topic, but has all that has yet to arrive.
+    /// Finds a source replica from before the freeze that has all rows the target still needs.
     fn unfrozen_source(&mut self, id: TopicId, to: GroupId) -> Option<GroupId> {
         let positions = |machine: &Machine<dyn Tables>| {
             Vec::from_iter(

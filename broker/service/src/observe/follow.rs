@@ -26,7 +26,7 @@ const SKEW_MS: u64 = 60_000;
 #[derive(Clone)]
 struct Trace {
     queue: Arc<Queue>,
-    /// The queue whose dead letter it would be, with its sequence there if that is known.
+    /// In a dead-letter queue: the source queue, and the message's sequence there if known.
     origin: Option<(Name, Option<u64>)>,
     accepted_at: Timestamp,
     /// Its payload, which an unedited message shares with the topic within one group.

@@ -70,7 +70,8 @@ pub(super) fn lock_all(dirs: &[PathBuf], to: &Path) -> Result<Vec<Original>, Bac
 }
 
 impl Original {
-    /// The inner error says that the data is damaged. The other directories may still suffice.
+    /// Copies the directory to `work` and opens it. Damage is returned as the inner error, so that
+    /// the caller can skip this directory.
     pub(super) fn open_copy(self, work: &Path) -> Result<Result<Source, Fault>, BackupError> {
         for part in ["log", "tables"]
             .into_iter()
