@@ -432,6 +432,7 @@ const PAGES = [
   'queues/orders-eu',
   'queues/orders-eu?tab=ways',
   'queues/orders-eu?tab=settings',
+  'links',
   'schedules',
   'alarms',
   'alarms?tab=rules&alarm=queue-full',

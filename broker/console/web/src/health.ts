@@ -109,7 +109,12 @@ export function alarmTrouble(one: Schemas['AlarmState'], isPush = false): Troubl
 }
 
 /** The worst of a resource's own problem and its firing alarms. */
-function worst(kind: string, name: string, own?: Trouble, isPush = false): Trouble | undefined {
+export function worst(
+  kind: string,
+  name: string,
+  own?: Trouble,
+  isPush = false,
+): Trouble | undefined {
   const alarms = firing.items
     .filter(
       (one) => one.object === name && one.metric.startsWith(`${kind}.`) && one.severity !== 'info',

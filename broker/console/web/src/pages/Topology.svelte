@@ -5,7 +5,7 @@
   import { call } from '../api/client'
   import { letterSources } from '../diagnosis'
   import { isExample } from '../example'
-  import { SHOWN_MAX, topics, type Topic } from '../figures'
+  import { destinations, SHOWN_MAX, topics, type Subscription, type Topic } from '../figures'
   import { checkedQueues, checkedSubscriptions } from '../health'
   import { language } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
@@ -13,9 +13,10 @@
   import Example from '../ui/Example.svelte'
   import State from '../ui/State.svelte'
   import Welcome from '../ui/Welcome.svelte'
+  import { isAt, listLinks, localEnd, type Link } from './link/links'
   import { PARTS_MAX, type Things } from './topology/graph'
   import Picture from './topology/Picture.svelte'
-  import { measure } from './topology/rates'
+  import { measure, measureLinks } from './topology/rates'
   import { look } from './topology/sample.svelte'
   import Tree from './topology/Tree.svelte'
 
@@ -25,6 +26,12 @@
   const isList = $derived(isNarrow.current || router.now.query.get('as') === 'list')
 
   const feeds = live(checkedSubscriptions, SELDOM)
+  // A request of its own, so that the topology does not require `link:list`.
+  const links = live(async (signal) => {
+    const { items } = await listLinks(signal)
+    void measureLinks(items, signal)
+    return items
+  })
   const clocks = live(async (signal) => {
     const { items } = await call('get', '/v1/schedules', { query: { limit: SHOWN_MAX }, signal })
     const names = new Map<string, string[]>()
@@ -55,8 +62,18 @@
       }
       return all.filter((topic) => reached.has(topic.name))
     }
+    const linked = (name: string) => links.data?.filter((one) => isAt(one, 'topic', name)) ?? []
     let room = PARTS_MAX
-    return all.filter((topic) => (room -= 1 + 2 * own(topic.name).length) >= 0)
+    return all.filter(({ name }) => (room -= 1 + 2 * (own(name).length + linked(name).length)) >= 0)
+  }
+
+  /** The links of these topics and of the queues that they feed; without a focus, of all queues. */
+  function linksOf(topics: Set<string>, subscriptions: Subscription[]): Link[] {
+    const fed = new Set(subscriptions.flatMap((one) => destinations(one.to)).map((to) => to.queue))
+    return (links.data ?? []).filter((one) => {
+      const { kind, name } = localEnd(one)
+      return kind === 'topic' ? topics.has(name) : !focus || fed.has(name)
+    })
   }
 
   function things(found: NonNullable<typeof shown.data>): Things {
@@ -67,6 +84,7 @@
       topics: wanted,
       subscriptions: own,
       queues: found.queues,
+      links: linksOf(names, own),
       schedules: clocks.data ?? new Map(),
     }
   }

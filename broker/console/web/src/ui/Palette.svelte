@@ -37,7 +37,7 @@
   const names = live(async (signal) => {
     const query = { limit: SHOWN_MAX, prefix }
     // Whoever may not list one kind still finds the others.
-    const kinds = ['queues', 'topics', 'plugins'] as const
+    const kinds = ['queues', 'topics', 'links', 'plugins'] as const
     const lists = await Promise.all(
       kinds.map((kind) =>
         call('get', `/v1/${kind}`, { query, signal }).then(

@@ -21,7 +21,7 @@
   function href(resource: string): string | undefined {
     const [kind, name, more] = resource.split('/')
     if (kind === 'subscription') return link(['topics', name!], { subscription: more! })
-    const section = { queue: 'queues', topic: 'topics', plugin: 'plugins' }[kind!]
+    const section = { queue: 'queues', topic: 'topics', plugin: 'plugins', link: 'links' }[kind!]
     return section && name ? link([section, name]) : undefined
   }
 </script>

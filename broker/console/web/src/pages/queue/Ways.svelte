@@ -2,10 +2,11 @@
   // Where messages come from, and where they go when they are not acknowledged.
   import { destinations, type Queue, type Found, type Subscription } from '../../figures'
   import { language } from '../../language.svelte'
-  import type { Live } from '../../live.svelte'
+  import { live, SELDOM, type Live } from '../../live.svelte'
   import { label, stages } from '../../pipeline'
   import { link } from '../../route.svelte'
   import State from '../../ui/State.svelte'
+  import { isAt, listLinks } from '../link/links'
 
   interface Props {
     queue: Queue
@@ -17,6 +18,12 @@
   let { queue, sources, subscriptions }: Props = $props()
 
   const text = $derived(language.text.queues)
+  const allLinks = live(listLinks, SELDOM)
+  const links = $derived(
+    allLinks.data?.items.filter(
+      (one) => isAt(one, 'queue', queue.name) || one.dead_letter === queue.name,
+    ) ?? [],
+  )
   const feeds = (all: Subscription[]) =>
     all.filter((one) => destinations(one.to).some((place) => place.queue === queue.name))
 </script>
@@ -36,6 +43,12 @@
               {#each stages(one) as stage, at (at)}<span class="tag">{label([stage])}</span>{/each}
             </li>
           {/each}
+          {#each links as one (one.name)}
+            <li class="row spread">
+              <a class="link" href={link(['links', one.name])}>{one.name}</a>
+              <span class="tag">{language.text.alarms.kindsOf.link}</span>
+            </li>
+          {/each}
           {#each sources as source (source)}
             <li class="row spread">
               <a class="link" href={link(['queues', source])}>{source}</a>
@@ -43,7 +56,9 @@
             </li>
           {/each}
         </ul>
-        {#if own.length + sources.length === 0}<p class="muted small">{text.onlySent}</p>{/if}
+        {#if own.length + links.length + sources.length === 0}<p class="muted small">
+            {text.onlySent}
+          </p>{/if}
       {/snippet}
     </State>
   </section>

@@ -3,9 +3,12 @@
   import { brief, wayOf } from '../../filter'
   import { subscriptionTrouble } from '../../health'
   import { language, short } from '../../language.svelte'
+  import { live, SELDOM } from '../../live.svelte'
   import { label, stages } from '../../pipeline'
   import { link, router } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import { isAt, isOutbound, listLinks } from '../link/links'
+  import LinkSection from '../link/Section.svelte'
   import EditSubscription from './EditSubscription.svelte'
   import Parked from './Parked.svelte'
   import Progress from './Progress.svelte'
@@ -14,6 +17,8 @@
     $props()
 
   const text = $derived(language.text.topics)
+  const allLinks = live(listLinks, SELDOM)
+  const links = $derived(allLinks.data?.items.filter((one) => isAt(one, 'topic', topic)) ?? [])
   let isNew = $state(false)
 
   const chosen = $derived(items.find((one) => one.name === router.now.query.get('subscription')))
@@ -40,7 +45,7 @@
 {#if items.length === 0}
   <div class="panel none">
     <h2>{text.noSubscriptions}</h2>
-    <p class="muted">{text.noSubscriptionsWhy}</p>
+    {#if !links.some(isOutbound)}<p class="muted">{text.noSubscriptionsWhy}</p>{/if}
   </div>
 {:else}
   <ul class="panel">
@@ -102,6 +107,7 @@
     {/each}
   </ul>
 {/if}
+<LinkSection items={links} />
 
 {#if isNew}
   <EditSubscription {topic} onclose={close} />

@@ -8,11 +8,14 @@
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { brief, wayOf } from '../../filter'
+  import { linkTrouble } from '../link/links'
   import { draw, type Part, type Things, type Way } from './graph'
-  import { rateOf, type Rate } from './rates'
+  import { linkRate, rateOf, type Rate } from './rates'
   import { share } from './sample.svelte'
 
   let { things, sources }: { things: Things; sources: Map<string, string[]> } = $props()
+
+  const ICONS = { topic: 'topics', queue: 'queues', link: 'links', remote: 'cluster' } as const
 
   const text = $derived(language.text.topology)
   // Parts are placed anew when there are others, not when their figures change.
@@ -20,11 +23,12 @@
     JSON.stringify([
       things.topics.map((one) => one.name),
       things.subscriptions.map((one) => [one.topic, one.name, one.version]),
+      things.links.map((one) => [one.name, one.version]),
       things.queues.map((one) => [one.name, one.dead_letter?.queue]),
     ]),
   )
   let picture = $state.raw(
-    draw({ topics: [], subscriptions: [], queues: [], schedules: new Map() }, 0),
+    draw({ topics: [], subscriptions: [], queues: [], links: [], schedules: new Map() }, 0),
   )
   let room = $state(1_000)
   let near = $state('')
@@ -39,6 +43,7 @@
     new Map(things.subscriptions.map((one) => [`subscription ${one.topic}/${one.name}`, one])),
   )
   const queues = $derived(new Map(things.queues.map((queue) => [queue.name, queue])))
+  const links = $derived(new Map(things.links.map((one) => [`link ${one.name}`, one])))
   const scale = $derived(Math.min(1, Math.max(0.72, room / Math.max(1, picture.width))))
 
   /** Events a second that come to a topic, from publishers and from other topics. */
@@ -50,13 +55,15 @@
     )
   }
 
-  function href({ kind, name, subscription }: Part): string {
+  function href({ kind, name, subscription }: Part): string | undefined {
+    if (kind === 'remote') return undefined
     if (kind === 'subscription') return link(['topics', subscription!.topic!, name])
-    return link([kind === 'topic' ? 'topics' : 'queues', name])
+    return link([`${kind}s`, name])
   }
 
   function troubleOf({ id, kind, name }: Part) {
     if (kind === 'topic') return topicTrouble(name)
+    if (links.has(id)) return linkTrouble(links.get(id)!)
     const [queue, feed] = [queues.get(name), feeds.get(id)]
     if (kind === 'queue') return queue && queueTrouble(queue, sources.get(name))
     return feed && subscriptionTrouble(feed)
@@ -91,7 +98,7 @@
     >
       <svg width={picture.width} height={picture.height} aria-hidden="true">
         {#each picture.ways as way, at (at)}
-          {@const rate = way.of && rateOf(way.of)?.perSecond}
+          {@const rate = way.link ? linkRate(way.link) : way.of && rateOf(way.of)?.perSecond}
           <g class:far={!isNear(way)}>
             <path
               class="way"
@@ -116,7 +123,7 @@
         {@const one = feeds.get(part.id)}
         {@const clocks = things.schedules.get(part.name)}
         <a
-          class="part {part.kind} {trouble?.severity ?? ''}"
+          class="part {part.kind === 'link' ? 'subscription' : part.kind} {trouble?.severity ?? ''}"
           title={trouble && `${trouble.title}\n${trouble.why}`}
           href={href(part)}
           style:left="{part.x}px"
@@ -131,7 +138,7 @@
           <span class="row name">
             {#if part.kind !== 'subscription'}
               <span class="sign">
-                <Icon name={part.kind === 'topic' ? 'topics' : 'queues'} size={14} />
+                <Icon name={ICONS[part.kind]} size={14} />
               </span>
             {/if}
             <span class="cut">{part.name}</span>{#if trouble && queue?.counters?.ready}<span
@@ -153,6 +160,13 @@
             <span class="small muted number">
               {pace(arriving(part.name))}{language.text.perSecond}
             </span>
+          {:else if part.kind === 'link'}
+            {@const rate = linkRate(part.name)}
+            <span class="small muted number">
+              {rate === undefined ? '–' : pace(rate) + language.text.perSecond}
+            </span>
+          {:else if part.host}
+            <span class="small muted cut" title={part.host}>{part.host}</span>
           {:else if queue?.counters}
             <span class="small number cut muted">
               {short(queue.counters.ready)}
@@ -256,7 +270,7 @@
     font-size: 13px;
   }
 
-  .part:hover {
+  .part[href]:hover {
     border-color: var(--accent);
   }
 
@@ -283,6 +297,11 @@
     border-style: dashed;
     border-color: var(--edge);
     background: var(--ground);
+  }
+
+  .remote {
+    border-radius: 25px;
+    padding: 0 18px;
   }
 
   .count,

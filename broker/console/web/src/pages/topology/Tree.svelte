@@ -8,6 +8,7 @@
   import { label, stages } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import LinkSection from '../link/Section.svelte'
   import type { Things } from './graph'
 
   let { things, sources }: { things: Things; sources: Map<string, string[]> } = $props()
@@ -74,6 +75,7 @@
     </section>
   {/each}
 </div>
+<LinkSection items={things.links} />
 
 <style>
   .topics {

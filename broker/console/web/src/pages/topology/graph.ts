@@ -1,10 +1,11 @@
 // The parts of the picture, and the lines between them.
 import { destinations, type Queue, type Subscription, type Topic } from '../../figures'
+import { isOutbound, localEnd, remoteEnd, type Link } from '../link/links'
 import { place, type Point } from './columns'
 import { placeLabels, type Segment } from './labels'
 import type { Passage } from './sample.svelte'
 
-export type Kind = 'topic' | 'subscription' | 'queue'
+export type Kind = 'topic' | 'subscription' | 'queue' | 'link' | 'remote'
 
 export interface Part {
   id: string
@@ -13,6 +14,8 @@ export interface Part {
   subscription?: Subscription
   queue?: Queue
   topic?: Topic
+  /** The host of a remote topic or queue. */
+  host?: string
   x: number
   y: number
   width: number
@@ -25,6 +28,8 @@ export interface Way {
   kind: 'flow' | 'letters'
   /** Whose events pass. */
   of?: Passage
+  /** The name of the link whose events pass. */
+  link?: string
   path: string
   label: Point
 }
@@ -40,6 +45,7 @@ export interface Things {
   topics: Topic[]
   subscriptions: Subscription[]
   queues: Queue[]
+  links: Link[]
   /** By the name of a topic, the schedules that publish to it. */
   schedules: Map<string, string[]>
 }
@@ -58,27 +64,29 @@ const WIDTHS: Record<Kind, [number, number]> = {
   topic: [150, 250],
   subscription: [190, 250],
   queue: [200, 260],
+  link: [190, 250],
+  remote: [200, 260],
 }
 
-type Link = Pick<Way, 'from' | 'to' | 'kind' | 'of'>
+type Edge = Pick<Way, 'from' | 'to' | 'kind' | 'of' | 'link'>
 
 export function draw(things: Things, room: number): Picture {
-  const { parts, links } = collect(things)
+  const { parts, edges } = collect(things)
   if (parts.size === 0) return { parts: [], ways: [], width: 0, height: 0 }
-  const known = links.filter((link) => parts.has(link.from) && parts.has(link.to))
+  const known = edges.filter((edge) => parts.has(edge.from) && parts.has(edge.to))
   const { corners, bends, width, height } = place([...parts.values()], known, room)
   for (const part of parts.values()) Object.assign(part, corners.get(part.id))
-  const curves = known.map((link, at) =>
-    curve(parts.get(link.from)!, parts.get(link.to)!, bends[at]!),
+  const curves = known.map((edge, at) =>
+    curve(parts.get(edge.from)!, parts.get(edge.to)!, bends[at]!),
   )
   const labels = placeLabels(curves.map((one) => one.segment))
-  const ways = known.map((link, at) => ({ ...link, path: curves[at]!.path, label: labels[at]! }))
+  const ways = known.map((edge, at) => ({ ...edge, path: curves[at]!.path, label: labels[at]! }))
   return { parts: [...parts.values()], ways, width, height }
 }
 
-function collect({ topics, subscriptions, queues }: Things) {
+function collect({ topics, subscriptions, queues, links }: Things) {
   const parts = new Map<string, Part>()
-  const links: Link[] = []
+  const edges: Edge[] = []
   const add = (kind: Kind, name: string, more: Partial<Part> = {}) => {
     const id = `${kind} ${name}`
     if (!parts.has(id)) {
@@ -98,9 +106,9 @@ function collect({ topics, subscriptions, queues }: Things) {
       subscription,
     })
     const of = { topic, subscription: subscription.name }
-    links.push({ from: `topic ${topic}`, to: id, kind: 'flow', of })
+    edges.push({ from: `topic ${topic}`, to: id, kind: 'flow', of })
     for (const to of destinations(subscription.to)) {
-      links.push({
+      edges.push({
         from: id,
         to: target(to),
         kind: 'flow',
@@ -108,13 +116,27 @@ function collect({ topics, subscriptions, queues }: Things) {
       })
     }
   }
+  for (const one of links) {
+    const [near, far] = [localEnd(one), remoteEnd(one)]
+    const id = add('link', one.name)
+    const local = target({ [near.kind]: near.name })
+    // A part for each direction keeps two-way links flowing from left to right.
+    const key = [one.direction, one.remote.urls[0], one.remote.topic, one.remote.queue].join(' ')
+    const remote = add('remote', key, far)
+    const [from, to] = isOutbound(one) ? [local, remote] : [remote, local]
+    const flow = { kind: 'flow', link: one.name } as const
+    edges.push({ from, to: id, ...flow }, { from: id, to, ...flow })
+    if (one.dead_letter) {
+      edges.push({ from: id, to: target({ queue: one.dead_letter }), kind: 'letters' })
+    }
+  }
   for (const queue of queues) {
     const letters = queue.dead_letter?.queue
     if (!letters || !parts.has(`queue ${queue.name}`)) continue
-    links.push({ from: `queue ${queue.name}`, to: target({ queue: letters }), kind: 'letters' })
+    edges.push({ from: `queue ${queue.name}`, to: target({ queue: letters }), kind: 'letters' })
   }
   widen([...parts.values()])
-  return { parts, links }
+  return { parts, edges }
 }
 
 /** Gives the parts of each kind one width. */

@@ -2,6 +2,7 @@
 import { destinations, look, remember, type Subscription, type Topic } from '../../figures'
 import { minuteRate } from '../../past.svelte'
 import { stages } from '../../pipeline'
+import type { Link } from '../link/links'
 import { share, type Passage } from './sample.svelte'
 
 export interface Rate {
@@ -36,6 +37,15 @@ export async function measure(topics: Topic[], all: Subscription[], signal: Abor
     ),
   ])
 }
+
+/** Samples the totals for the edges of links. */
+export async function measureLinks(links: Link[], signal: AbortSignal): Promise<void> {
+  const objects = links.map(({ name }) => `link:${name}`)
+  await look(objects, signal, 'transferred').catch(() => undefined)
+}
+
+/** The events per second that a link transferred over the last minute, if known. */
+export const linkRate = (name: string): number | undefined => minuteRate(`link:${name} transferred`)
 
 /** The deliveries along an edge over the last minute, if known. */
 export function rateOf(passage: Passage): Rate | undefined {

@@ -12,6 +12,7 @@ export const nav = {
   topology: 'Topology',
   topics: 'Topics',
   queues: 'Queues',
+  links: 'Links',
   schedules: 'Schedules',
   alarms: 'Alarms',
   plugins: 'Plugins',
