@@ -1,6 +1,7 @@
 //! `millrace import`, from one real broker into another.
 
 mod access;
+mod cloud;
 mod releases;
 mod routes;
 

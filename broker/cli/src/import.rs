@@ -1,8 +1,10 @@
 //! `millrace import`: copies a running Millrace of any release into this broker.
 //!
 //! [`source`] only reads, and returns the types of [`item`]. [`target`] only writes. [`plan`]
-//! decides what to create, and [`transfer`] copies one queue or parked list.
+//! decides what to create, and [`transfer`] copies one queue or parked list. [`cloud`] is
+//! separate: it turns the resources of SQS, SNS or CMQ into a configuration file.
 
+mod cloud;
 mod item;
 mod plan;
 mod report;
@@ -17,10 +19,12 @@ use anyhow::{Result, bail};
 use clap::Args;
 
 use crate::ClientArgs;
+use crate::client::servers;
 use crate::client_args::first_token;
 use crate::failure::Usage;
 use crate::output;
 use crate::profile::{Profile, Profiles};
+use cloud::{Cloud, CloudArgs};
 use item::Inventory;
 use plan::Plan;
 use report::Report;
@@ -34,15 +38,23 @@ const SOURCE: &str = "Source";
 Examples:
   millrace import --from http://127.0.0.1:7450
   millrace import --from https://old.example:7440 --from-token-file old.token --profile new
+  millrace import --from aws --region eu-west-1 > aws.json
+  millrace import --from cmq --region ap-guangzhou --data-endpoint URL > cmq.json
 
-Stop the source's publishers and consumers first. The source is not modified. After an
-interruption or failure, run the command again: no message is copied twice. The exit code
-is 1 if the import is incomplete.")]
+The source is not modified. The exit code is 1 if the import is incomplete.
+
+From Millrace: stop the source's publishers and consumers first. After an interruption or
+failure, run the command again: no message is copied twice.
+
+From SQS, SNS or CMQ: prints a file for `config apply` with a paused link for each queue,
+and lists what has no equivalent on standard error. Credentials are read from
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from
+TENCENTCLOUD_SECRET_ID, TENCENTCLOUD_SECRET_KEY and TENCENTCLOUD_SESSION_TOKEN.")]
 pub struct ImportArgs {
     #[command(flatten)]
     client: ClientArgs,
-    /// URL of the source broker
-    #[arg(long, value_name = "URL", help_heading = SOURCE)]
+    /// URL of the source broker, or sqs, sns, aws (both) or cmq
+    #[arg(long, value_name = "SOURCE", help_heading = SOURCE)]
     from: String,
     /// Saved profile with the credentials for the source
     #[arg(long, value_name = "NAME", help_heading = SOURCE)]
@@ -62,9 +74,42 @@ pub struct ImportArgs {
     /// Keep the target's settings for resources that already exist with different ones
     #[arg(long)]
     keep_existing: bool,
+    #[command(flatten)]
+    cloud: CloudArgs,
 }
 
 impl ImportArgs {
+    /// The options for a cloud; `None` if the source is a broker.
+    fn cloud(&self) -> Result<Option<cloud::Options<'_>>> {
+        let Some(cloud) = Cloud::named(&self.from) else {
+            if self.cloud == CloudArgs::default() {
+                return Ok(None);
+            }
+            let why = "--region, --prefix, --endpoint and --data-endpoint require --from aws, \
+                       sqs, sns or cmq";
+            return Err(Usage::new(why).into());
+        };
+        let broker_flags = [
+            ("--from-profile", self.from_profile.is_some()),
+            ("--from-token-file", self.from_token_file.is_some()),
+            ("--from-cert", self.from_cert.is_some()),
+            ("--from-account", self.from_account.is_some()),
+            ("--keep-existing", self.keep_existing),
+        ];
+        if let Some((flag, _)) = broker_flags.iter().find(|(_, is_given)| *is_given) {
+            let why = format!("{flag} applies only to an import from another Millrace");
+            return Err(Usage::new(why).into());
+        }
+        let (has_tls, nodes) = servers::parse(&self.client.over(self.client.saved()?)?.server)?;
+        let scheme = if has_tls { "https" } else { "http" };
+        Ok(Some(cloud::Options {
+            cloud,
+            args: &self.cloud,
+            ca: self.from_ca.as_deref(),
+            broker_url: format!("{scheme}://{}", nodes[0]),
+        }))
+    }
+
     /// The source with its credentials. Those of the target are never sent to it.
     fn source(&self) -> Result<Profile> {
         let mut saved = Profile::default();
@@ -164,6 +209,9 @@ impl Account {
 
 /// Runs the import.
 pub(crate) async fn run(args: ImportArgs) -> Result<()> {
+    if let Some(options) = args.cloud()? {
+        return cloud::run(&options).await;
+    }
     let (from, to) = (args.source()?, args.client.over(args.client.saved()?)?);
     let mut report = Report::default();
     let mut accounts = survey(&from, &to, &mut report).await?;

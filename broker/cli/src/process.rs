@@ -143,13 +143,15 @@ pub async fn wait_until_ready(client: &mut Client) -> Result<()> {
     }
 }
 
-/// This program, with nothing of the user's settings: two runs are to be comparable.
+/// This program, without the user's settings and credentials: two runs are to be comparable.
 fn command() -> Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("cannot find this executable")?);
-    for (name, _) in
-        std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("MILLRACE_"))
-    {
-        command.env_remove(name);
+    for (name, _) in std::env::vars_os() {
+        let prefixes = ["MILLRACE_", "OTEL_", "AWS_", "TENCENTCLOUD_"];
+        let text = name.to_string_lossy();
+        if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
+            command.env_remove(name);
+        }
     }
     command
         .stdin(Stdio::null())

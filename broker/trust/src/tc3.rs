@@ -70,14 +70,10 @@ impl<'a> Authorization<'a> {
             let why = "content-type and host must be among SignedHeaders, without duplicates";
             return Err(Wrong::Incomplete(why));
         }
-        let time = request.header("x-tc-timestamp").unwrap_or_default();
         let key = self.key_of_the_day(secret);
         let body = hex(digest(&SHA256, request.body).as_ref());
         let is_good = |canonical: &str| {
-            let hash = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
-            let scope = [self.day, self.service, END].join("/");
-            let text = format!("{SCHEME}\n{time}\n{scope}\n{hash}");
-            let own = hex(sign(&key, text.as_bytes()).as_ref());
+            let own = self.signature_of(&key, request, canonical);
             verify_slices_are_equal(own.as_bytes(), self.signature.as_bytes()).is_ok()
         };
         // The documentation wants the values of headers in small letters; SDKs sign them as sent.
@@ -85,6 +81,14 @@ impl<'a> Authorization<'a> {
         let small = self.canonical(request, &body, str::to_ascii_lowercase);
         let is_good = is_good(&plain) || (small != plain && is_good(&small));
         is_good.then_some(()).ok_or(Wrong::Mismatch)
+    }
+
+    fn signature_of(&self, key: &Key, request: Request<'_>, canonical: &str) -> String {
+        let time = request.header("x-tc-timestamp").unwrap_or_default();
+        let hash = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
+        let scope = [self.day, self.service, END].join("/");
+        let text = format!("{SCHEME}\n{time}\n{scope}\n{hash}");
+        hex(sign(key, text.as_bytes()).as_ref())
     }
 
     fn key_of_the_day(&self, secret: &str) -> Key {
@@ -109,6 +113,30 @@ impl<'a> Authorization<'a> {
         let (method, path, signed) = (request.method, request.path, self.signed);
         format!("{method}\n{path}\n{query}\n{headers}\n{signed}\n{body}")
     }
+}
+
+/// The `Authorization` header with which a client signs a request. The request must have
+/// `content-type`, `host` and `x-tc-timestamp`, whose UTC date is `day`, as in `2019-02-25`.
+#[must_use]
+pub fn authorization(
+    key: &str,
+    secret: &str,
+    (day, service): (&str, &str),
+    request: Request<'_>,
+) -> String {
+    let signed = "content-type;host";
+    let unsigned = Authorization {
+        key,
+        day,
+        service,
+        signed,
+        signature: "",
+    };
+    let body = hex(digest(&SHA256, request.body).as_ref());
+    let canonical = unsigned.canonical(request, &body, str::to_ascii_lowercase);
+    let signature = unsigned.signature_of(&unsigned.key_of_the_day(secret), request, &canonical);
+    let credential = [key, day, service, END].join("/");
+    format!("{SCHEME} Credential={credential}, SignedHeaders={signed}, Signature={signature}")
 }
 
 #[cfg(test)]
@@ -149,6 +177,14 @@ mod tests {
         };
         assert_eq!(verify(SECRET, changed), Err(Wrong::Mismatch));
         assert_eq!(verify("another", REQUEST), Err(Wrong::Mismatch));
+    }
+
+    #[test]
+    fn a_client_signs_as_the_documentation_does() {
+        let read = Authorization::read(HEADER).expect("the scheme");
+        let key = read.expect("complete").key;
+        let header = authorization(key, SECRET, ("2019-02-25", "cvm"), REQUEST);
+        assert_eq!(header, HEADER);
     }
 
     #[test]

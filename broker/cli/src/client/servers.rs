@@ -7,7 +7,7 @@ use hyper::Uri;
 use crate::failure::Usage;
 
 /// Whether the nodes use TLS, and the `host:port` of each.
-pub(super) fn parse(list: &str) -> Result<(bool, VecDeque<String>), Usage> {
+pub(crate) fn parse(list: &str) -> Result<(bool, VecDeque<String>), Usage> {
     let nodes = list.split(',').map(str::trim).map(|url| {
         parse_one(url)
             .map_err(|why| Usage::new(format!("--server {url}: {why}; expected http://HOST:PORT")))

@@ -1,0 +1,196 @@
+//! Reads CMQ queues, topics and subscriptions through TDMQ's API, and creates them again.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::api::Api;
+use super::findings::Findings;
+use super::response::{fields, items, text};
+
+/// Fields that descriptions and requests share. The retention limits the rewind, so it is earlier.
+const SETTINGS: [&str; 7] = [
+    "MaxMsgHeapNum",
+    "MaxMsgSize",
+    "MsgRetentionSeconds",
+    "PollingWaitSeconds",
+    "RewindSeconds",
+    "Trace",
+    "VisibilityTimeout",
+];
+
+/// Limits that the broker's CMQ API does not set.
+const QUOTAS: [&str; 6] = [
+    "Bps",
+    "MaxDelaySeconds",
+    "MaxMsgBacklogSize",
+    "MaxUnackedMsgNum",
+    "Qps",
+    "RetentionSizeInMB",
+];
+
+const SUBSCRIPTION: [&str; 6] = [
+    "SubscriptionName",
+    "Endpoint",
+    "NotifyStrategy",
+    "NotifyContentFormat",
+    "FilterTags",
+    "BindingKey",
+];
+
+/// Descriptions by name.
+type Described = BTreeMap<String, Value>;
+
+#[derive(Default)]
+pub(super) struct Resources {
+    queues: Described,
+    topics: Described,
+    /// By topic.
+    subscriptions: BTreeMap<String, Described>,
+}
+
+impl Resources {
+    /// Reads the resources whose names start with `prefix`, and the queues that they refer to.
+    pub(super) async fn read(source: &Api, prefix: &str, findings: &mut Findings) -> Result<Self> {
+        let list = |action, list, key| source.list_by_offset(action, json!({}), list, key);
+        let queues = list("DescribeCmqQueues", "QueueList", "QueueName").await?;
+        let mut topics = list("DescribeCmqTopics", "TopicList", "TopicName").await?;
+        topics.retain(|name, _| name.starts_with(prefix));
+        let mut all = Self::default();
+        for (name, topic) in topics {
+            let listed = source.list_by_offset(
+                "DescribeCmqSubscriptionDetail",
+                json!({ "TopicName": name }),
+                "SubscriptionSet",
+                "SubscriptionName",
+            );
+            if let Some(listed) = findings.read(&format!("topic {name}"), listed.await)? {
+                all.subscriptions.insert(name.clone(), listed);
+                all.topics.insert(name, topic);
+            }
+        }
+        let subscriptions = all.subscriptions.values().flat_map(BTreeMap::values);
+        let mut names: Vec<_> = subscriptions.map(|it| text(&it["Endpoint"])).collect();
+        let own = queues.keys().map(String::as_str);
+        names.extend(own.filter(|name| name.starts_with(prefix)));
+        while let Some(name) = names.pop() {
+            if let Some(queue) = queues.get(name)
+                && all.queues.insert(name.to_owned(), queue.clone()).is_none()
+            {
+                names.extend(dead_letter_queue(queue, &queues));
+                if !name.starts_with(prefix) {
+                    findings.add_referenced(name);
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The `remote` of a link from each queue whose name starts with `prefix`.
+    pub(super) fn remotes(&self, prefix: &str, url: &str) -> BTreeMap<String, Value> {
+        let names = self.queues.keys().filter(|name| name.starts_with(prefix));
+        names
+            .map(|name| (name.clone(), json!({ "urls": [url], "queue": name })))
+            .collect()
+    }
+
+    pub(super) async fn create(&self, target: &Api, findings: &mut Findings) -> Result<()> {
+        for (kind, all) in [("Queue", &self.queues), ("Topic", &self.topics)] {
+            let (key, action) = (format!("{kind}Name"), format!("CreateCmq{kind}"));
+            // All queues must exist before dead-letter policies refer to them.
+            let mut created = Vec::new();
+            for (name, described) in all {
+                let resource = format!("{} {name}", kind.to_lowercase());
+                let input = pick(described, &[&key, "FilterType"]);
+                let result = target.call(&action, &input).await;
+                if findings.created(&resource, result)?.is_some() {
+                    created.push((resource, described));
+                }
+            }
+            let action = format!("ModifyCmq{kind}Attribute");
+            for (resource, described) in created {
+                for (setting, mut input) in self.changes(described) {
+                    input[&key] = described[&key].clone();
+                    let result = target.call(&action, &input).await;
+                    findings.created(&format!("{resource}, {setting}"), result)?;
+                }
+                for quota in QUOTAS.iter().filter(|it| is_set(&described[it])) {
+                    findings.omit(quota, "this limit of CMQ is not enforced");
+                }
+                if is_set(&described["Transaction"]) {
+                    let why = "TCP SDKs are not supported; send transactions with the native API";
+                    findings.omit(&format!("{resource}, Transaction"), why);
+                }
+            }
+        }
+        self.subscribe(target, findings).await
+    }
+
+    /// One request per setting, so that a rejected one does not take the others with it.
+    fn changes(&self, described: &Value) -> Vec<(String, Value)> {
+        let mut changes = Vec::new();
+        for name in SETTINGS.into_iter().filter(|it| is_set(&described[it])) {
+            changes.push((name.to_owned(), pick(described, &[name])));
+        }
+        if let Some(queue) = dead_letter_queue(described, &self.queues) {
+            let policy = &described["DeadLetterPolicy"];
+            let limit = if policy["Policy"] == 1 {
+                "MaxTimeToLive"
+            } else {
+                "MaxReceiveCount"
+            };
+            let mut input = pick(policy, &["Policy", limit]);
+            input["DeadLetterQueueName"] = json!(queue);
+            changes.push(("DeadLetterPolicy".to_owned(), input));
+        }
+        if is_set(&described["Transaction"]) {
+            let policy = &described["TransactionPolicy"];
+            let mut input = pick(policy, &["FirstQueryInterval", "MaxQueryCount"]);
+            input["Transaction"] = json!(1);
+            changes.push(("TransactionPolicy".to_owned(), input));
+        }
+        for tag in items(&described["Tags"]) {
+            let name = format!("tag {}", text(&tag["TagKey"]));
+            changes.push((name, json!({ "Tags": [tag] })));
+        }
+        changes
+    }
+
+    async fn subscribe(&self, target: &Api, findings: &mut Findings) -> Result<()> {
+        for (topic, subscriptions) in &self.subscriptions {
+            for (name, described) in subscriptions {
+                let mut input = pick(described, &SUBSCRIPTION);
+                input["TopicName"] = json!(topic);
+                input["Protocol"] = json!(text(&described["Protocol"]).to_lowercase());
+                let result = target.call("CreateCmqSubscribe", &input).await;
+                let created = findings.created(&format!("subscription {topic}/{name}"), result)?;
+                if created.is_some() && input["Protocol"] != "queue" {
+                    findings.advise("allow private HTTP endpoints with `serve --push-allow`");
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The name of a queue's dead-letter queue. TDMQ does not document whether it returns a name or an
+/// id.
+fn dead_letter_queue<'a>(queue: &'a Value, all: &'a Described) -> Option<&'a str> {
+    let given = queue["DeadLetterPolicy"]["DeadLetterQueue"].as_str();
+    let given = given.filter(|it| !it.is_empty())?;
+    let by_id = || all.iter().find(|(_, it)| it["QueueId"] == given);
+    let found = all.get_key_value(given).or_else(by_id);
+    Some(found.map_or(given, |(name, _)| name))
+}
+
+/// An object with those of the named fields that are set.
+fn pick(described: &Value, names: &[&str]) -> Value {
+    let set = fields(described).filter(|(name, value)| names.contains(name) && is_set(value));
+    set.map(|(name, value)| (name, value.clone())).collect()
+}
+
+/// Wherever zero, false or an empty text is valid, it is also the default.
+fn is_set(value: &Value) -> bool {
+    !(value.is_null() || *value == 0 || *value == false || *value == "")
+}

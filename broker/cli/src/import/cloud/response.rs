@@ -1,0 +1,116 @@
+//! Decodes the vendors' responses and errors.
+
+use hyper::StatusCode;
+use roxmltree::{Document, Node};
+use serde_json::{Value, json};
+
+use crate::output::one_line;
+
+/// Deeper XML elements are ignored. SNS's responses have five levels.
+const DEPTH_MAX: usize = 8;
+
+/// The most characters of an error's code or message that are shown.
+const SHOWN_MAX: usize = 500;
+
+/// An error response.
+#[derive(Debug, thiserror::Error)]
+#[error("{code}: {message}")]
+pub(super) struct Fault {
+    status: StatusCode,
+    code: String,
+    pub(super) message: String,
+}
+
+impl Fault {
+    /// The error in a response, if it has one. TDMQ sends errors with the status 200.
+    pub(super) fn of(status: StatusCode, document: &Value) -> Option<Self> {
+        let nested = ["/Response/Error", "/ErrorResponse/Error"];
+        let nested = nested.iter().find_map(|it| document.pointer(it));
+        let error = nested.filter(|it| it.is_object());
+        let error = error.or((!status.is_success()).then_some(document))?;
+        let field = |names: [&str; 2]| names.iter().find_map(|it| error[it].as_str());
+        let code = field(["Code", "__type"]).and_then(|it| it.rsplit('#').next());
+        let message = field(["Message", "message"]).or(status.canonical_reason());
+        Some(Self {
+            status,
+            code: code.map_or_else(|| format!("HTTP {}", status.as_u16()), str::to_owned),
+            message: message.unwrap_or_default().to_owned(),
+        })
+    }
+
+    /// The error as a short line without control characters, and without `secret`.
+    pub(super) fn printable(mut self, secret: Option<&str>) -> Self {
+        if let Some(secret) = secret {
+            self.message = self.message.replace(secret, "****");
+        }
+        for part in [&mut self.code, &mut self.message] {
+            *part = one_line(&part.chars().take(SHOWN_MAX).collect::<String>());
+        }
+        self
+    }
+
+    /// Whether the request was throttled, or met a server error.
+    pub(super) fn is_transient(&self) -> bool {
+        matches!(self.status.as_u16(), 408 | 429 | 500 | 502..=504)
+            || self.has(&["Throttl", "RequestLimitExceeded", "TryLater"])
+            || self.has(&["InternalError", "ServiceUnavailable"])
+    }
+
+    pub(super) fn is_missing(&self) -> bool {
+        self.code == "NotFound"
+            || self.has(&["QueueDoesNotExist", "NonExistentQueue", "ResourceNotFound"])
+    }
+
+    /// Whether valid credentials lack a permission.
+    pub(super) fn is_denied(&self) -> bool {
+        self.has(&[
+            "AccessDenied",
+            "AuthorizationError",
+            "UnauthorizedOperation",
+        ])
+    }
+
+    fn has(&self, parts: &[&str]) -> bool {
+        parts.iter().any(|part| self.code.contains(part))
+    }
+}
+
+/// A JSON or XML body as JSON; null if it is neither.
+pub(super) fn parse(body: &[u8]) -> Value {
+    let xml = || {
+        let document = Document::parse(str::from_utf8(body).ok()?.trim_start()).ok()?;
+        Some(from_xml(document.root(), DEPTH_MAX))
+    };
+    let json = serde_json::from_slice(body).ok();
+    json.or_else(xml).unwrap_or_default()
+}
+
+/// In AWS's query protocol, `member` elements form a list and `entry` elements a map.
+fn from_xml(node: Node<'_, '_>, depth: usize) -> Value {
+    let Some(first) = node.first_element_child().filter(|_| depth > 0) else {
+        return json!(node.text().unwrap_or_default());
+    };
+    let children = node.children().filter(Node::is_element);
+    let children = children.map(|it| (it.tag_name().name(), from_xml(it, depth - 1)));
+    match first.tag_name().name() {
+        "member" => children.map(|(_, item)| item).collect(),
+        "entry" => children
+            .map(|(_, it)| (text(&it["key"]).to_owned(), it["value"].clone()))
+            .collect(),
+        _ => children.collect(),
+    }
+}
+
+/// A string. The vendors omit empty strings, lists and maps, or send null.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub(super) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(super) fn fields(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let fields = value.as_object().into_iter().flatten();
+    fields.map(|(name, value)| (name.as_str(), value))
+}

@@ -1,0 +1,264 @@
+//! Reads SNS topics and their subscriptions, and creates them again.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::api::Api;
+use super::aws::{self, Arn};
+use super::findings::Findings;
+use super::response::{items, text};
+use crate::config::Things;
+use crate::output;
+
+/// Prefixes of the topic attributes that are read-only, or set at creation.
+const TOPIC_SKIPPED: [&str; 6] = [
+    "BeginningArchiveTime",
+    "EffectiveDeliveryPolicy",
+    "FifoTopic",
+    "Owner",
+    "Subscriptions",
+    "TopicArn",
+];
+
+/// The same for subscriptions.
+const SUBSCRIPTION_SKIPPED: [&str; 11] = [
+    "ConfirmationWasAuthenticated",
+    "EffectiveDeliveryPolicy",
+    "Endpoint",
+    "FilterPolicy",
+    "Owner",
+    "PendingConfirmation",
+    "Protocol",
+    "ReplayStatus",
+    "SubscriptionArn",
+    "SubscriptionPrincipal",
+    "TopicArn",
+];
+
+struct Topic {
+    arn: Value,
+    attributes: Value,
+    tags: Value,
+    subscriptions: Vec<Subscription>,
+}
+
+/// A confirmed subscription of a queue in the topic's account and region.
+struct Subscription {
+    /// Its name in findings.
+    resource: String,
+    arn: Value,
+    endpoint: Value,
+    attributes: Value,
+}
+
+/// The source's subscription ids, by those of the scratch broker.
+pub(super) type Ids = BTreeMap<String, String>;
+
+/// Topics by name.
+#[derive(Default)]
+pub(super) struct Topics(BTreeMap<String, Topic>);
+
+impl Topics {
+    pub(super) async fn read(
+        &mut self,
+        source: &Api,
+        prefix: &str,
+        findings: &mut Findings,
+    ) -> Result<()> {
+        let listed = source.list_by_token("ListTopics", json!({}), "Topics");
+        let mut listed = listed.await?;
+        listed.retain(|it| Arn::of(&it["TopicArn"]).name.starts_with(prefix));
+        let progress = output::progress(listed.len() as u64, "topics", "reading topics");
+        for item in progress.wrap_iter(listed.iter()) {
+            let name = Arn::of(&item["TopicArn"]).name;
+            let topic = Topic::read(source, &item["TopicArn"], findings).await;
+            if let Some(topic) = findings.read(&format!("topic {name}"), topic)? {
+                self.0.insert(name.to_owned(), topic);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn account(&self) -> Option<&str> {
+        Some(Arn::of(&self.0.values().next()?.arn).account)
+    }
+
+    /// The queues that subscriptions refer to.
+    pub(super) fn queue_names(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for subscription in self.0.values().flat_map(|it| &it.subscriptions) {
+            names.push(Arn::of(&subscription.endpoint).name.to_owned());
+            names.extend(aws::dead_letter_queue(&subscription.attributes));
+        }
+        names
+    }
+
+    pub(super) async fn create(&self, target: &Api, findings: &mut Findings) -> Result<Ids> {
+        let mut ids = Ids::new();
+        for (name, topic) in &self.0 {
+            let mut input = json!({ "Name": name });
+            add_attributes(&mut input, &topic.attributes, "FifoTopic");
+            let resource = format!("topic {name}");
+            let result = target.call("CreateTopic", &input).await;
+            if findings.created(&resource, result)?.is_none() {
+                continue;
+            }
+            topic.configure(target, &resource, findings).await?;
+            for subscription in &topic.subscriptions {
+                let created = subscription.create(target, &topic.arn, findings).await?;
+                let id = Arn::of(&subscription.arn).id;
+                if let (Some(created), Ok(id)) = (created, Uuid::try_parse(id)) {
+                    ids.insert(created, id.to_string());
+                }
+            }
+        }
+        Ok(ids)
+    }
+}
+
+impl Topic {
+    async fn read(source: &Api, arn: &Value, findings: &mut Findings) -> Result<Self> {
+        let (topic, input) = (Arn::of(arn), json!({ "TopicArn": arn }));
+        let attributes = read_attributes(source, "GetTopicAttributes", &input).await?;
+        let listed = source.list_by_token("ListSubscriptionsByTopic", input, "Subscriptions");
+        let mut subscriptions = Vec::new();
+        for item in listed.await? {
+            let (arn, endpoint) = (item["SubscriptionArn"].clone(), item["Endpoint"].clone());
+            let resource = format!("subscription of {} to {}", shown(&endpoint), topic.name);
+            if let Some(why) = obstacle(&topic, &item) {
+                findings.omit(&resource, why);
+                continue;
+            }
+            let input = json!({ "SubscriptionArn": arn });
+            let found = read_attributes(source, "GetSubscriptionAttributes", &input).await;
+            if let Some(attributes) = findings.read(&resource, found)? {
+                subscriptions.push(Subscription {
+                    resource,
+                    arn,
+                    endpoint,
+                    attributes,
+                });
+            }
+        }
+        let input = json!({ "ResourceArn": arn });
+        let tags = source.call("ListTagsForResource", &input).await;
+        let tags = findings.read(&format!("topic {}, tags", topic.name), tags)?;
+        Ok(Self {
+            arn: arn.clone(),
+            attributes,
+            tags: tags.unwrap_or_default()["Tags"].clone(),
+            subscriptions,
+        })
+    }
+
+    async fn configure(&self, target: &Api, resource: &str, findings: &mut Findings) -> Result<()> {
+        aws::note_ineffective(resource, &self.attributes, findings);
+        let mut input = json!({ "TopicArn": self.arn });
+        let defaults = read_attributes(target, "GetTopicAttributes", &input).await?;
+        let parsed = |it: &Value| serde_json::from_str(text(it)).unwrap_or_else(|_| it.clone());
+        for (name, value) in aws::settings(&self.attributes, &TOPIC_SKIPPED) {
+            // Keeps the default policy, which every topic shows, out of the file.
+            if parsed(value) == parsed(&defaults[name]) {
+                continue;
+            }
+            input["AttributeName"] = json!(name);
+            input["AttributeValue"] = value.clone();
+            let result = target.call("SetTopicAttributes", &input).await;
+            findings.created(&format!("{resource}, {name}"), result)?;
+        }
+        for tag in items(&self.tags) {
+            let input = json!({
+                "ResourceArn": self.arn,
+                "Tags.member.1.Key": tag["Key"],
+                "Tags.member.1.Value": tag["Value"],
+            });
+            let result = target.call("TagResource", &input).await;
+            findings.created(&aws::tag_name(resource, text(&tag["Key"])), result)?;
+        }
+        Ok(())
+    }
+}
+
+impl Subscription {
+    /// Returns the id of the new subscription.
+    async fn create(
+        &self,
+        target: &Api,
+        topic: &Value,
+        findings: &mut Findings,
+    ) -> Result<Option<String>> {
+        let mut input = json!({ "TopicArn": topic, "Protocol": "sqs", "Endpoint": self.endpoint });
+        // A rejected filter must reject the subscription, which would otherwise get every message.
+        add_attributes(&mut input, &self.attributes, "FilterPolicy");
+        let result = target.call("Subscribe", &input).await;
+        let Some(output) = findings.created(&self.resource, result)? else {
+            return Ok(None);
+        };
+        let arn = &output["SubscriptionArn"];
+        for (name, value) in aws::settings(&self.attributes, &SUBSCRIPTION_SKIPPED) {
+            let input =
+                json!({ "SubscriptionArn": arn, "AttributeName": name, "AttributeValue": value });
+            let result = target.call("SetSubscriptionAttributes", &input).await;
+            findings.created(&format!("{}, {name}", self.resource), result)?;
+        }
+        Ok(Some(Arn::of(arn).id.to_owned()))
+    }
+}
+
+async fn read_attributes(api: &Api, action: &str, input: &Value) -> Result<Value> {
+    let attributes = api.call(action, input).await?["Attributes"].clone();
+    ensure!(attributes.is_object(), "{action} returned no attributes");
+    Ok(attributes)
+}
+
+/// Adds the attributes whose names start with `prefix` to a request.
+fn add_attributes(input: &mut Value, attributes: &Value, prefix: &str) {
+    let chosen = aws::settings(attributes, &[]).filter(|(name, _)| name.starts_with(prefix));
+    for (number, (name, value)) in (1..).zip(chosen) {
+        input[format!("Attributes.entry.{number}.key")] = json!(name);
+        input[format!("Attributes.entry.{number}.value")] = value.clone();
+    }
+}
+
+/// Why a listed subscription cannot be in the file.
+fn obstacle(topic: &Arn<'_>, item: &Value) -> Option<String> {
+    let queue = Arn::of(&item["Endpoint"]);
+    let why = match text(&item["Protocol"]) {
+        "http" | "https" => "the endpoint must confirm a new subscription: subscribe it again",
+        "sqs" if Arn::of(&item["SubscriptionArn"]).id.is_empty() => "it is not confirmed",
+        "sqs" if queue.account != topic.account => "the queue is in another account",
+        // The broker ignores regions, so it would deliver to a local queue of the same name.
+        "sqs" if queue.region != topic.region => "the queue is in another region",
+        "sqs" => return None,
+        other => return Some(format!("the protocol {other} is not supported")),
+    };
+    Some(why.to_owned())
+}
+
+/// An endpoint without its query, which may hold a token. SNS itself masks passwords.
+fn shown(endpoint: &Value) -> &str {
+    text(endpoint).split('?').next().unwrap_or_default()
+}
+
+/// Replaces what the scratch broker put into subscriptions: its URL, its unsubscribe tokens and its
+/// ids. With the source's ids, ARNs stay valid and every import gives the same names.
+pub(super) fn relocate(file: &mut Things, ids: &Ids, scratch_url: &str, broker_url: &str) {
+    let subscriptions = file.entry("subscriptions".to_owned()).or_default();
+    for (key, mut config) in std::mem::take(subscriptions) {
+        let old = key.rsplit('/').next().unwrap_or_default();
+        let new = ids.get(old).map_or(old, String::as_str);
+        for field in ["signing_cert_url", "unsubscribe_url"] {
+            let pointer = format!("/notification/{field}");
+            if let Some(Value::String(url)) = config.pointer_mut(&pointer) {
+                *url = (url.split("&Token=").next().unwrap_or_default())
+                    .replacen(scratch_url, broker_url, 1)
+                    .replace(old, new)
+                    .replace(&old.replace('-', ""), &new.replace('-', ""));
+            }
+        }
+        subscriptions.insert(key.replace(old, new), config);
+    }
+}
