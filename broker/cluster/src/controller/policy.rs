@@ -263,12 +263,24 @@ impl<'a> Policy<'a> {
 
     fn drain(&self, id: GroupId, group: &GroupState) -> Option<PlacementStep> {
         let from = group.nodes.iter().find(|it| self.state.is_draining(**it))?;
-        self.replace(
-            (id, group),
-            *from,
-            Need::Required,
-            format!("node {from} is draining"),
-        )
+        let reason = format!("node {from} is draining");
+        self.replace((id, group), *from, Need::Required, reason.clone())
+            .or_else(|| {
+                // Group 0 wants five voters because of a dead node, but three are enough.
+                let mut others = self
+                    .state
+                    .nodes
+                    .values()
+                    .filter(|it| !it.draining && !group.nodes.contains(&it.node));
+                let staying = group
+                    .nodes
+                    .iter()
+                    .filter(|it| self.state.responds(**it) && !self.state.is_draining(**it));
+                (id == GroupId::CATALOG
+                    && others.all(|it| it.health == NodeHealth::Dead)
+                    && staying.count() >= 3)
+                    .then(|| step(StepAction::RemoveReplica, id, (&[*from], &[]), reason))
+            })
     }
 
     fn separate(&self, id: GroupId, group: &GroupState) -> Option<PlacementStep> {

@@ -293,6 +293,17 @@ fn an_empty_dead_node_can_be_removed_while_half_of_the_nodes_are_dead() {
 }
 
 #[test]
+fn a_dead_node_does_not_block_the_drain_of_a_fifth_voter() {
+    let mut state = cluster(6, 2, 3);
+    node(&mut state, 3).health = NodeHealth::Dead;
+    converge(&mut state);
+    node(&mut state, 5).draining = true;
+    converge(&mut state);
+    assert!(!state.nodes.contains_key(&5));
+    assert_eq!(state.groups[&GroupId::CATALOG].nodes, [1, 2, 4, 6].into());
+}
+
+#[test]
 fn a_low_disk_takes_a_lost_replica_if_no_other_can() {
     let mut state = cluster(4, 1, 0);
     node(&mut state, 3).health = NodeHealth::Dead;
