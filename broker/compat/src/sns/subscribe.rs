@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
-use millrace_model::subscription::DestinationRef;
+use millrace_model::subscription::{DestinationRef, Destinations};
 use millrace_model::{Name, QueueKind, SubscriptionConfig};
 use millrace_service::Precondition;
 use serde::Deserialize;
@@ -100,9 +100,24 @@ async fn subscribe_queue(
     if !is_own {
         return subscribe_abroad(call, topic, request, (account, &queue)).await;
     }
-    let name = catalog::subscription_name(topic, QUEUES, queue.as_str())?;
+    let name = queue_subscription_name(call, topic, &queue).await?;
     let config = queue_config(call, (topic, &name), request, queue)?;
     put(call, (topic, &name), config, request).await
+}
+
+/// The name of the queue's SNS subscription. One that was imported or applied from a file has
+/// another name than this broker would derive.
+async fn queue_subscription_name(call: &Call, topic: &Topic, queue: &Name) -> Result<Name, Fault> {
+    let all = catalog::subscriptions(call, topic.name.as_str()).await?;
+    let present = all.iter().find(|subscription| {
+        let config = &subscription.settings.config;
+        config.notification.as_ref().is_some_and(|it| it.loose)
+            && matches!(&config.to, Destinations::Queue(to) if to == queue)
+    });
+    match present {
+        Some(present) => Ok(present.name.clone()),
+        None => catalog::subscription_name(topic, QUEUES, queue.as_str()),
+    }
 }
 
 /// Checks that the caller may subscribe the queue to the topic, and returns the queue if it exists.
