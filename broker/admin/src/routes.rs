@@ -12,7 +12,8 @@ use millrace_model::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::alarm::AlarmConfig;
 use millrace_model::backtest::Backtest;
 use millrace_model::catalog::{
-    Account, Alarm, Collaborator, Notifier, Policy, Queue, Schedule, Silence, Team, Topic, User,
+    Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, Schedule, Silence, Team, Topic,
+    User,
 };
 use millrace_model::deployment::{Candidate, Deploy, Permissions};
 use millrace_model::trial::Trial;
@@ -231,6 +232,7 @@ pub(crate) fn all() -> &'static [Route] {
             routes::<Topic>(),
             routes::<Queue>(),
             routes::<Schedule>(),
+            routes::<Link>(),
             millrace_gateway::messaging_routes(),
             table(),
             subscribing(),

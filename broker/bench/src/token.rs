@@ -96,6 +96,6 @@ pub(crate) fn lines(
         headers: &headers,
         body,
     };
-    let authorization = sigv4::authorization(id, secret, request);
+    let authorization = sigv4::authorization(id, secret, ("us-east-1", "sqs"), request);
     format!("x-amz-date: {date}\r\nauthorization: {authorization}\r\n").into()
 }

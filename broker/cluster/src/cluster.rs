@@ -2,6 +2,7 @@
 
 mod log;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use futures::future::join_all;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
 use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::link::Activity;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
 use millrace_model::push_status::PushHistory;
@@ -424,6 +426,10 @@ impl NodeReports for Cluster {
 
     fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
         Box::pin(node_reports::backtests(&self.node, wanted))
+    }
+
+    fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, Activity>>> {
+        Box::pin(node_reports::links(&self.node))
     }
 
     fn push_attempts(&self, queue: QueueId) -> BoxFuture<'_, ByNode<PushHistory>> {

@@ -91,6 +91,8 @@ pub(crate) enum Request {
     },
     /// The recent attempts of a push queue. Since format 2.
     PushAttempts(QueueId),
+    /// The links that the node runs.
+    Links,
 }
 
 /// The answer. Variants are only ever added at the end.
@@ -133,6 +135,8 @@ pub(crate) enum Reply {
     /// The outcome of the settlement, and the leases as in [`Reply::Received`].
     SettledAndReceived(Outcome, Vec<Lease>, Vec<u32>),
     PushAttempts(PushHistory),
+    /// Their activities, as JSON.
+    Links(Vec<u8>),
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

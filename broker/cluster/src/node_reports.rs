@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_machine::Outbox;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
+use millrace_model::link::Activity;
 use millrace_model::metric::{GroupFigures, NodeFigures, ReceiverFigures};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::push_status::PushHistory;
@@ -97,6 +98,21 @@ pub(crate) async fn push_attempts(
         _ => None,
     };
     all(node, own, Request::PushAttempts(queue), read).await
+}
+
+/// The links of this node, for another one.
+pub(crate) fn own_links(node: &Node) -> Reply {
+    Reply::Links(serde_json::to_vec(&*node.options().push_status.links.lock()).unwrap_or_default())
+}
+
+/// The links of all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn links(node: &Node) -> BTreeMap<u64, Option<BTreeMap<u64, Activity>>> {
+    let own = node.options().push_status.links.lock().clone();
+    let read = |reply| match reply {
+        Reply::Links(json) => serde_json::from_slice(&json).ok(),
+        _ => None,
+    };
+    all(node, own, Request::Links, read).await
 }
 
 /// What this node tells of itself.

@@ -165,6 +165,21 @@ impl Waiters {
         self.wake_watchers();
     }
 
+    /// How many messages the waiting consumers ask for, unless there are some.
+    pub(crate) fn demand(&self) -> u32 {
+        /// A watcher stands for all of a node's consumers of a partitioned queue.
+        const PER_WATCHER: u32 = 10;
+        if self.free() > 0 {
+            return 0;
+        }
+        self.sleepers.demand()
+            + PER_WATCHER
+                * self
+                    .watchers
+                    .get()
+                    .map_or(0, |it| it.receiver_count() as u32)
+    }
+
     fn waiting(&self) -> u64 {
         self.sleepers.count()
             + self

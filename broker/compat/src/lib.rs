@@ -16,10 +16,12 @@ mod caller;
 mod cmq;
 mod event_grid;
 mod precondition;
+mod pulled;
 mod recognise;
 mod settings;
 mod sns;
 mod sqs;
 
 pub use adapter::CompatAdapter;
+pub use pulled::{MessageAttributes, PulledMessage};
 pub use settings::Settings;

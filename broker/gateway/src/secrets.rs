@@ -1,5 +1,7 @@
-//! Checks and encrypts the credentials of a push before they are stored.
+//! Checks and encrypts the credentials of a push or link before they are stored.
 
+use millrace_model::link::Remote;
+use millrace_model::push::Headers;
 use millrace_model::push::Secret;
 use millrace_model::{Push, limit};
 use millrace_service::{Service, ServiceError};
@@ -18,23 +20,35 @@ pub fn seal_push_headers(service: &Service, push: &mut Push) {
 /// `invalid_value` for a secret that claims to be encrypted already, and for an unusable `ca`.
 pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceError> {
     seal_secrets(service, push.secrets.iter_mut().flatten(), "/push/secrets")?;
-    if let Some(headers) = &push.headers
-        && headers.has_stored_value()
-    {
-        let detail = "each value must be a string, or null to keep the stored value";
-        return Err(ServiceError::problem(
-            "/push/headers",
-            "invalid_value",
-            detail,
-        ));
-    }
+    check_plain(push.headers.as_ref(), "/push/headers")?;
     seal_push_headers(service, push);
+    check_ca(push.ca.as_deref(), "/push/ca")
+}
+
+/// Prepares the other end of a link as [`prepare_push`] does.
+///
+/// # Errors
+/// As [`prepare_push`].
+pub fn prepare_remote(service: &Service, remote: &mut Remote) -> Result<(), ServiceError> {
+    check_plain(remote.credentials.as_ref(), "/remote/credentials")?;
+    let key = service.auth().sealing_keys().first().copied();
+    remote.seal(|value| key.map(|key| seal(&key, value)));
+    check_ca(remote.ca.as_deref(), "/remote/ca")
+}
+
+fn check_plain(values: Option<&Headers>, pointer: &str) -> Result<(), ServiceError> {
+    if !values.is_some_and(Headers::has_stored_value) {
+        return Ok(());
+    }
+    let detail = "each value must be a string, or null to keep the stored value";
+    Err(ServiceError::problem(pointer, "invalid_value", detail))
+}
+
+fn check_ca(ca: Option<&str>, pointer: &str) -> Result<(), ServiceError> {
     // The service refuses a longer one.
-    if let Some(ca) = &push.ca
-        && ca.len() <= limit::PUSH_CA_BYTES_MAX
-    {
+    if let Some(ca) = ca.filter(|it| it.len() <= limit::PUSH_CA_BYTES_MAX) {
         ClientTls::from_pem(ca)
-            .map_err(|why| ServiceError::problem("/push/ca", "invalid_value", why))?;
+            .map_err(|why| ServiceError::problem(pointer, "invalid_value", why))?;
     }
     Ok(())
 }

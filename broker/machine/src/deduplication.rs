@@ -11,6 +11,9 @@ use crate::keys;
 use crate::scan::{after, damaged, each_tagged};
 use crate::state::State;
 
+/// The start of the year 10000.
+pub(crate) const NEVER: Timestamp = Timestamp(253_402_300_800_000);
+
 /// A remembered request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Remembered {
@@ -39,6 +42,8 @@ pub(crate) struct Deduplications {
 /// Records of the machine that are stored among the keys of a queue, to expire and move with them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Marker {
+    /// The mark of a link's stream, or the progress in a link's buffer.
+    Link = 0,
     /// Which entries of a block of sequences a purge has dropped.
     Purged = 1,
     /// The lease whose end made an entry a dead letter.
@@ -251,6 +256,39 @@ impl Deduplications {
         tables.put(&key, row::encode(&remembered));
         tables.insert(&expiry(kept.expires, &key), Vec::new());
         self.find_next(tables, state)
+    }
+
+    /// Writes a record that never expires. Its expiry grows with the revision, so that a move
+    /// replaces the row of an earlier stay, and other writes leave the index of expiries alone.
+    pub(crate) fn overwrite(
+        &mut self,
+        tables: &mut dyn Tables,
+        state: &State,
+        (scope, key): (KeyScope, [u8; 16]),
+        outcome: Vec<EventResult>,
+    ) -> Result<(), Fault> {
+        let (place, request, expires) = (
+            remembered_at(scope, &key),
+            0,
+            NEVER.plus_ms(state.revision.0),
+        );
+        match read(tables, &place)?.filter(|it| it.expires >= expires) {
+            Some(before) => {
+                tables.put(&place, row::encode(&Remembered { outcome, ..before }));
+                Ok(())
+            }
+            None => self.keep(
+                tables,
+                state,
+                scope,
+                &Kept {
+                    key,
+                    request,
+                    expires,
+                    outcome,
+                },
+            ),
+        }
     }
 
     /// Forgets requests whose windows have ended, at most `budget` of them.

@@ -55,10 +55,11 @@
 //! X subscription             how far a subscription is that runs over the events of its topic
 //! Y space key                a value that a plugin remembers
 //! Z space expires key        a value that expires then
+//! ] name                     a link (JSON)
 //! ^ topic                    a topic that moves, or has left (JSON)
 //! _ subscription             the last redo of a subscription
 //! ```
-//! All begin with an ASCII letter, `^` or `_`: other first bytes are free for the store.
+//! All begin with an ASCII letter, `]`, `^` or `_`: other first bytes are free for the store.
 
 use millrace_model::id::KeyId;
 use millrace_model::tables::{SEQUENCE_KEY_BYTES, SEQUENCES};
@@ -106,6 +107,7 @@ pub(crate) const PLUGIN: u8 = b'P';
 pub(crate) const COMPONENT: u8 = b'B';
 pub(crate) const NEWS: u8 = b'N';
 pub(crate) const SCHEDULE: u8 = b'C';
+pub(crate) const LINK: u8 = b']';
 pub(crate) const REDRIVES: u8 = b'D';
 pub(crate) const CURSOR: u8 = b'X';
 pub(crate) const TOPIC_MOVE: u8 = b'^';

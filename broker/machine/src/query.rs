@@ -108,17 +108,25 @@ impl Machine<dyn Tables> {
             Query::Redos(of) => Ok(Answer::Redos(self.last_redos(*of))),
             Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
             Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
-            Query::Audit => {
-                let (digest, rows) = self.digest()?;
-                Ok(Answer::Audit(Audit {
-                    digest,
-                    applied: 0,
-                    revision: self.state.revision,
-                    rows,
-                    violations: self.audit()?,
-                }))
-            }
+            Query::LinkRecord(scope, stream) => self.query_link_record(*scope, *stream),
+            Query::LinkBuffer {
+                queue,
+                after,
+                limit,
+            } => self.query_link_buffer(*queue, *after, *limit),
+            Query::Audit => self.audited(),
         }
+    }
+
+    fn audited(&self) -> Result<Answer, Fault> {
+        let (digest, rows) = self.digest()?;
+        Ok(Answer::Audit(Audit {
+            digest,
+            applied: 0,
+            revision: self.state.revision,
+            rows,
+            violations: self.audit()?,
+        }))
     }
 
     /// Reads the state of a subscription's plugin, or with `of_next` the state that a migration is

@@ -113,6 +113,8 @@ words! {
         Plugin = "plugin",
         /// A schedule.
         Schedule = "schedule",
+        /// A link.
+        Link = "link",
         /// An alarm.
         Alarm = "alarm",
         /// A notifier, which is told of alarms.
@@ -190,6 +192,7 @@ impl Kind {
             ],
             Self::Plugin => &[A::List, A::Get, A::Put, A::Delete, A::Use, A::Check],
             Self::Schedule
+            | Self::Link
             | Self::Alarm
             | Self::Silence
             | Self::Team
@@ -231,6 +234,8 @@ pub enum Resource<'a> {
     Plugin(&'a str),
     /// A schedule; for a list the prefix of its names.
     Schedule(&'a str),
+    /// A link; for a list the prefix of its names.
+    Link(&'a str),
     /// An alarm; for a list the prefix of its names.
     Alarm(&'a str),
     /// A notifier; for a list the prefix of its names.
@@ -293,6 +298,7 @@ impl<'a> Deed<'a> {
             Resource::Queue(name) => (Kind::Queue, name),
             Resource::Plugin(name) => (Kind::Plugin, name),
             Resource::Schedule(name) => (Kind::Schedule, name),
+            Resource::Link(name) => (Kind::Link, name),
             Resource::Alarm(name) => (Kind::Alarm, name),
             Resource::Notifier(name) => (Kind::Notifier, name),
             Resource::Silence(name) => (Kind::Silence, name),

@@ -35,6 +35,8 @@ pub enum Thing {
     Queues,
     /// All topics together, as with queues.
     Topics,
+    /// A link, with [`crate::metric::LinkFigures`]: [`crate::catalog::Link::id`].
+    Link(u64),
 }
 
 impl Thing {
@@ -56,6 +58,7 @@ impl Thing {
             Self::Plugin(_) => Object::Plugin,
             Self::Group(_) => Object::Group,
             Self::Node(_) => Object::Node,
+            Self::Link(_) => Object::Link,
         }
     }
 

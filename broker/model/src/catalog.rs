@@ -1,6 +1,7 @@
 //! The catalog: topics, subscriptions, queues and plugins, as group 0 keeps them and all other
 //! rooms read them.
 
+mod links;
 mod movable;
 mod placement;
 mod queue;
@@ -29,6 +30,7 @@ use crate::deployment::{Deployment, OldState};
 use crate::document::JsonDocument;
 use crate::encoding::json_text;
 use crate::id::{GroupId, KeyId, QueueId, Revision, SubscriptionId, TopicId};
+use crate::link::LinkConfig;
 use crate::name::Name;
 use crate::plugin::PluginVersion;
 use crate::schedule::ScheduleConfig;
@@ -179,6 +181,9 @@ pub type Silence = Named<SilenceConfig>;
 /// A schedule of the catalog.
 pub type Schedule = Named<ScheduleConfig>;
 
+/// A link of the catalog.
+pub type Link = Named<LinkConfig>;
+
 /// A user of the catalog.
 pub type User = Named<UserConfig>;
 
@@ -205,7 +210,8 @@ json_text::texts!(
     Alarm,
     Notifier,
     Silence,
-    Schedule
+    Schedule,
+    Link
 );
 json_text::texts!(User, Team, Policy, Account, Collaborator, ResourcePolicy);
 
@@ -273,6 +279,8 @@ pub struct Catalog {
     pub queue_names: SharedMap<QueueId, Name>,
     /// Plugin versions by name and version.
     pub plugins: SharedMap<(Name, String), Arc<PluginVersion>>,
+    /// Links by name.
+    pub links: SharedMap<Name, Arc<Link>>,
     /// Schedules by name.
     pub schedules: SharedMap<Name, Arc<Schedule>>,
     /// Alarms by name, those among them that every account has ([`alarm::shipped`]).

@@ -14,6 +14,7 @@ mod deed;
 mod expect;
 mod import;
 mod keyed;
+mod link;
 mod moving;
 mod paired;
 mod parked;
@@ -37,6 +38,7 @@ pub use cursor::{Advance, Migrate, Replay, SetState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::Keyed;
+pub use link::{Confirm, Transfer, Transferred};
 pub use moving::{Kept, Leaving, Moved, MovedAcked, Part, QueueHistory, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
@@ -121,6 +123,10 @@ pub enum Command {
     TakeTopic(TakeTopic),
     /// Moves chosen dead letters back.
     RedriveSelected(RedriveSelected),
+    /// Accepts events from a link.
+    Transfer(Box<Transfer>),
+    /// Deletes what the target of a link has confirmed.
+    Confirm(Confirm),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -31,6 +31,7 @@ pub mod labels;
 pub mod layout;
 pub mod letter;
 pub mod limit;
+pub mod link;
 pub mod memory;
 pub mod metric;
 pub mod name;

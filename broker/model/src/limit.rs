@@ -2,10 +2,12 @@
 //!
 //! The relations between limits are asserted where they are declared.
 
+mod link;
 mod push;
 mod queue;
 mod work;
 
+pub use link::*;
 pub use millrace_event::limit::*;
 pub use push::*;
 pub use queue::*;

@@ -5,6 +5,7 @@
 //! `GET /v1/live`, `/metrics/objects` and the documentation follow from it.
 
 mod group;
+mod link;
 mod node;
 mod plugin;
 mod queue;
@@ -18,6 +19,7 @@ use utoipa::ToSchema;
 use crate::with_figures;
 
 pub use group::GroupFigures;
+pub use link::LinkFigures;
 pub use node::NodeFigures;
 pub use plugin::PluginFigures;
 pub use queue::{QueueFigures, QueueState};
@@ -40,17 +42,20 @@ pub enum Object {
     Group,
     /// A node, called by its number.
     Node,
+    /// A link.
+    Link,
 }
 
 impl Object {
     /// All kinds, in the order in which people look for them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Queue,
         Self::Topic,
         Self::Subscription,
         Self::Plugin,
         Self::Group,
         Self::Node,
+        Self::Link,
     ];
 
     /// The word for it, as in `queue:orders` and `queue.ready`.
@@ -96,6 +101,10 @@ macro_rules! with_figures {
             }
             $crate::metric::Object::Group => {
                 type $figures = $crate::metric::GroupFigures;
+                $do
+            }
+            $crate::metric::Object::Link => {
+                type $figures = $crate::metric::LinkFigures;
                 $do
             }
             $crate::metric::Object::Node => {

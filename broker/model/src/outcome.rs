@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    Account, Alarm, Collaborator, Notifier, Policy, Queue, ResourcePolicy, Schedule, Silence,
+    Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, ResourcePolicy, Schedule, Silence,
     Subscription, Team, Topic, User,
 };
 use crate::cursor::Cursor;
@@ -194,6 +194,14 @@ pub enum Outcome {
     RedriveProgress(RedriveProgress),
     /// What the target of a topic's move needs next.
     TopicTaken(TopicStage),
+    /// A link was created, updated or confirmed.
+    Link {
+        /// The link as it is now.
+        #[serde(with = "json_text")]
+        link: Arc<Link>,
+        /// It is new.
+        created: bool,
+    },
 }
 
 /// What came of one step of a rewind.

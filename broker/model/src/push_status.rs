@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+use crate::link::Activities;
 use crate::{QueueId, Timestamp, limit};
 
 /// One request to an endpoint.
@@ -74,6 +75,8 @@ impl PushHistory {
 /// The state of all endpoints of a node.
 #[derive(Debug, Default)]
 pub struct PushStatus {
+    /// The links that the node runs.
+    pub links: Activities,
     failing: Mutex<BTreeSet<QueueId>>,
     histories: Mutex<BTreeMap<QueueId, PushHistory>>,
 }

@@ -135,6 +135,18 @@ pub enum Query {
         /// Where to continue.
         from: Handover,
     },
+    /// The mark of a link's stream, or with stream 0 the progress in a link's buffer. The response is
+    /// [`Answer::Remembered`], with one number in each `sequence`. Refused during a move.
+    LinkRecord(KeyScope, u64),
+    /// A [`Query::Peek`] at a link's buffer that is refused during a move, and so omits no entry.
+    LinkBuffer {
+        /// The buffer.
+        queue: QueueId,
+        /// Only entries with a larger sequence.
+        after: u64,
+        /// Most entries.
+        limit: u32,
+    },
 }
 
 /// Asks for the deliveries that a subscription made of a range of events.

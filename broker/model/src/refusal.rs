@@ -173,6 +173,12 @@ pub enum Refusal {
     /// Partitions rule out the change.
     #[error("{0}")]
     Partitioned(String),
+    /// No such link.
+    #[error("there is no link {0:?}")]
+    LinkNotFound(String),
+    /// A command of a link does not follow the stored position.
+    #[error("the position of the link has changed: read it again")]
+    LinkMoved,
 }
 
 /// How a refusal names a queue.
@@ -297,6 +303,8 @@ impl Refusal {
             Self::DefaultAccountOnly(_) => "default_account_only",
             Self::EventsNotStored(_) => "events_not_stored",
             Self::RedoRunning(_) => "redo_running",
+            Self::LinkNotFound(_) => "link_not_found",
+            Self::LinkMoved => "precondition_failed",
             Self::TopicMoving => "topic_moving",
             Self::RedoNotFound => "redo_not_found",
         }

@@ -115,6 +115,8 @@ pub enum Feature {
     SelectiveRedrive,
     /// Nodes ask each other for the recent attempts of a push queue.
     PushAttempts,
+    /// Links, with their commands, queries, reports and alarms.
+    Links,
 }
 
 impl Feature {
@@ -155,6 +157,7 @@ impl Feature {
             | Self::TopicMoves
             | Self::SelectiveRedrive
             | Self::PushAttempts
+            | Self::Links
             | Self::BoundedRewind => FormatVersion(2),
         }
     }

@@ -16,7 +16,9 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    pub(crate) fn route(&self) -> Route {
+    /// The address guard and the proxy.
+    #[must_use]
+    pub fn route(&self) -> Route {
         Route {
             guard: Guard::new(self.allowed.clone(), "`serve --push-allow`"),
             proxy: self.proxy.clone(),

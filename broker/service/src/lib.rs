@@ -75,6 +75,7 @@ pub use messaging::attempt::Attempt;
 pub use messaging::dead_letters::RedriveRequest;
 pub use messaging::event::{Incoming, Options, Refused};
 pub use messaging::import::{ImportEntry, ImportResult, MessageState, ParkedState};
+pub use messaging::link::Stopped;
 pub use messaging::parked::{ParkedList, ParkedRedrive, ParkedSelection};
 pub use messaging::peek::PeekRequest;
 pub use messaging::plugin_lines::PluginLines;

@@ -53,6 +53,17 @@ impl HttpClient {
         Self::over(secured.wrap_connector(Connector(route.clone())), route)
     }
 
+    /// A client with a connection for each concurrent request. Over long distances, the flow
+    /// control of a shared HTTP/2 connection would limit the throughput.
+    #[must_use]
+    pub fn http1(route: &Route, tls: &ClientTls) -> Self {
+        let secured = HttpsConnectorBuilder::new()
+            .with_tls_config(tls.config())
+            .https_or_http()
+            .enable_http1();
+        Self::over(secured.wrap_connector(Connector(route.clone())), route)
+    }
+
     /// A client for HTTP/1.1 with TLS alone.
     pub(crate) fn https_only(route: &Route, tls: &ClientTls) -> Self {
         let secured = HttpsConnectorBuilder::new().with_tls_config(tls.config());

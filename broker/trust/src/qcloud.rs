@@ -54,6 +54,12 @@ impl Request<'_> {
         is_good.then_some(()).ok_or(Wrong::Mismatch)
     }
 
+    /// The `Signature` of a client's request, whose `SignatureMethod` must be `HmacSHA256`.
+    #[must_use]
+    pub fn sign(self, secret: &str) -> String {
+        self.signature(&Key::new(HMAC_SHA256, secret.as_bytes()), |_| true)
+    }
+
     /// The signature of the parameters whose values it `covers`.
     fn signature(self, key: &Key, covers: fn(&str) -> bool) -> String {
         let mut signing = Context::with_key(key);

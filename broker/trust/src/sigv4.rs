@@ -213,11 +213,16 @@ impl<'a> Authorization<'a> {
 /// The `Authorization` header with which a client signs a request. All headers of the request are
 /// signed, and `x-amz-date` must be one of them.
 #[must_use]
-pub fn authorization(key: &str, secret: &str, request: Request<'_>) -> String {
+pub fn authorization(
+    key: &str,
+    secret: &str,
+    (region, service): (&str, &str),
+    request: Request<'_>,
+) -> String {
     let date = request.header("x-amz-date").unwrap_or_default();
     let mut names: Vec<_> = request.headers.iter().map(|(name, _)| *name).collect();
     names.sort_unstable();
-    let (day, region, service) = (date.get(..8).unwrap_or_default(), "us-east-1", "sqs");
+    let day = date.get(..8).unwrap_or_default();
     let (credential, signed) = ([key, day, region, service, END].join("/"), names.join(";"));
     let unsigned = Authorization {
         key,

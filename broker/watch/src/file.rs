@@ -104,7 +104,7 @@ pub(crate) fn load(path: &Path, bytes_max: usize) -> io::Result<Past> {
 
 fn put_head(bytes: &mut Vec<u8>, past: &Past) {
     let mut put = |value: u64| bytes::put(bytes, value);
-    counts().into_iter().for_each(&mut put);
+    counts().for_each(&mut put);
     put(past.known.len() as u64);
     for (first, last) in &past.known {
         put(*first);
@@ -114,9 +114,12 @@ fn put_head(bytes: &mut Vec<u8>, past: &Past) {
     list(&past.gone.topics).into_iter().for_each(put);
 }
 
-/// How many numbers the figures of each kind have.
-fn counts() -> [u64; Object::ALL.len()] {
-    Object::ALL.map(|object| with_figures!(object, F => <F as Figures>::COUNT as u64))
+/// How many numbers the figures of each kind have. The header of released files omits links.
+fn counts() -> impl Iterator<Item = u64> {
+    Object::ALL
+        .into_iter()
+        .filter(|it| *it != Object::Link)
+        .map(|object| with_figures!(object, F => <F as Figures>::COUNT as u64))
 }
 
 fn put_ring(bytes: &mut Vec<u8>, thing: Thing, ring: &Ring) {
@@ -129,6 +132,7 @@ fn put_ring(bytes: &mut Vec<u8>, thing: Thing, ring: &Ring) {
         Thing::Plugin(id) => (5, id),
         Thing::Group(GroupId(id)) => (6, id.into()),
         Thing::Node(id) => (7, id),
+        Thing::Link(id) => (8, id),
     };
     bytes::put(bytes, kind);
     bytes::put(bytes, id);
@@ -185,6 +189,7 @@ impl Reader<'_> {
             5 => Thing::Plugin(id),
             6 => Thing::Group(GroupId(short()?)),
             7 => Thing::Node(id),
+            8 => Thing::Link(id),
             _ => return None,
         };
         let count = thing.count();

@@ -13,6 +13,7 @@ ADDRESS = f"127.0.0.1:{CLOSED.getsockname()[1]}"
 TARGETS = {
     "address": ADDRESS,
     "url": f"http://{ADDRESS}/",
+    "urls": f"http://{ADDRESS}/",
     "slack": f"http://{ADDRESS}/",
     "webhook": f"http://{ADDRESS}/",
 }

@@ -11,6 +11,7 @@ use millrace_machine::{Departure, Machine, MemoryTables};
 use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
 use millrace_model::command::{CatalogCommand, Delivered, Receive};
+use millrace_model::link::ClusterTag;
 use millrace_model::metric::Figures;
 use millrace_model::outcome::Taken;
 use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
@@ -425,6 +426,10 @@ impl ReplicatedLog for MemoryLedger {
     fn data_groups(&self) -> Vec<GroupId> {
         let count = self.groups().len() as u32;
         (1..count).map(GroupId).collect()
+    }
+
+    fn cluster_tag(&self) -> Option<ClusterTag> {
+        Some(ClusterTag(1))
     }
 
     fn status(&self) -> Status {

@@ -48,7 +48,8 @@ impl AccessKey {
             headers: &signed,
             body: body.as_bytes(),
         };
-        let authorization = sigv4::authorization(&self.id, &self.secret, request);
+        let authorization =
+            sigv4::authorization(&self.id, &self.secret, ("us-east-1", "sqs"), request);
         let length = body.len().to_string();
         let mut headers = signed.to_vec();
         headers.push(("authorization", &authorization));

@@ -63,6 +63,13 @@ const BODIES: &[(&str, &str)] = &[
     ("nack", r#"{"receipts": ["x"]}"#),
     ("reject", r#"{"receipts": ["x"]}"#),
     ("extend", r#"{"receipts": ["x"], "visibility_seconds": 9}"#),
+    ("link_to_topic", LINK_PROBE),
+    ("link_to_queue", LINK_PROBE),
+    (
+        "put_link",
+        r#"{"direction": "outbound", "local": {"topic": "orders"},
+            "remote": {"urls": ["https://eu.invalid"], "topic": "orders"}}"#,
+    ),
     ("import_messages", r#"{"origin": "o", "items": []}"#),
     ("import_parked", r#"{"origin": "o", "items": []}"#),
     ("dry_run", r#"{"requests": []}"#),
@@ -159,6 +166,7 @@ pub(super) fn path(route: &Route) -> String {
         ("{plugin}", "p"),
         ("{version}", "1"),
         ("{schedule}", "s"),
+        ("{link}", "l"),
         ("{alarm}", "a"),
         ("{notifier}", "n"),
         ("{silence}", "x"),
@@ -420,3 +428,6 @@ async fn whoever_may_not_receive_cannot_have_messages_moved_to_a_queue_of_his_ow
         assert_eq!(ask("POST", path, r#"{"to": "mine"}"#).await, "forbidden");
     }
 }
+
+const LINK_PROBE: &str = r#"{"head":
+    {"cluster": "0000000000000002", "stream": 1, "after": 0, "sequences": [], "time": 0}}"#;

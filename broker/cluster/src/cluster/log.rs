@@ -6,6 +6,7 @@ use bytes::Bytes;
 use millrace_machine::Machine;
 use millrace_model::command::Receive;
 use millrace_model::command::Settle;
+use millrace_model::link::ClusterTag;
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
 use millrace_model::{
     Answer, BoxFuture, Catalog, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
@@ -108,6 +109,19 @@ impl ReplicatedLog for Cluster {
             .iter()
             .map(|group| group.id())
             .collect()
+    }
+
+    fn cluster_tag(&self) -> Option<ClusterTag> {
+        Some(ClusterTag(
+            self.membership.own.cluster_now()?.0.as_u64_pair().0,
+        ))
+    }
+
+    fn demand(&self, group: GroupId, queue: QueueId) -> u32 {
+        self.node
+            .waiters()
+            .get(group, queue)
+            .map_or(0, |it| it.demand())
     }
 
     fn status(&self) -> Status {

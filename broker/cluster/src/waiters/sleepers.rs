@@ -92,6 +92,16 @@ impl Sleepers {
         self.lock().rests_until = Some(Instant::now() + REST);
     }
 
+    /// How many messages the first thousand sleepers ask for.
+    pub(super) fn demand(&self) -> u32 {
+        self.lock()
+            .sleepers
+            .values()
+            .take(1_000)
+            .map(|it| it.receive.max)
+            .sum()
+    }
+
     /// How many sleep.
     pub(super) fn count(&self) -> u64 {
         self.count.load(Ordering::SeqCst)

@@ -31,12 +31,16 @@ pub const SEQUENCE: &str = "sequence";
 /// The extension with a deduplication id that a standard queue of SQS shows, and does not act on.
 pub const IGNORED_ID: &str = "awsdeduplicationid";
 
+/// The extension that lists the clusters which an event has left by a link.
+pub const PATH: &str = "millracepath";
+
 /// Prefix of the message attributes that hold attributes of a CloudEvent.
 const CLOUD_EVENT: &str = "ce_";
 
 /// Extensions that are no attributes of a message: the broker reads them, or they have a place of
 /// their own in a message.
-const OWN: [&str; 13] = [
+const OWN: [&str; 14] = [
+    PATH,
     ATTRIBUTES,
     TEXTS,
     SEQUENCE,

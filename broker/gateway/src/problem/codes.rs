@@ -138,6 +138,8 @@ pub const CODES: &[Code] = &[
         .fix("`millrace topic events TOPIC` lists the retained events; the topic's `retention_seconds` and `retention_bytes` limit them."),
     code(404, "key_not_found", "The user has no such key.")
         .fix("`millrace key list USER` shows the keys of the user."),
+    code(404, "link_not_found", "The link does not exist.")
+        .fix("`millrace link list` shows the links; `millrace link create NAME` creates one."),
     code(404, "message_not_found", "The queue has no such message.")
         .fix("The message was acknowledged, expired, purged or moved. If it came through a topic, `millrace explain TOPIC ID` shows more."),
     code(404, "node_not_found", "The node is not a member of the cluster.")
@@ -202,6 +204,8 @@ pub const CODES: &[Code] = &[
         .fix("Create the dead-letter queue with the `kind` of its source."),
     code(409, "limit_reached", "The limit on resources of this kind is reached.")
         .fix("Delete unused resources."),
+    code(409, "link_to_itself", "A link leads to its own cluster.")
+        .fix("Correct the URLs of the link. Within a cluster, use a subscription."),
     code(409, "message_leased", "The message is leased to a consumer.")
         .fix("Wait until the lease ends, or acknowledge the message with its receipt."),
     code(409, "move_in_progress", "The change is not possible while a queue or topic is moving to another group.")

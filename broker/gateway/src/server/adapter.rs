@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
+use millrace_model::link::{ClusterTag, LINK_HEADER};
 use millrace_model::{Account, BoxFuture};
 use millrace_service::{
     Incoming, Options, Permit, Principal, Refused, Service, ServiceError, Signer, Who,
@@ -285,6 +286,14 @@ pub(crate) async fn receive(
     id: HeaderValue,
     (unread, exchange): (Unread, Arc<Exchange>),
 ) -> Response {
+    if let Some(tag) = head
+        .headers
+        .get(LINK_HEADER)
+        .and_then(|it| ClusterTag::try_from(it.to_str().ok()?.to_owned()).ok())
+        && let Err(error) = gateway.service().context().check_other_cluster(tag)
+    {
+        return refused((&gateway, &id), &error.into());
+    }
     let began = Instant::now();
     let span = span::begin(&head, &id, None);
     let asked = Arc::clone(&exchange);

@@ -161,7 +161,9 @@ impl Changing<'_> {
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     let names = catalog.topics.keys().chain(catalog.queues.keys());
     let names = names.chain(catalog.users.keys());
-    let names = names.chain(catalog.schedules.keys());
+    let names = names
+        .chain(catalog.schedules.keys())
+        .chain(catalog.links.keys());
     let names = names.chain(catalog.alarms.keys());
     let names = names.chain(catalog.notifiers.keys());
     let names = names.chain(catalog.silences.keys());

@@ -12,8 +12,8 @@ use millrace_model::catalog::{self, Alarm, Notifier, SharedMap};
 use millrace_model::command::Expect;
 use millrace_model::subscription::{Destination, DestinationRef};
 use millrace_model::{
-    Account, Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, Timestamp, Versioned, limit,
-    row,
+    Account, Catalog, Fault, FormatVersion, Name, Outcome, Refusal, Revision, Tables, Timestamp,
+    Versioned, limit, row,
 };
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +112,8 @@ impl Changing<'_> {
             self.clear(&alarm);
         }
         let account = name.account().unwrap_or_default();
-        let shipped = shipped(&alarm::shipped(), account).find(|it| it.name == *name);
+        let shipped =
+            shipped(&alarm::shipped(self.catalog.version), account).find(|it| it.name == *name);
         let alarms = &mut Arc::make_mut(self.catalog).alarms;
         alarms.extend(shipped.map(|alarm| (name.clone(), alarm)));
         Ok(deleted)
@@ -123,7 +124,7 @@ impl Changing<'_> {
         let Ok(account) = account.as_str().parse() else {
             return;
         };
-        let all = alarm::shipped();
+        let all = alarm::shipped(self.catalog.version);
         let shipped = shipped(&all, account).map(|alarm| (alarm.name.clone(), alarm));
         Arc::make_mut(self.catalog).alarms.extend(shipped);
     }
@@ -308,8 +309,9 @@ fn shipped(all: &[(Name, AlarmConfig)], account: Account) -> impl Iterator<Item 
 pub(super) fn open(
     tables: &dyn Tables,
     accounts: &SharedMap<Name, Arc<catalog::Account>>,
+    format: FormatVersion,
 ) -> Result<ByName<AlarmConfig>, Fault> {
-    let all = alarm::shipped();
+    let all = alarm::shipped(format);
     let others = accounts
         .keys()
         .filter_map(|name| name.as_str().parse().ok());

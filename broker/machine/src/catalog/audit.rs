@@ -27,6 +27,7 @@ impl CatalogState {
         audit_moves(catalog, violations);
         audit_subscriptions(catalog, violations);
         audit_schedules(catalog, violations);
+        super::link::audit(catalog, violations);
         alarm::audit(catalog, violations);
         user::audit(catalog, violations);
         account::audit(catalog, violations);

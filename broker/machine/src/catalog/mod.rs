@@ -7,6 +7,7 @@ mod component;
 mod cursor;
 mod deployment;
 pub(crate) mod layout;
+mod link;
 mod moving;
 mod named;
 mod news;
@@ -30,6 +31,7 @@ use millrace_model::access::PolicyConfig;
 use millrace_model::alarm::{NotifierConfig, SilenceConfig};
 use millrace_model::command::{CatalogCommand, Change, Expect};
 use millrace_model::schedule::ScheduleConfig;
+use millrace_model::subscription::DestinationRef;
 use millrace_model::trail::Actor;
 use millrace_model::user::{CollaboratorConfig, TeamConfig};
 use millrace_model::{
@@ -121,7 +123,10 @@ impl Changing<'_> {
         body: &[u8],
     ) -> Result<Changed, Fault> {
         use CatalogCommand as C;
-        if let Err(refusal) = self.check_account(&command) {
+        if let Err(refusal) = self
+            .check_account(&command)
+            .and_then(|()| self.check_unmanaged(&command))
+        {
             return Ok(Err(refusal));
         }
         Ok(match command {
@@ -182,6 +187,12 @@ impl Changing<'_> {
             C::DeleteSchedule { name, expect } => {
                 self.delete_named::<ScheduleConfig>(&name, expect)
             }
+            C::PutLink {
+                name,
+                config,
+                expect,
+            } => self.put_link(&name, &config, expect),
+            C::DeleteLink { name, expect } => self.delete_link(&name, expect),
             C::PutAlarm {
                 name,
                 config,
@@ -332,4 +343,17 @@ fn payload<'a>(places: &[PayloadRef], body: &'a [u8]) -> Result<&'a [u8], Fault>
 /// How a subscription is called in a message: its name needs its topic.
 fn within(topic: &Name, name: &Name) -> String {
     format!("{topic}/{name}")
+}
+
+/// Refuses a reference to a missing topic or queue.
+fn check_exists(catalog: &Catalog, to: DestinationRef<'_>) -> Result<(), Refusal> {
+    match to {
+        DestinationRef::Queue(name) if !catalog.queues.contains_key(name) => {
+            Err(Refusal::QueueNotFound(name.into()))
+        }
+        DestinationRef::Topic(name) if !catalog.topics.contains_key(name) => {
+            Err(Refusal::TopicNotFound(name.to_string()))
+        }
+        _ => Ok(()),
+    }
 }

@@ -8,6 +8,7 @@ use millrace_model::access::PolicyConfig;
 use millrace_model::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
 use millrace_model::catalog::{Named, SharedMap};
 use millrace_model::command::Expect;
+use millrace_model::link::LinkConfig;
 use millrace_model::schedule::ScheduleConfig;
 use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
 use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, limit, row};
@@ -59,6 +60,7 @@ macro_rules! stored {
 
 stored! {
     ScheduleConfig: schedules, SCHEDULE, SCHEDULES_MAX, ScheduleNotFound, Schedule.schedule;
+    LinkConfig: links, LINK, LINKS_MAX, LinkNotFound, Link.link;
     AlarmConfig: alarms, ALARM, ALARMS_MAX, AlarmNotFound, Alarm.alarm;
     NotifierConfig: notifiers, NOTIFIER, NOTIFIERS_MAX, NotifierNotFound, Notifier.notifier;
     SilenceConfig: silences, SILENCE, SILENCES_MAX, SilenceNotFound, Silence.silence;

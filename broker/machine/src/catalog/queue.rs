@@ -282,7 +282,10 @@ impl Changing<'_> {
         }
         let to = DestinationRef::Queue(name);
         let Some(topic) = uses.keepers_of(name).next() else {
-            return self.schedule_to(to).or_else(|| self.notifier_to(to));
+            return self
+                .schedule_to(to)
+                .or_else(|| self.notifier_to(to))
+                .or_else(|| self.link_to(to));
         };
         let user = self.subscription_to(topic, to);
         Some(format!("subscription {user:?}"))

@@ -9,15 +9,7 @@ use super::named::Plain;
 
 impl Plain for ScheduleConfig {
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
-        match self.to.as_ref() {
-            DestinationRef::Queue(name) if !catalog.queues.contains_key(name) => {
-                Err(Refusal::QueueNotFound(name.into()))
-            }
-            DestinationRef::Topic(name) if !catalog.topics.contains_key(name) => {
-                Err(Refusal::TopicNotFound(name.to_string()))
-            }
-            _ => Ok(()),
-        }
+        super::check_exists(catalog, self.to.as_ref())
     }
 }
 

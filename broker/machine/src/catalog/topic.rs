@@ -176,7 +176,11 @@ impl Changing<'_> {
             ));
         }
         let to = DestinationRef::Topic(name);
-        if let Some(user) = self.schedule_to(to).or_else(|| self.notifier_to(to)) {
+        if let Some(user) = self
+            .schedule_to(to)
+            .or_else(|| self.notifier_to(to))
+            .or_else(|| self.link_to(to))
+        {
             return Some(format!(
                 "topic {name:?} is used by {user}: change or delete it first"
             ));

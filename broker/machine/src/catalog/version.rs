@@ -28,7 +28,10 @@ impl Changing<'_> {
     fn set_version(&mut self, to: FormatVersion) -> Result<Outcome, Fault> {
         if to > self.catalog.version {
             write(self.tables, to)?;
-            Arc::make_mut(self.catalog).version = to;
+            let catalog = Arc::make_mut(self.catalog);
+            catalog.version = to;
+            // A format can bring built-in alarms.
+            catalog.alarms = super::alarm::open(self.tables, &catalog.accounts, to)?;
         }
         Ok(Outcome::Adopted(self.state.revision))
     }

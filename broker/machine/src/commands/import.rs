@@ -8,18 +8,16 @@ use millrace_model::outcome::{Accepted, Imported};
 use millrace_model::totals::Entrance;
 use millrace_model::{
     DeduplicationKey, Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp,
-    SubscriptionId, Tables, Timestamp, limit,
+    SubscriptionId, Tables, limit,
 };
 
 use super::payloads::place;
 use crate::deduplication::Deduplications;
+use crate::deduplication::NEVER;
 use crate::keys;
 use crate::machine::Machine;
 use crate::parked::Parked;
 use crate::queue::Arrival;
-
-/// The start of the year 10000.
-const NEVER: Timestamp = Timestamp(253_402_300_800_000);
 
 /// The result of storing one item.
 enum Step {

@@ -50,7 +50,7 @@ impl Machine<dyn Tables> {
     }
 }
 
-fn results(record: &[u64]) -> Vec<EventResult> {
+pub(super) fn results(record: &[u64]) -> Vec<EventResult> {
     let result = |&sequence: &u64| Accepted {
         sequence,
         deliveries: 0,

@@ -14,6 +14,7 @@ mod give_way;
 mod hand_over;
 mod import;
 mod keyed;
+mod link;
 mod migrate;
 mod moves;
 mod partitions;
@@ -51,9 +52,11 @@ impl Machine<dyn Tables> {
         Ok(match command {
             Command::Catalog(command) => return self.run_catalog(command, places, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
-            Command::Publish(publish) => return self.publish(&publish, places),
+            Command::Publish(publish) => return self.publish(&publish, places, false),
             Command::Conclude(conclude) => return self.conclude(&conclude, places),
-            Command::Send(send) => return self.send(&send, places),
+            Command::Send(send) => return self.send(&send, places, false),
+            Command::Transfer(transfer) => return self.transfer(&transfer, places),
+            Command::Confirm(confirm) => return self.confirm(&confirm),
             Command::Receive(receive) => return self.receive(&receive, None),
             Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => return self.rewind(&rewind),

@@ -21,10 +21,12 @@ use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
     /// Accepts events of a topic. The plans must have been made against what this group knows.
+    /// With `in_order`, it stops at the first refused event.
     pub(crate) fn publish(
         &mut self,
         publish: &Publish,
         places: &[PayloadRef],
+        in_order: bool,
     ) -> Result<Outcome, Fault> {
         let scope = KeyScope::Topic(publish.topic);
         if let Some(outcome) = self.recalled(scope, publish.deduplication.as_ref())? {
@@ -48,6 +50,9 @@ impl Machine<dyn Tables> {
                 bytes += u64::from(place(own, 0)?.len);
             }
             accepted.push(result);
+            if in_order && refuse_rest(&mut accepted, publish.events.len()) {
+                break;
+            }
         }
         let is_batch = publish.events.len() > 1;
         self.topics
@@ -266,7 +271,12 @@ impl Machine<dyn Tables> {
     }
 
     /// Accepts events for one queue, a payload each.
-    pub(crate) fn send(&mut self, send: &Send, places: &[PayloadRef]) -> Result<Outcome, Fault> {
+    pub(crate) fn send(
+        &mut self,
+        send: &Send,
+        places: &[PayloadRef],
+        in_order: bool,
+    ) -> Result<Outcome, Fault> {
         if send.events.len() != places.len() {
             return Err(Fault::new(
                 "apply a send",
@@ -301,6 +311,9 @@ impl Machine<dyn Tables> {
             accepted.push(self.once(scope, options, |machine| {
                 machine.send_one(send.queue, arrival, options)
             })?);
+            if in_order && refuse_rest(&mut accepted, places.len()) {
+                break;
+            }
         }
         if accepted.iter().any(is_new)
             && let Some(queue) = self.queues.touch(send.queue)
@@ -349,4 +362,10 @@ pub(crate) fn is_new(result: &EventResult) -> bool {
 /// A count of things of one event, which limits keep small.
 pub(crate) fn count(things: usize) -> u32 {
     u32::try_from(things).expect("limits keep the deliveries of an event few")
+}
+
+/// If the last result is a refusal, repeats it until there are `count` results.
+fn refuse_rest(results: &mut Vec<EventResult>, count: usize) -> bool {
+    let refusal = results.last().filter(|it| it.is_err()).cloned();
+    refusal.map(|it| results.resize(count, it)).is_some()
 }

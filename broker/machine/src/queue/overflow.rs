@@ -1,4 +1,4 @@
-//! `drop_oldest`: the oldest entries make way for new ones.
+//! Removes the oldest entries: for `drop_oldest`, and from the buffer of a link.
 
 use millrace_model::totals::Exit;
 use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
@@ -76,5 +76,18 @@ impl Queue {
             dropped += 1;
         }
         Ok(dropped)
+    }
+
+    /// Deletes the entries up to the sequence `upto`, and returns how many.
+    pub(crate) fn delete_upto(&mut self, tables: &mut dyn Tables, upto: u64) -> Result<u64, Fault> {
+        let before = self.row.entries;
+        while self.row.entries > 0 {
+            let (sequence, entry) = self.first_entry(tables)?;
+            if sequence > upto {
+                break;
+            }
+            self.drop_first(tables, (sequence, &entry), Exit::Deleted)?;
+        }
+        Ok(before - self.row.entries)
     }
 }

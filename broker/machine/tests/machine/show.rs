@@ -74,6 +74,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
             let (name, version) = (&schedule.name, schedule.settings.version);
             format!("schedule {name} {} version {version}", made(*created))
         }
+        Outcome::Link { link, created } => format!("link {} {}", link.name, made(*created)),
         Outcome::Alarm { alarm, created } => {
             let (name, version) = (&alarm.name, alarm.settings.version);
             format!("alarm {name} {} version {version}", made(*created))

@@ -2,6 +2,7 @@
 
 mod keyed;
 mod leases;
+mod links;
 mod wrappers;
 
 use bytes::Bytes;
@@ -343,7 +344,9 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         },
         "start-at-version" => CatalogCommand::StartAtVersion { to: format() },
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
-        _ => rights::command(line).or_else(|| alarms::command(line))?,
+        _ => rights::command(line)
+            .or_else(|| alarms::command(line))
+            .or_else(|| links::catalog(line))?,
     };
     let command = Command::Catalog(wrappers::wrap(line, command));
     Some(Proposal { command, payloads })
@@ -481,6 +484,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             to: GroupId(line.word(0).parse().unwrap()),
             upto: line.word(1).parse().unwrap(),
         }),
+        "confirm" => links::confirm(line),
         "tick" => Command::Tick,
         "give-way" => Command::GiveWay {
             bytes: line.word(0).parse().unwrap(),
@@ -488,6 +492,6 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         _ => cursors::command(line, revision, &mut payloads)
             .or_else(|| redos::command(line, revision, &mut payloads))?,
     };
-    let command = keyed::wrap(line, command);
+    let command = links::wrap(line, keyed::wrap(line, command));
     Some(Proposal { command, payloads })
 }

@@ -16,6 +16,7 @@ const SHIPPED: &[(&str, &[&str])] = &[
             "queue:*",
             "plugin:*",
             "schedule:*",
+            "link:*",
             "alarm:*",
             "notifier:*",
             "silence:*",

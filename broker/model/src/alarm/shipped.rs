@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::AlarmConfig;
 use crate::name::Name;
+use crate::{Feature, FormatVersion};
 
 /// The alarms that there are from the start, in the order of their names. They have the version 0
 /// until somebody changes them, and come back when they are deleted. The default account has all,
@@ -14,10 +15,14 @@ use crate::name::Name;
 /// The machine compares a put with these configurations and copies their notes into its rows, so
 /// changing one, even its note, needs a new format version.
 #[must_use]
-pub fn shipped() -> Vec<(Name, AlarmConfig)> {
+pub fn shipped(format: FormatVersion) -> Vec<(Name, AlarmConfig)> {
     let name = |text| Name::new(text).expect("a test reads it");
     let all = of_nodes().into_iter().chain(of_events());
-    let all = all.chain(of_queues());
+    let all = all.chain(of_queues()).chain(
+        of_links()
+            .into_iter()
+            .filter(|_| format.has(Feature::Links)),
+    );
     let all: BTreeMap<_, _> = all.map(|(text, it)| (name(text), read(it))).collect();
     all.into_iter().collect()
 }
@@ -158,6 +163,34 @@ fn of_queues() -> [(&'static str, Value); 7] {
     ]
 }
 
+/// Alarms on links.
+fn of_links() -> [(&'static str, Value); 4] {
+    [
+        (
+            "link-dead-letters",
+            json!({"metric": "link.dead_lettered", "threshold": 0, "period_seconds": 300,
+                "note": "The destination rejects events. `millrace link show` has the last cause."}),
+        ),
+        (
+            "link-fails",
+            json!({"metric": "link.failing", "threshold": 0, "consecutive": 5,
+                "note": "The link has failed for five minutes. `millrace link show` has the cause."}),
+        ),
+        (
+            "link-lags",
+            json!({"metric": "link.lag_seconds", "threshold": 300,
+                "note": "Events have waited for the link for five minutes. They are lost if they \
+                         outlast the retention of their source: see `millrace link show`."}),
+        ),
+        (
+            "link-loses",
+            json!({"metric": "link.lost_recently", "threshold": 0, "period_seconds": 10,
+                "severity": "critical",
+                "note": "The target of the link lacks events. `millrace link show` has the cause."}),
+        ),
+    ]
+}
+
 fn read(config: Value) -> AlarmConfig {
     serde_json::from_value(config).expect("a test reads it")
 }
@@ -191,7 +224,7 @@ mod tests {
 
     #[test]
     fn all_can_be_read_and_are_in_order() {
-        let all = shipped();
+        let all = shipped(FormatVersion::MAX);
         assert!(all.is_sorted_by(|(one, _), (next, _)| one < next));
         for (name, config) in all {
             assert_eq!(config.problems(), [], "{name}");

@@ -399,4 +399,20 @@ pub enum CatalogCommand {
         /// The count for which that holds. If the queue has another one by now, nothing changes.
         count: u32,
     },
+    /// Creates or updates a link, with the subscription and the buffer of an outbound one.
+    PutLink {
+        /// The link.
+        name: Name,
+        /// Its new configuration.
+        config: crate::link::LinkConfig,
+        /// The precondition.
+        expect: Expect,
+    },
+    /// Deletes a link with the resources that it owns.
+    DeleteLink {
+        /// The link.
+        name: Name,
+        /// The precondition.
+        expect: Expect,
+    },
 }

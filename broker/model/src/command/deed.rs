@@ -27,6 +27,8 @@ impl CatalogCommand {
             C::Move { resources, .. } => (Action::MoveQueue, resources.first()?.resource()),
             C::PutSchedule { name, .. } => (Action::Put, Resource::Schedule(name.as_str())),
             C::DeleteSchedule { name, .. } => (Action::Delete, Resource::Schedule(name.as_str())),
+            C::PutLink { name, .. } => (Action::Put, Resource::Link(name.as_str())),
+            C::DeleteLink { name, .. } => (Action::Delete, Resource::Link(name.as_str())),
             C::PutAlarm { name, .. } => (Action::Put, Resource::Alarm(name.as_str())),
             C::DeleteAlarm { name, .. } => (Action::Delete, Resource::Alarm(name.as_str())),
             C::PutNotifier { name, .. } => (Action::Put, Resource::Notifier(name.as_str())),

@@ -1,5 +1,6 @@
 //! Commands with the outcomes that belong to them.
 
+use super::Confirm;
 use super::{
     Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
     Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected, RedriveStep,
@@ -61,6 +62,7 @@ paired! {
     RedriveParked => ParkedRedriven(ParkedRedriven),
     Import => Imported(Imported),
     Discard => Purged(u64),
+    Confirm => Purged(u64),
     Deliver => Carried(u64),
     Delivered => Carried(u64),
     TakeOver => TakenOver(Vec<Taken>),

@@ -189,6 +189,16 @@ pub trait ReplicatedLog: Send + Sync + 'static {
 
     /// The status of this node and its groups, from local state. Cheap.
     fn status(&self) -> Status;
+
+    /// Identifies the cluster to links; `None` before it has formed. Views of the log lack it.
+    fn cluster_tag(&self) -> Option<crate::link::ClusterTag> {
+        None
+    }
+
+    /// How many messages the consumers ask for that wait on an empty queue which this node leads.
+    fn demand(&self, _group: GroupId, _queue: QueueId) -> u32 {
+        0
+    }
 }
 
 /// A copy of the catalog that follows the rules of the real one. Its changes are never stored.

@@ -29,4 +29,7 @@ pub trait NodeReports: Send + Sync + 'static {
 
     /// Each node's statistics, including the offset of its clock from that of this node.
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>>;
+
+    /// The links that each node runs or has run. Requires [`crate::Feature::Links`].
+    fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, crate::link::Activity>>>;
 }

@@ -89,13 +89,18 @@ impl Headers {
         self.0.insert(name.to_owned(), Value::Plain(value));
     }
 
+    /// The names, in order.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// Removes a header.
     pub fn remove(&mut self, name: &str) {
         self.0.retain(|own, _| !own.eq_ignore_ascii_case(name));
     }
 
     /// What is wrong with names and values. No problem quotes a value.
-    pub(super) fn problems(&self) -> Vec<Problem> {
+    pub(crate) fn problems(&self) -> Vec<Problem> {
         let (count, most) = (self.0.len(), limit::PUSH_HEADERS_MAX);
         if count > most {
             let detail = format!("must have at most {most} headers, got {count}");
@@ -131,7 +136,7 @@ impl Headers {
 
     /// Turns the values that a client gave into their stored form, for `server`. Invalid headers
     /// stay as they are, so that their problems can be reported.
-    pub(super) fn seal(&mut self, server: &str, encrypt: impl Fn(&[u8]) -> Option<Vec<u8>>) {
+    pub(crate) fn seal(&mut self, server: &str, encrypt: impl Fn(&[u8]) -> Option<Vec<u8>>) {
         if !self.problems().is_empty() {
             return;
         }
@@ -151,7 +156,7 @@ impl Headers {
     }
 
     /// The names with their values; `None` if one cannot be decrypted or is for another server.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         server: &str,
         decrypt: impl Fn(&[u8]) -> Option<Vec<u8>>,
@@ -171,13 +176,13 @@ impl Headers {
         Some(opened)
     }
 
-    pub(super) fn hide(&mut self) {
+    pub(crate) fn hide(&mut self) {
         self.0.values_mut().for_each(|it| *it = Value::Hidden);
     }
 
     /// The headers of a request on top of the stored ones: absent headers and hidden values stay as
     /// they were.
-    pub(super) fn merged(given: Option<&Self>, before: Option<&Self>) -> Self {
+    pub(crate) fn merged(given: Option<&Self>, before: Option<&Self>) -> Self {
         let Some(given) = given else {
             return before.cloned().unwrap_or_default();
         };
@@ -194,7 +199,7 @@ impl Headers {
     }
 
     /// The problems of headers that have no value for `server`.
-    pub(super) fn missing_values(&self, server: &str) -> Vec<Problem> {
+    pub(crate) fn missing_values(&self, server: &str) -> Vec<Problem> {
         let missing = self.0.iter().filter(|(_, value)| !value.is_for(server));
         let problem = |(name, value): (&String, &Value)| {
             let detail = match value {
@@ -210,7 +215,7 @@ impl Headers {
     }
 
     /// The headers that have a value for `server`, if there are any.
-    pub(super) fn only_for(mut self, server: &str) -> Option<Self> {
+    pub(crate) fn only_for(mut self, server: &str) -> Option<Self> {
         self.0.retain(|_, value| value.is_for(server));
         (!self.is_empty()).then_some(self)
     }

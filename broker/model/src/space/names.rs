@@ -8,6 +8,7 @@ use crate::alarm::{AlarmConfig, NotifierConfig, Record, SilenceConfig, Standing}
 use crate::catalog::{Former, Named, Queue, Subscription, Topic, TopicRoute};
 use crate::command::CatalogCommand;
 use crate::deployment::Deployment;
+use crate::link::LinkConfig;
 use crate::name::Name;
 use crate::outcome::Outcome;
 use crate::plugin::PluginVersion;
@@ -126,6 +127,17 @@ impl Names for ScheduleConfig {
     fn names(&mut self, change: Change<'_>) {
         let (Destination::Queue(name) | Destination::Topic(name)) = &mut self.to;
         change(Role::Own, name);
+    }
+}
+
+impl Names for LinkConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let (Destination::Queue(name) | Destination::Topic(name)) = &mut self.local;
+        self.dead_letter
+            .iter_mut()
+            .chain([name])
+            .for_each(|name| change(Role::Own, name));
+        self.plugins.iter_mut().for_each(|it| it.names(change));
     }
 }
 
@@ -302,6 +314,7 @@ impl Names for CatalogCommand {
             | C::MoveQueue { name, .. }
             | C::DeletePlugin { name, .. }
             | C::DeleteSchedule { name, .. }
+            | C::DeleteLink { name, .. }
             | C::DeleteAlarm { name, .. }
             | C::DeleteNotifier { name, .. }
             | C::TestNotifier { name }
@@ -316,6 +329,7 @@ impl Names for CatalogCommand {
             C::PutTopic { name, config, .. } => both!(name, config),
             C::PutQueue { name, config, .. } => both!(name, config),
             C::PutSchedule { name, config, .. } => both!(name, config),
+            C::PutLink { name, config, .. } => both!(name, config),
             C::PutAlarm { name, config, .. } => both!(name, config),
             C::PutNotifier { name, config, .. } => both!(name, config),
             C::PutSilence { name, config, .. } => both!(name, config),
@@ -374,6 +388,7 @@ impl Names for Outcome {
             Self::Queue { queue, .. } => show!(queue),
             Self::Plugin { version, .. } => show!(version),
             Self::Schedule { schedule, .. } => show!(schedule),
+            Self::Link { link, .. } => show!(link),
             Self::Alarm { alarm, .. } => show!(alarm),
             Self::Notifier { notifier, .. } => show!(notifier),
             Self::Silence { silence, .. } => show!(silence),

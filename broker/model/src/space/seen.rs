@@ -30,6 +30,7 @@ impl Catalog {
             topics,
             queues,
             schedules,
+            links,
             alarms,
             standing,
             notifiers,

@@ -9,6 +9,7 @@ use millrace_cli::failure::Usage;
 use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_compat::{CompatAdapter, Settings};
 use millrace_gateway::{Docs, DocsFile, Gateway, GatewayConfig, ProtocolAdapter, Providers};
+use millrace_link::Links;
 use millrace_model::board::Board;
 use millrace_model::push_status::PushStatus;
 use millrace_model::{FormatVersion, ReplicatedLog};
@@ -119,6 +120,7 @@ fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, sende
     service.observe().run_alarms(supervisor);
     senders.0.run(supervisor);
     senders.1.run(supervisor);
+    senders.2.run(supervisor);
     let reports = |(it, nodes): (Service, _)| async move { it.observe().run_reports(nodes).await };
     supervisor.spawn("node_reports", (service.clone(), nodes), reports);
     let renewal = |it: Service| async move { it.auth().run_lease_renewal().await };
@@ -196,7 +198,7 @@ type Proofs<'c> = (
 );
 
 /// The components that send requests themselves.
-type Senders = (Pusher, NotificationSender);
+type Senders = (Pusher, NotificationSender, Links);
 
 /// The registry for the metrics of all rooms, with those that belong to none.
 fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
@@ -236,6 +238,7 @@ fn front(
         &mut registry,
     );
     let notifications = NotificationSender::new(&service, &outgoing, mailer, &mut registry);
+    let links = Links::new(&service, outgoing.route(), Arc::clone(&failing));
     let pusher = Pusher::new(&service, &outgoing, failing, &mut registry);
     let supervisor = Supervisor::new(service.context(), &mut registry);
     let defaults = GatewayConfig::default();
@@ -266,7 +269,7 @@ fn front(
         registry,
         adapters(config),
     );
-    (service, gateway, supervisor, (pusher, notifications))
+    (service, gateway, supervisor, (pusher, notifications, links))
 }
 
 /// Keeps the number free by which clients of AWS know the default account.

@@ -247,6 +247,9 @@ impl<'a> Auth<'a> {
         if who == Who::Nobody || self.is_revoked_operator(who) {
             return Some(Box::pin(async { Err(unknown()) }));
         }
+        if let Some(refusal) = self.reserved_for_link(who, action, resource) {
+            return Some(Box::pin(async { Err(refusal.into()) }));
+        }
         if !who.is_user() {
             return None;
         }

@@ -31,6 +31,15 @@ pub struct Span<'a> {
 impl Span<'_> {
     /// The wanted part of `map`, and one item more if there is one: it tells that the list goes on.
     pub(crate) fn of<V: Clone>(&self, map: &SharedMap<Name, V>) -> Vec<V> {
+        self.without(map, |_| false)
+    }
+
+    /// As [`Self::of`], without the hidden names.
+    pub(crate) fn without<V: Clone>(
+        &self,
+        map: &SharedMap<Name, V>,
+        is_hidden: impl Fn(&str) -> bool,
+    ) -> Vec<V> {
         let start = if self.after >= self.prefix && !self.after.is_empty() {
             Bound::Excluded(self.after)
         } else {
@@ -38,7 +47,9 @@ impl Span<'_> {
         };
         let rest = map.range::<_, str>((start, Bound::Unbounded));
         let found = rest.take_while(|(name, _)| name.as_str().starts_with(self.prefix));
-        let found = found.take(self.limit as usize + 1);
+        let found = found
+            .filter(|(name, _)| !is_hidden(name.as_str()))
+            .take(self.limit as usize + 1);
         found.map(|(_, value)| value.clone()).collect()
     }
 }

@@ -134,7 +134,7 @@ pub(crate) fn unchanged(version: Revision) -> Precondition {
 }
 
 /// Topics, names and versions of the subscriptions that keep a queue, if all of them lead to it
-/// alone and no schedule or notifier needs the queue.
+/// alone and no schedule, link or notifier needs the queue.
 pub(crate) fn leading_only_to(
     catalog: &Catalog,
     queue: &Name,
@@ -144,7 +144,11 @@ pub(crate) fn leading_only_to(
     let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
     let notifiers = catalog.notifiers.values();
     let mut notified = notifiers.filter_map(|it| it.settings.config.inside());
-    if has_schedule || notified.any(|to| is_it(to.as_ref())) {
+    let has_link = catalog
+        .link_using(DestinationRef::Queue(queue))
+        .or(catalog.buffer_owner(queue.as_str()))
+        .is_some();
+    if has_schedule || has_link || notified.any(|to| is_it(to.as_ref())) {
         return None;
     }
     let mut found = Vec::new();

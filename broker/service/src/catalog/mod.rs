@@ -6,6 +6,7 @@ pub(crate) mod close;
 pub(crate) mod deployable;
 pub(crate) mod detach;
 pub(crate) mod effects;
+mod links;
 pub(crate) mod moves;
 pub(crate) mod pipeline;
 pub(crate) mod plugins;

@@ -66,6 +66,11 @@ impl CatalogApi<'_> {
         resource: &Movable,
         to: GroupId,
     ) -> Result<(), ServiceError> {
+        if let Movable::Queue(name) = resource
+            && let Some(link) = catalog.buffer_owner(name.as_str())
+        {
+            return Err(link.reserved().into());
+        }
         if catalog.layout.balancing.is_some() {
             return self
                 .commit_move(principal, with_ties(catalog, resource)?, to)
@@ -88,8 +93,17 @@ impl CatalogApi<'_> {
                 self.messaging().check_may_leave(queue, group).await?;
             }
         }
-        self.commit_move(principal, vec![resource.clone()], to)
-            .await
+        // Only in its topic's group does a link's buffer keep its order and its limits.
+        let parts = catalog
+            .links
+            .values()
+            .filter_map(|it| it.parts())
+            .filter(|it| matches!(resource, Movable::Topic(name) if *name == it.topic));
+        let resources = [resource.clone()]
+            .into_iter()
+            .chain(parts.map(|it| Movable::Queue(it.buffer)))
+            .collect();
+        self.commit_move(principal, resources, to).await
     }
 
     async fn move_status(

@@ -35,7 +35,11 @@ impl CatalogApi<'_> {
             .await?;
         let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
-        let found = span.of(&route.subscriptions).into_iter();
+        let found = span
+            .without(&route.subscriptions, |name| {
+                catalog.subscription_owner(topic, name).is_some()
+            })
+            .into_iter();
         Ok(found.map(|one| (Arc::clone(route), one)).collect())
     }
 

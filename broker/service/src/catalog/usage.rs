@@ -160,7 +160,13 @@ fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
         let subscriptions = route
             .subscriptions
             .range::<_, str>((after, Bound::Unbounded));
-        subscriptions.map(|(_, one)| (Arc::clone(route), Arc::clone(one)))
+        subscriptions
+            .filter(|(name, _)| {
+                catalog
+                    .subscription_owner(own.as_str(), name.as_str())
+                    .is_none()
+            })
+            .map(|(_, one)| (Arc::clone(route), Arc::clone(one)))
     });
     found.take(span.limit as usize + 1).collect()
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Topic};
+use millrace_model::command::Transferred;
 use millrace_model::command::{Delivery, Elsewhere, RedriveSelected, RedriveStep};
 use millrace_model::ports::Relay;
 use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
@@ -41,6 +42,10 @@ impl Context {
         }
         match command {
             Command::Publish(it) => planned!(it, event => event),
+            Command::Transfer(it) => match &it.events {
+                Transferred::Publish(it) => planned!(it, event => event),
+                Transferred::Send(_) => None,
+            },
             Command::Conclude(it) => planned!(it, concluded => concluded.event),
             Command::RedriveParked(it) => planned!(it, event => event),
             Command::Advance(it) => planned!(it, event => event),

@@ -15,10 +15,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use millrace_model::link::ClusterTag;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::ByNode;
 use millrace_model::{
-    Account, Catalog, FormatVersion, NodeReports, ReplicatedLog, Revision, Router,
+    Account, Catalog, FormatVersion, NodeReports, ReplicatedLog, Revision, Router, Unavailable,
 };
 use tokio::sync::watch;
 
@@ -202,6 +203,29 @@ impl Context {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         self.full_catalog().version
+    }
+
+    /// Identifies the cluster to links.
+    ///
+    /// # Errors
+    /// `no_quorum` before the cluster has formed.
+    pub fn cluster_tag(&self) -> Result<ClusterTag, ServiceError> {
+        Ok(self.node().log.cluster_tag().ok_or(Unavailable::NoQuorum)?)
+    }
+
+    /// Rejects a request from a link of this cluster.
+    ///
+    /// # Errors
+    /// `link_to_itself`.
+    pub fn check_other_cluster(&self, other: ClusterTag) -> Result<(), ServiceError> {
+        if other != self.cluster_tag()? {
+            return Ok(());
+        }
+        Err(ServiceError::problem(
+            "",
+            "link_to_itself",
+            "the link leads to its own cluster: correct its URLs, or use a subscription",
+        ))
     }
 
     /// The wall clock.

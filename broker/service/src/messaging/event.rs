@@ -149,6 +149,16 @@ impl Incoming {
         Self { event, bytes }
     }
 
+    /// An event that another broker has accepted. Its encoding on the link does not count, nor do
+    /// the attributes that brokers and protocols have added since.
+    pub(crate) fn linked(event: Event) -> Self {
+        const ADDED_BYTES_MAX: usize = 2_048;
+        let bytes = content_bytes(&event)
+            .saturating_sub(ADDED_BYTES_MAX)
+            .max(event.data.bytes().len());
+        Self::of_size(event, bytes.min(limit::EVENT_BYTES_MAX))
+    }
+
     /// The size of the event when it was published, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
@@ -248,9 +258,13 @@ pub(crate) fn too_large(bytes: usize, most: usize) -> ServiceError {
 
 /// The size of an event as it was published: the JSON text, or attributes and data.
 fn published_bytes(event: &Event) -> usize {
-    if let Some(text) = &event.text {
-        return text.len();
-    }
+    event
+        .text
+        .as_ref()
+        .map_or_else(|| content_bytes(event), Bytes::len)
+}
+
+fn content_bytes(event: &Event) -> usize {
     let optional = [
         &event.subject,
         &event.time,

@@ -5,6 +5,7 @@ pub(crate) mod cross_group;
 pub(crate) mod dead_letters;
 pub(crate) mod event;
 pub(crate) mod import;
+pub(crate) mod link;
 pub(crate) mod metrics;
 pub(crate) mod parked;
 mod partitions;
@@ -24,12 +25,13 @@ pub(crate) mod settle;
 pub(crate) mod storage_quota;
 pub(crate) mod stream;
 pub(crate) mod transactions;
+mod transfer;
 
 use std::sync::Arc;
 
 use millrace_lane::Lane;
 use millrace_model::{NodeReports, Watch, limit};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, broadcast};
 
 use crate::auth::AuthState;
 use crate::limits::rates::Rates;
@@ -52,6 +54,8 @@ pub struct MessagingState {
     partitions: partitions::Partitions,
     storage: StorageUsage,
     scans: Lane,
+    /// The stream and the new position of each link batch that this node has committed.
+    link_positions: broadcast::Sender<(u64, u64)>,
     /// Limits the open message streams.
     streams: Arc<Semaphore>,
 }
@@ -73,6 +77,7 @@ impl MessagingState {
             partitions: partitions::Partitions::default(),
             storage: StorageUsage::default(),
             scans: Lane::default(),
+            link_positions: broadcast::Sender::new(256),
             streams: Arc::new(Semaphore::new(limit::STREAMS_MAX)),
         })
     }

@@ -18,6 +18,7 @@ use millrace_model::{
     Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,
 };
 
+use super::transfer::{Origin, keep_order};
 use crate::auth::access::{Action, Resource};
 use crate::context::commit::GroupResult;
 use crate::limits::rates::Limited;
@@ -162,17 +163,17 @@ impl Messaging<'_> {
     ) -> Result<Published, ServiceError> {
         let count = events.len() as u64;
         let published = self
-            .publish_events(topic, events, options, explain, permit)
+            .publish_events(topic, events, (options, None), explain, permit)
             .await;
         self.note_refused(topic, count, &published);
         published
     }
 
-    async fn publish_events(
+    pub(super) async fn publish_events(
         self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
-        options: Options,
+        (options, origin): (Options, Option<&Origin>),
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
@@ -199,8 +200,12 @@ impl Messaging<'_> {
         if is_judged && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
             events = self.checked(topic, schema, events).await?;
         }
+        if origin.is_some() {
+            keep_order(&mut events);
+        }
         let request = Request::sort(events);
         let publishing = commit::Publishing {
+            origin,
             messaging: self,
             topic,
             request: &request,

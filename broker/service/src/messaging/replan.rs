@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, TopicRoute};
 use millrace_model::command::{Park, Replanned};
+use millrace_model::link::Path;
 use millrace_model::memory::Memory;
 use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
@@ -68,6 +69,9 @@ impl Messaging<'_> {
         if events.is_empty() {
             return Ok(Vec::new());
         }
+        let is_link = matches!(&scope, Scope::Follow(it) | Scope::Repeat(it) | Scope::Redrive(it)
+            if catalog.subscription_owner(route.topic.name.as_str(), it.name.as_str()).is_some());
+        let inputs = is_link.then(|| Arc::clone(&events));
         let request = PlanRequest {
             catalog: Arc::clone(catalog),
             route: Arc::clone(route),
@@ -77,7 +81,25 @@ impl Messaging<'_> {
             explain: false,
             memory,
         };
-        self.plan(request).await
+        let mut plans = self.plan(request).await?;
+        for (plan, input) in plans.iter_mut().zip(inputs.as_deref().unwrap_or_default()) {
+            keep_path(plan, input);
+        }
+        Ok(plans)
+    }
+}
+
+/// Gives the outputs of a link's plugins the path of their input, so that they do not echo.
+fn keep_path(plan: &mut Plan, input: &Event) {
+    for body in &mut plan.bodies {
+        let path = Path::of(input);
+        // The target rejects an output that has no space for a path.
+        if !path.is_empty()
+            && let Ok(mut output) = Event::from_json(body.clone())
+            && path.write(&mut output).is_ok()
+        {
+            *body = output.stored();
+        }
     }
 }
 

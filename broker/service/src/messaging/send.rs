@@ -5,12 +5,14 @@ mod partitioned;
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
+use millrace_model::command::Transferred;
 use millrace_model::command::{EventOptions, Send};
 use millrace_model::{
     DeduplicationKey, Event, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp,
 };
 use tracing::Instrument as _;
 
+use super::transfer::{Origin, keep_order};
 use crate::auth::access::{Action, Resource};
 use crate::base::spans;
 use crate::context::commit::GroupResult;
@@ -31,6 +33,8 @@ struct Sending<'a> {
     messaging: Messaging<'a>,
     request: &'a Request,
     check: &'a Check<'a>,
+    /// Set if the events come from a link.
+    origin: Option<&'a Origin>,
     options: Options,
 }
 
@@ -69,7 +73,7 @@ impl Messaging<'_> {
         events: Vec<Result<Incoming, Refused>>,
         options: Options,
     ) -> impl Future<Output = Result<Published, ServiceError>> {
-        self.send_if(queue, events, options, &|_| Ok(()))
+        self.send_if(queue, events, (options, None), &|_| Ok(()))
     }
 
     /// As [`Self::send`]. Before each attempt, `check` may refuse the queue as it is then.
@@ -77,7 +81,7 @@ impl Messaging<'_> {
         self,
         queue: &Queue,
         events: Vec<Result<Incoming, Refused>>,
-        options: Options,
+        (options, origin): (Options, Option<&Origin>),
         check: &Check<'_>,
     ) -> Result<Published, ServiceError> {
         self.context
@@ -90,8 +94,13 @@ impl Messaging<'_> {
             let event = event?.fits(config.kind)?.in_time(queue, delay)?;
             event.taken(config.event_bytes_max())
         });
-        let request = Request::sort(events.collect());
+        let mut events: Vec<_> = events.collect();
+        if origin.is_some() {
+            keep_order(&mut events);
+        }
+        let request = Request::sort(events);
         let sending = Sending {
+            origin,
             messaging: self,
             request: &request,
             check,
@@ -132,7 +141,11 @@ impl Sending<'_> {
         }
         let known = DeduplicationRules::of_queue(config);
         let passed = &self.request.passed.events;
-        let events: Vec<_> = passed.iter().map(|it| self.options.of(it, known)).collect();
+        let events: Vec<_> = passed
+            .iter()
+            .enumerate()
+            .map(|(at, it)| Origin::options(self.origin, at, self.options.of(it, known)))
+            .collect();
         if queue.moving.is_some() && !Box::pin(self.ids_have_arrived(&queue, &events)).await? {
             return Ok(Err(moving(queue.name.as_str())));
         }
@@ -143,9 +156,20 @@ impl Sending<'_> {
             marks: marks(passed, config.kind, self.messaging.stamp_seed()),
             partitions: None,
         };
-        let proposal = Proposal { command, payloads };
-        let answered = self.messaging.context.commit(queue.group, proposal);
-        match answered.instrument(spans::commit(queue.group)).await? {
+        let context = self.messaging.context;
+        let outcome = match self.origin {
+            Some(origin) => {
+                Box::pin(origin.commit(context, queue.group, Transferred::Send(command), payloads))
+                    .await?
+            }
+            None => {
+                context
+                    .commit(queue.group, Proposal { command, payloads })
+                    .instrument(spans::commit(queue.group))
+                    .await?
+            }
+        };
+        match outcome {
             Ok(accepted) => Ok(Ok(results(pending, accepted, key.is_some())?)),
             Err(refusal) => Ok(Err(refusal)),
         }

@@ -11,9 +11,11 @@ mod view;
 
 use millrace_model::alarm::{AlarmConfig, SilenceConfig};
 use millrace_model::catalog::{Alarm, Silence};
-use millrace_model::{Account, Refusal, limit};
+use millrace_model::metric::Object;
+use millrace_model::{Account, Feature, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
+use crate::catalog::pipeline::check_feature;
 use crate::catalog::resource::{Change, NamedResource, stored};
 use crate::{Auth, Observe, Principal, ServiceError};
 use targets::Targets;
@@ -127,6 +129,13 @@ async fn validate(
     config: &mut AlarmConfig,
 ) -> Result<(), ServiceError> {
     ServiceError::check(config.problems())?;
+    if config.object() == Some(Object::Link) {
+        check_feature(
+            &auth.context.full_catalog(),
+            Feature::Links,
+            "an alarm on links",
+        )?;
+    }
     let account = auth.context.account();
     if let Some(object) = config.object().filter(|_| config.is_on_broker())
         && !account.is_default()

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use millrace_model::board::Thing;
+use millrace_model::catalog::Link;
 use millrace_model::metric::{Figures, Metric, Object};
 use millrace_model::name::fits;
 use millrace_model::watch::{Past, Range};
@@ -23,8 +24,8 @@ const POINTS: u64 = 360;
 
 /// The forms of the names of objects with series.
 const OBJECTS: &str = "`queue:NAME`, `topic:NAME`, `subscription:TOPIC/NAME`, \
-                           `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, `queues` or \
-                           `topics`";
+                           `plugin:NAME@VERSION`, `link:NAME`, `group:NUMBER`, `node:NUMBER`, \
+                       `queues` or `topics`";
 
 /// What is asked of the past.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +112,7 @@ impl Observe<'_> {
                     Refusal::QueueNotFound(_)
                     | Refusal::TopicNotFound(_)
                     | Refusal::SubscriptionNotFound(_)
+                    | Refusal::LinkNotFound(_)
                     | Refusal::PluginNotFound(_),
                 )) if !is_first => None,
                 Err(error) => return Err(error),
@@ -227,6 +229,12 @@ impl Observe<'_> {
                 let subscription = self.context.subscription(topic, name).await?;
                 Ok(Thing::Subscription(subscription.id))
             }
+            ("link", name) => Ok(Thing::Link(
+                self.catalog()
+                    .get::<Link>(principal, name)
+                    .await?
+                    .id(self.context.account()),
+            )),
             ("plugin", path) if !path.is_empty() => {
                 let (name, version) = path.split_once('@').unwrap_or((path, ""));
                 authorize(Resource::Plugin(name)).await?;
@@ -301,6 +309,7 @@ fn all_of(kind: Object) -> Resource<'static> {
         Object::Topic => Resource::Topic("*"),
         Object::Subscription => Resource::Subscription("*", "*"),
         Object::Plugin => Resource::Plugin("*"),
+        Object::Link => Resource::Link("*"),
         Object::Group | Object::Node => Resource::Cluster,
     }
 }
@@ -333,6 +342,12 @@ fn objects_of<'a>(
             let thing = Thing::plugin(&account.full(&name));
             of_cluster(name, thing)
         })),
+        Object::Link => Box::new(
+            catalog
+                .links
+                .values()
+                .map(move |it| of_cluster(it.name.to_string(), Thing::Link(it.id(account)))),
+        ),
         Object::Group => {
             let groups = observe.groups();
             Box::new(groups.map(move |id| of_cluster(id.to_string(), Thing::Group(id))))

@@ -6,6 +6,7 @@ pub(crate) mod explain;
 pub(crate) mod explanation;
 mod follow;
 pub(crate) mod history;
+mod links;
 pub(crate) mod live_streams;
 pub(crate) mod plugin_log;
 mod push_attempts;

@@ -4,6 +4,7 @@
 //! history that alarms need. Counters are summed by their increments: a node that restarts begins
 //! at 0, and an unreachable one keeps counting.
 
+mod links;
 mod receivers;
 mod topics;
 
@@ -29,6 +30,7 @@ const EVERY: Duration = Duration::from_secs(5);
 impl Observe<'_> {
     /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
     pub async fn run_reports(self, board: Arc<Board>) {
+        let mut links = links::Links::new(self.context.clock().now());
         let mut aggregator = Aggregator::new(board);
         loop {
             let reports = self.state.reports.reports().await;
@@ -40,6 +42,7 @@ impl Observe<'_> {
                 &groups,
                 (&self.context.log().catalog(), &*self.state.watch),
             );
+            links.collect(self, &mut aggregator.writer).await;
             tokio::time::sleep(EVERY).await;
         }
     }

@@ -92,7 +92,7 @@ fn signatures_of_the_suite_of_aws_are_good() {
 #[test]
 fn what_a_client_signs_is_good() {
     for case in &cases() {
-        let header = authorization("AKIDEXAMPLE", SECRET, case.request);
+        let header = authorization("AKIDEXAMPLE", SECRET, ("us-east-1", "sqs"), case.request);
         let read = Authorization::read(&header).expect("the scheme");
         let read = read.expect("complete");
         let known = DayKeys::default();

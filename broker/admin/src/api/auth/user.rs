@@ -8,6 +8,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::access::PolicyConfig;
 use millrace_model::catalog::{Team, User};
 use millrace_model::id::KeyId;
+use millrace_model::link::ClusterTag;
 use millrace_model::user::{AccessSalt, Key, KeyConfig, TeamConfig, UserConfig};
 use millrace_model::{Name, limit};
 use millrace_service::ServiceError;
@@ -41,6 +42,8 @@ impl Endpoint for Team {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Me)]
 pub(crate) struct MeView<'a> {
+    /// Identifies the cluster to links; null before it has formed.
+    cluster: Option<ClusterTag>,
     /// The caller's account.
     account: String,
     /// The user identified by the token or certificate; null if no token is required or the token
@@ -151,6 +154,7 @@ pub(crate) async fn me(call: Call) -> Reply {
     let me = call.service().auth().me(call.principal);
     let user = me.user.as_deref();
     let view = MeView {
+        cluster: call.service().context().cluster_tag().ok(),
         account: me.account.to_string(),
         user: user.map(|user| View::new(&user.name, &user.settings)),
         key: me.key.as_deref().map(KeyView::new),

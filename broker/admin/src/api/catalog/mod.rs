@@ -1,6 +1,7 @@
 //! Topics, queues, subscriptions, schedules and plugins.
 
 pub(crate) mod dry_run;
+mod link;
 pub(crate) mod plugin;
 mod queue;
 pub(crate) mod resource;

@@ -1,5 +1,6 @@
 //! `?usage=true`: what the broker counts of a thing, in lists of them.
 
+use millrace_model::link::LinkCounters;
 use millrace_model::queue::QueueCounters;
 use millrace_service::TopicUsage;
 use serde::Serialize;
@@ -11,6 +12,7 @@ use utoipa::ToSchema;
 pub(crate) enum Counters {
     Queue(QueueCounters),
     Topic(TopicCounters),
+    Link(LinkCounters),
     Subscription(SubscriptionCounters),
 }
 

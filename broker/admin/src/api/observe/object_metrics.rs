@@ -26,7 +26,15 @@ const OBJECTS: usize = 1_000;
 pub(crate) const OBJECTS_OF: &[Param] = &[
     Param {
         name: "kind",
-        kind: Kind::Word(&["queue", "topic", "subscription", "plugin", "group", "node"]),
+        kind: Kind::Word(&[
+            "queue",
+            "topic",
+            "subscription",
+            "plugin",
+            "link",
+            "group",
+            "node",
+        ]),
         about: "The kind of object; queues when absent.",
     },
     param::text(

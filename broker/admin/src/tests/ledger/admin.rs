@@ -4,6 +4,7 @@ use super::MemoryLedger;
 use bytes::Bytes;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
 use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::link::Activity;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
 use millrace_model::push_status::PushHistory;
@@ -54,6 +55,10 @@ impl NodeReports for MemoryLedger {
     /// No plugin runs here.
     fn plugin_logs(&self, _: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
         Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
+    }
+
+    fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, Activity>>> {
+        Box::pin(async { BTreeMap::new() })
     }
 
     fn push_attempts(&self, _: QueueId) -> BoxFuture<'_, ByNode<PushHistory>> {

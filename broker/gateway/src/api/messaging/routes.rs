@@ -4,11 +4,13 @@
 //! creates its route, and this one is optimized for speed.
 
 use super::import::{self, ImportResponse, MessageImport, ParkedImport};
+use super::link::{self, LinkBatch};
 use super::publish::{self, PublishAnswer};
 use super::{maintenance, peek, receive, rewind, send, settle, stream, transaction};
 use crate::http::page::Page;
 use crate::http::query::{Kind, Param};
 use crate::http::route::{ASK, Route, VERB, delete, get, post};
+use millrace_model::link::BatchReceipt;
 
 /// `?explain=`.
 const EXPLAIN: &[Param] = &[Param {
@@ -39,6 +41,8 @@ pub fn messaging_routes() -> Vec<Route> {
         post("/v1/queues/{queue}/transactions/{sequence}/commit", "commit", transaction::commit).gives::<transaction::CommitAnswer>(200).refuses(VERB),
         post("/v1/queues/{queue}/transactions/{sequence}/rollback", "roll_back_transaction", transaction::roll_back).gives_nothing(204).refuses(VERB),
         post("/v1/queues/{queue}/import", "import_messages", import::messages).takes::<MessageImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
+        post("/v1/topics/{topic}/link", "link_to_topic", link::accept).takes::<LinkBatch<'_>>(true).gives::<BatchReceipt>(200).refuses(VERB),
+        post("/v1/queues/{queue}/link", "link_to_queue", link::accept).takes::<LinkBatch<'_>>(true).gives::<BatchReceipt>(200).refuses(VERB),
         post("/v1/queues/{queue}/purge", "purge", maintenance::purge).keyed().gives::<maintenance::PurgedAnswer>(200).refuses(VERB),
         get("/v1/queues/{queue}/stream", "stream", stream::stream).query(stream::STREAM).gives_text(stream::FORMS).refuses(ASK),
         post("/v1/queues/{queue}/redrive", "redrive", maintenance::redrive).keyed().takes::<maintenance::RedriveBody>(false).gives::<maintenance::MovedAnswer>(200).refuses(VERB),

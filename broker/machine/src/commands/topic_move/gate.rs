@@ -1,5 +1,6 @@
 //! Finds the commands and queries that a topic's move rules out in this group.
 
+use millrace_model::command::Transferred;
 use millrace_model::command::{ImportTarget, Park};
 use millrace_model::{Command, KeyScope, Query, Tables};
 
@@ -26,6 +27,9 @@ impl Machine<dyn Tables> {
 }
         match command {
             Command::Publish(it) => is_closed(moves.phase(it.topic)) || parks!(it),
+            Command::Transfer(transfer) => {
+                matches!(&transfer.events, Transferred::Publish(it) if is_closed(moves.phase(it.topic)) || parks!(it))
+            }
             Command::Conclude(it) => {
                 it.events.iter().filter_map(|it| it.topic).any(topic) || parks!(it.event)
             }

@@ -84,6 +84,8 @@ impl Naive {
             | Command::TakeTopic(_)
             | Command::RedriveSelected(_)
             | Command::Import(_)
+            | Command::Transfer(_)
+            | Command::Confirm(_)
             | Command::Keyed(_)
             | Command::Close(_)
             | Command::Advance(_)

@@ -19,6 +19,7 @@ use crate::base::lookup;
 use crate::context::idempotency::{Execution, Target};
 use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
 
+pub(crate) use pace::is_advisory;
 pub use state::StatePage;
 
 /// What is asked of a replay.

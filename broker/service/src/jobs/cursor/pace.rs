@@ -93,7 +93,7 @@ impl Pace {
 }
 
 /// Whether the cursor continues without a pause in spite of this obstacle.
-pub(super) fn is_advisory(obstacle: &Obstacle) -> bool {
+pub(crate) fn is_advisory(obstacle: &Obstacle) -> bool {
     obstacle.code == SLOW && obstacle.plugin.is_none()
 }
 

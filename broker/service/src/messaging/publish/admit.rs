@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
+use millrace_model::link::Path;
 use millrace_model::topic::SchemaMode;
 use millrace_model::{Event, Problem, problem};
 
@@ -62,7 +63,18 @@ impl Messaging<'_> {
             let Ok(incoming) = slot else { continue };
             match answers.next().expect("their number was looked at") {
                 Ok(None) => {}
-                Ok(Some(changed)) => *incoming = Incoming::new(changed),
+                Ok(Some(mut changed)) => {
+                    // Without its path, an event of a link would echo.
+                    let path = Path::of(&incoming.event);
+                    let kept = if path.is_empty() {
+                        Ok(())
+                    } else {
+                        path.write(&mut changed)
+                    };
+                    *slot = kept
+                        .map(|()| Incoming::new(changed))
+                        .map_err(|it| ServiceError::Problem(it).into());
+                }
                 Err(rejection) => {
                     let id = Some(std::mem::take(&mut incoming.event.id));
                     let denied = rejection.into();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
+use millrace_model::command::Transferred;
 use millrace_model::command::{EventOptions, Paired, Publish, Routed};
 use millrace_model::router::Plan;
 use millrace_model::trace::SPANS;
@@ -20,6 +21,7 @@ use crate::context::locate::MOVE_MAX;
 use crate::messaging::cross_group;
 use crate::messaging::event::{DeduplicationRules, outlives};
 use crate::messaging::retained::id_crc;
+use crate::messaging::transfer::{Origin, keep_order};
 use crate::{Incoming, Messaging, Options, Permit, ServiceError};
 
 /// Events on their way to a topic.
@@ -31,6 +33,8 @@ pub(super) struct Publishing<'a> {
     pub(super) request: &'a Request,
     pub(super) options: Options,
     pub(super) explain: bool,
+    /// Set if the events come from a link.
+    pub(super) origin: Option<&'a Origin>,
 }
 
 impl Publishing<'_> {
@@ -99,6 +103,7 @@ impl Publishing<'_> {
             let context = self.messaging.context;
             let answered = match route.topic.arriving_from() {
                 Some(from) => Box::pin(self.commit_arriving((from, group), proposal)).await?,
+                None if self.origin.is_some() => Box::pin(self.propose(group, proposal)).await?,
                 None => {
                     context
                         .commit(group, proposal)
@@ -144,7 +149,28 @@ impl Publishing<'_> {
         {
             return Ok(Err(Refusal::TopicMoving));
         }
-        context.commit(groups.1, proposal).await
+        self.propose(groups.1, proposal).await
+    }
+
+    async fn propose(
+        &self,
+        group: GroupId,
+        proposal: Proposal<Publish>,
+    ) -> GroupResult<<Publish as Paired>::Outcome> {
+        let context = self.messaging.context;
+        match self.origin {
+            Some(origin) => {
+                origin
+                    .commit(
+                        context,
+                        group,
+                        Transferred::Publish(proposal.command),
+                        proposal.payloads,
+                    )
+                    .await
+            }
+            None => context.commit(group, proposal).await,
+        }
     }
 
     /// The request after the topic's admission plugin has run; `None` if the topic has none. Each
@@ -167,7 +193,10 @@ impl Publishing<'_> {
         };
         let events = self.request.slots.iter().map(event).collect();
         // Boxed: events that meet no such plugin pay nothing for it.
-        let taken = Box::pin(self.messaging.admit_events(catalog, route, events)).await?;
+        let mut taken = Box::pin(self.messaging.admit_events(catalog, route, events)).await?;
+        if self.origin.is_some() {
+            keep_order(&mut taken);
+        }
         Ok(Some(Request::sort(taken)))
     }
 
@@ -200,10 +229,15 @@ impl Publishing<'_> {
         let window_ms = config.deduplication_seconds * 1_000;
         let known = DeduplicationRules::of_topic(config);
         let headers = passed.events.iter();
-        let headers = headers.map(|event| (self.options.of(event, known), id_crc(&event.id)));
+        let headers = headers.enumerate().map(|(at, event)| {
+            (
+                Origin::options(self.origin, at, self.options.of(event, known)),
+                id_crc(&event.id),
+            )
+        });
         let since = plans.iter().map(|plan| plan.since).max();
         let mut plans = plans.into_iter().zip(headers).zip(&passed.stored);
-        let mut refusals = refusals.into_iter();
+        let (mut refusals, mut stopped) = (refusals.into_iter(), None);
         let now = self.messaging.context.clock().now();
         let entry = |slot: &Slot| match slot {
             Slot::Refused(refused) => PendingResult {
@@ -213,12 +247,14 @@ impl Publishing<'_> {
             Slot::Passed(_) => {
                 let ((mut plan, headers), stored) =
                     plans.next().expect("each that goes on has a plan");
-                let refused = refusals.next().flatten();
+                let refused = refusals.next().flatten().or_else(|| stopped.clone());
                 let refused = refused.or_else(|| late(catalog, &plan, headers.0.delay_ms_at(now)));
                 let entry = pending_result(&mut plan, refused);
                 if entry.refused.is_none() {
                     payloads.push(stored.clone());
                     events.push(routed(plan, headers, &mut payloads));
+                } else if self.origin.is_some() {
+                    stopped.clone_from(&entry.refused);
                 }
                 entry
             }

@@ -17,6 +17,7 @@ use crate::context::commit::GroupResult;
 use crate::context::locate::{MOVE_MAX, moving};
 use crate::messaging::event::DeduplicationRules;
 use crate::messaging::publish::{EventResult, Slot};
+use crate::messaging::transfer::Origin;
 
 /// An event that has passed the checks.
 struct Item {
@@ -109,7 +110,7 @@ impl Sending<'_> {
         let item = |(position, slot): (u128, &Slot)| {
             let &Slot::Passed(at) = slot else { return None };
             let (mut options, marks) = (
-                self.options.of(&events[at], rules),
+                Origin::options(self.origin, at, self.options.of(&events[at], rules)),
                 marks.get(at).copied().unwrap_or_default(),
             );
             // Each event is remembered by itself, since a raise changes how a batch is split.

@@ -166,7 +166,9 @@ impl Messaging<'_> {
         };
         // The queue may begin to move between two attempts.
         let check = |queue: &Queue| check_groups(&topics, queue);
-        let sent = self.send_if(queue, vec![event], options, &check).await?;
+        let sent = self
+            .send_if(queue, vec![event], (options, None), &check)
+            .await?;
         let result = sent.events().next().map(|(_, event)| event.result.clone());
         let accepted = result.ok_or_else(|| ServiceError::bug("a send has a result"))??;
         Ok(accepted.sequence)

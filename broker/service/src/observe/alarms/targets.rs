@@ -51,7 +51,15 @@ impl<'t> Targets<'t> {
 
     pub(super) fn queues(&self) -> impl Iterator<Item = (&str, Thing)> {
         let queues = self.named(&self.catalog.queues);
-        queues.map(|(name, queue)| (name, Thing::Queue(queue.id)))
+        // The alarms of a link cover its buffer.
+        queues
+            .filter(|(_, it)| self.catalog.buffer_owner(it.name.as_str()).is_none())
+            .map(|(name, queue)| (name, Thing::Queue(queue.id)))
+    }
+
+    pub(super) fn links(&self) -> impl Iterator<Item = (&str, Thing)> {
+        self.named(&self.catalog.links)
+            .map(|(name, link)| (name, Thing::Link(link.id(self.account))))
     }
 
     /// The queues that take the dead letters of others.
@@ -99,6 +107,9 @@ pub(super) fn count(catalog: &Catalog, account: Option<Account>, object: Object)
         Object::Topic => Some(size.topics),
         Object::Subscription => Some(size.subscriptions),
         Object::Plugin => Some(size.plugins),
+        Object::Link => Some(account.map_or(catalog.links.len(), |it| {
+            Targets::of(it, catalog).named(&catalog.links).count()
+        })),
         Object::Group | Object::Node => None,
     }
 }

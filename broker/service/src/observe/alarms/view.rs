@@ -27,6 +27,7 @@ pub(super) fn of(config: &AlarmConfig) -> Resource<'_> {
 pub(super) fn called<'n>(config: &AlarmConfig, names: &'n str) -> Resource<'n> {
     match config.object() {
         Some(Kind::Topic) => Resource::Topic(names),
+        Some(Kind::Link) => Resource::Link(names),
         Some(Kind::Subscription) => {
             let (topic, name) = names.split_once('/').unwrap_or((topics_of(names), "*"));
             Resource::Subscription(topic, name)
@@ -62,6 +63,7 @@ pub(super) fn watched<'w>(
             let queues = queues.filter(move |(name, _)| !left_out.contains(name));
             those(config, queues)
         }
+        Some(Kind::Link) => those(config, things.links().take(most)),
         Some(Kind::Topic) => those(config, things.topics().take(most)),
         Some(Kind::Subscription) => those(config, things.subscriptions().take(most)),
         Some(Kind::Plugin) => those(config, things.plugins().take(most)),

@@ -16,7 +16,7 @@ use crate::problem::Failure;
 ///
 /// # Errors
 /// 400 `malformed_json` or `empty_batch`, 413 `batch_too_large`.
-pub(super) fn read(
+pub(crate) fn read(
     body: &Bytes,
     events_max: usize,
 ) -> Result<Vec<Result<Event, Refused>>, Failure> {

@@ -1,7 +1,7 @@
 //! Decodes the events of a publish or send: any mode of the CloudEvents HTTP binding, or a plain
 //! body.
 
-mod batch;
+pub(super) mod batch;
 mod binary;
 mod data;
 mod headers;

@@ -1,0 +1,49 @@
+//! Converts a message that a link has pulled from SQS or CMQ, as a send by those APIs would.
+
+use millrace_model::event::Attribute;
+use millrace_model::{Event, FormatVersion, Timestamp};
+use serde::Deserialize;
+
+use crate::aws::message::{self, Attributes};
+
+/// The `MessageAttributes` of an SQS message.
+#[derive(Debug, Default, Deserialize)]
+pub struct MessageAttributes(Attributes);
+
+/// A message of SQS or CMQ.
+#[derive(Debug)]
+pub struct PulledMessage {
+    /// Its id there.
+    pub id: String,
+    /// The name of its queue.
+    pub queue: String,
+    /// When it was sent.
+    pub sent_at: Timestamp,
+    /// Its body.
+    pub body: String,
+    /// Its system attributes, by the names of their extensions.
+    pub extensions: Vec<(&'static str, String)>,
+    /// The sender's attributes.
+    pub attributes: MessageAttributes,
+}
+
+impl PulledMessage {
+    /// The message as an event, which the caller must validate.
+    #[must_use]
+    pub fn into_event(self, format: FormatVersion) -> Event {
+        let mut event = message::event(
+            format,
+            self.id,
+            format!("/queues/{}", self.queue),
+            self.sent_at,
+            self.body,
+        );
+        event.extensions.extend(
+            self.extensions
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), Attribute::Text(value))),
+        );
+        message::put(format, &mut event, self.attributes.0);
+        event
+    }
+}

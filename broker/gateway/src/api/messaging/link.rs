@@ -1,0 +1,60 @@
+//! `POST …/link` of a topic or queue: the batches of another cluster's outbound link.
+
+use http::StatusCode;
+use millrace_model::limit;
+use millrace_model::link::BatchHead;
+use millrace_model::subscription::Destination;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+use super::decode::batch;
+use crate::http::call::Call;
+use crate::http::json;
+use crate::problem::Failure;
+use crate::response::Response;
+
+/// The next events of a link.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LinkBatch<'a> {
+    head: BatchHead,
+    /// The events. Omit them to read the position.
+    #[schema(value_type = Option<Vec<crate::http::shape::CloudEvent>>, min_items = 1)]
+    #[serde(borrow)]
+    events: Option<&'a RawValue>,
+}
+
+pub(crate) async fn accept(mut call: Call) -> Result<Response, Failure> {
+    let to = match call.optional_param("topic") {
+        Some(_) => Destination::Topic(call.name("topic")?),
+        None => Destination::Queue(call.name("queue")?),
+    };
+    let service = call.service().clone();
+    service
+        .messaging()
+        .may_accept_batch(call.principal, to.as_ref())
+        .await?;
+    let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
+    let LinkBatch { head, events } = json::parse(&text)?;
+    let events = events
+        .map(|it| {
+            batch::read(
+                &text.slice_ref(it.get().as_bytes()),
+                limit::REQUEST_EVENTS_MAX,
+            )
+        })
+        .transpose()?;
+    let exchange = Arc::clone(&call.exchange);
+    let receipt = service
+        .messaging()
+        .accept_batch(
+            to.as_ref(),
+            head,
+            events.unwrap_or_default(),
+            (&mut call.permit, &|| exchange.has_left()),
+        )
+        .await?;
+    Ok(json::answer(StatusCode::OK, &receipt))
+}

@@ -1,0 +1,142 @@
+//! One request of an outbound link.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::Event;
+use millrace_model::link::{BatchHead, BatchReceipt, ClusterTag, Path, Progress};
+use millrace_model::query::Peeked;
+use serde_json::json;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::client::parse;
+use crate::failure::Failure;
+use crate::worker::Worker;
+
+/// Keeps a faulty target's count from overflowing the statistics.
+const COUNT_MAX: u64 = 1 << 48;
+
+pub(super) struct Batch {
+    head: BatchHead,
+    events: Vec<Bytes>,
+    echoes: u64,
+    upto: u64,
+}
+
+/// A batch with its response.
+pub(super) struct Sent {
+    /// `None` if all entries were echoes, so that there was no request.
+    pub(super) response: Option<Result<BatchReceipt, Failure>>,
+    pub(super) events: u64,
+    pub(super) echoes: u64,
+    /// The last sequence that was sent.
+    pub(super) last: u64,
+    /// The last sequence that was sent or skipped.
+    pub(super) upto: u64,
+    pub(super) took: Duration,
+}
+
+impl Batch {
+    /// An empty batch, which reads the target's mark.
+    pub(super) fn new(worker: &Worker, stream: u64, after: u64) -> Self {
+        let head = BatchHead {
+            cluster: worker.client.cluster,
+            stream,
+            after,
+            sequences: Vec::new(),
+            time: 0,
+        };
+        Self {
+            head,
+            events: Vec::new(),
+            echoes: 0,
+            upto: 0,
+        }
+    }
+
+    pub(super) fn sequences(&self) -> &[u64] {
+        &self.head.sequences
+    }
+
+    /// Adds the entries that have not passed the target.
+    pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, progress: &Progress) {
+        for (entry, event) in entries {
+            self.upto = entry.sequence;
+            if is_echo(&event, progress) {
+                self.echoes += 1;
+                continue;
+            }
+            self.head.sequences.push(entry.sequence);
+            self.head.time = self.head.time.max(entry.enqueued_at.0);
+            self.events.push(event);
+        }
+    }
+
+    pub(super) async fn send(self, worker: Arc<Worker>, _permit: OwnedSemaphorePermit) -> Sent {
+        let (began, events) = (Instant::now(), self.events.len() as u64);
+        let (echoes, upto, last) = (
+            self.echoes,
+            self.upto,
+            self.sequences().last().copied().unwrap_or(0),
+        );
+        let response = if events == 0 {
+            None
+        } else {
+            Some(self.post(&worker).await)
+        };
+        Sent {
+            response,
+            events,
+            echoes,
+            last,
+            upto,
+            took: began.elapsed(),
+        }
+    }
+
+    pub(super) async fn post(self, worker: &Worker) -> Result<BatchReceipt, Failure> {
+        let remote = &worker.config().remote;
+        let path = match (&remote.topic, &remote.queue) {
+            (Some(topic), _) => format!("/v1/topics/{topic}/link"),
+            (None, queue) => format!(
+                "/v1/queues/{}/link",
+                queue.as_ref().expect("the configuration was checked")
+            ),
+        };
+        let receipt: BatchReceipt =
+            parse(&worker.client.native(&path, self.into_body(), 0).await?)?;
+        if receipt.count > COUNT_MAX {
+            return Err(Failure::new(
+                "invalid_response",
+                "the target reports an impossible count",
+            ));
+        }
+        Ok(receipt)
+    }
+
+    /// The stored events are JSON already, and are copied unparsed.
+    fn into_body(self) -> Vec<u8> {
+        let mut body = format!("{{\"head\":{}", json!(self.head)).into_bytes();
+        body.reserve(self.events.iter().map(|it| it.len() + 1).sum::<usize>() + 16);
+        for (at, event) in self.events.iter().enumerate() {
+            body.extend_from_slice(if at == 0 { b",\"events\":[" } else { b"," });
+            body.extend_from_slice(event);
+        }
+        body.extend_from_slice(if self.events.is_empty() { b"}" } else { b"]}" });
+        body
+    }
+}
+
+/// Whether a stored event has passed the target.
+pub(super) fn is_echo(event: &Bytes, progress: &Progress) -> bool {
+    [progress.target, progress.former_target]
+        .into_iter()
+        .filter(|it| *it != 0)
+        .map(ClusterTag)
+        .any(|target| {
+            memchr::memmem::find(event, target.to_string().as_bytes()).is_some()
+                && Event::from_json(event.clone()).is_ok_and(|it| Path::of(&it).visits(target) > 0)
+        })
+}

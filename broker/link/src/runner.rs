@@ -1,0 +1,141 @@
+//! Keeps a task running for each link whose group this node leads.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use millrace_model::Account;
+use millrace_model::catalog::Link;
+use millrace_model::link::{Direction, Remote};
+use millrace_model::push_status::PushStatus;
+use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
+use millrace_trust::{ClientTls, HttpClient, Route};
+use tokio::sync::Semaphore;
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::status::{Part, Status};
+use crate::worker::Worker;
+use crate::{inbound, outbound};
+
+/// How long pulled messages may take to be stored and deleted when the node stops.
+const STOP_MAX: Duration = Duration::from_secs(5);
+
+/// How often a link looks for the key of its credentials.
+const KEYS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The concurrent requests of all links, beyond one for each.
+const REQUESTS_MAX: usize = 128;
+
+/// Runs the links whose group this node leads.
+pub struct Links {
+    service: Service,
+    route: Route,
+    status: Arc<PushStatus>,
+    requests: Arc<Semaphore>,
+    /// Opened on first use, because the system's certificates take a moment to read.
+    system_client: OnceLock<HttpClient>,
+}
+
+impl Links {
+    /// Links that are not running yet. They report to `status`.
+    #[must_use]
+    pub fn new(service: &Service, route: Route, status: Arc<PushStatus>) -> Self {
+        Self {
+            service: service.clone(),
+            route,
+            status,
+            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            system_client: OnceLock::new(),
+        }
+    }
+
+    /// Runs them until the supervisor stops.
+    pub fn run(self, supervisor: &Supervisor) {
+        let (status, links) = (Arc::clone(&self.status), Arc::new(self));
+        let wanted = move |leadership: &Leadership| {
+            let ids: BTreeSet<_> = leadership
+                .links()
+                .map(|(link, _)| link.id(Account::DEFAULT))
+                .collect();
+            status.links.lock().retain(|id, _| ids.contains(id));
+            leadership
+                .links()
+                .filter(|(_, is_here)| *is_here)
+                .map(|(link, _)| ((link.name.clone(), link.settings.version), Arc::clone(link)))
+                .collect()
+        };
+        supervisor.spawn_each(
+            "links",
+            Stop::Graceful(STOP_MAX),
+            wanted,
+            move |link, task| Arc::clone(&links).run_one(link, task),
+        );
+    }
+
+    async fn run_one(self: Arc<Self>, link: Arc<Link>, task: Task) {
+        let status = Status::new(
+            Arc::clone(&self.status),
+            Arc::clone(&link),
+            self.service.context().clone(),
+        );
+        let client = loop {
+            match self.client(&link.settings.config.remote) {
+                Ok(client) => break client,
+                Err(failure) => status.set(Part::Remote, Some(&failure.cause)),
+            }
+            if tokio::time::timeout(KEYS_INTERVAL, task.stopped())
+                .await
+                .is_ok()
+            {
+                return;
+            }
+        };
+        let worker = Arc::new(Worker {
+            service: self.service.clone(),
+            link,
+            client,
+            status,
+            task,
+            requests: Arc::clone(&self.requests),
+        });
+        match worker.config().direction {
+            Direction::Outbound => drop(worker.unless_stopped(outbound::run(&worker)).await),
+            Direction::Inbound => inbound::run(worker).await,
+        }
+    }
+
+    fn client(&self, remote: &Remote) -> Result<Client, Failure> {
+        let keys = self.service.auth().sealing_keys();
+        let missing = "the node lacks the shared secret that encrypted the credentials: add it to \
+                       --shared-secrets, or set them again";
+        let credentials = remote.open(|sealed| {
+            keys.iter()
+                .find_map(|key| millrace_trust::open(key, sealed))
+        });
+        let credentials = credentials.ok_or_else(|| Failure::new("secrets_missing", missing))?;
+        let http = match &remote.ca {
+            Some(ca) => HttpClient::http1(
+                &self.route,
+                &ClientTls::from_pem(ca).map_err(|why| Failure::new("invalid_value", why))?,
+            ),
+            None => self
+                .system_client
+                .get_or_init(|| HttpClient::http1(&self.route, &ClientTls::system()))
+                .clone(),
+        };
+        let urls: Result<_, _> = remote
+            .urls
+            .iter()
+            .map(|it| it.parse::<http::Uri>())
+            .collect();
+        let urls = urls.map_err(|error| Failure::new("invalid_url", error.to_string()))?;
+        Ok(Client {
+            http,
+            urls,
+            credentials,
+            cluster: self.service.context().cluster_tag()?,
+            turn: 0.into(),
+        })
+    }
+}

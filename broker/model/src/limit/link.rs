@@ -1,0 +1,19 @@
+//! Limits of links.
+
+/// Most links of the default account. Each other account may have a tenth of this.
+pub const LINKS_MAX: usize = 1_000;
+
+/// Most URLs of a remote cluster.
+pub const LINK_URLS_MAX: usize = 8;
+
+/// Most events in the buffer of an outbound link. Later ones wait in the topic.
+pub const LINK_BUFFER_EVENTS_MAX: u64 = 65_536;
+
+/// Most bytes of events in that buffer.
+pub const LINK_BUFFER_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// Bytes of events after which a batch of an outbound link ends.
+pub const LINK_BATCH_BYTES: usize = 960 * 1024;
+
+/// Most clusters that an event can pass.
+pub const LINK_HOPS_MAX: usize = 32;

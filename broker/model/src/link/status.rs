@@ -1,0 +1,112 @@
+//! The state of links, as nodes report it and users see it.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{Revision, Timestamp, problem};
+
+/// The cause of a link's failure or incident.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = LinkCause)]
+pub struct Cause {
+    /// An error code of this broker or of the remote system.
+    pub code: String,
+    /// A human-readable reason.
+    pub detail: String,
+    /// When it began, if that is known.
+    #[serde(
+        default,
+        with = "crate::time::text::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
+    pub since: Option<Timestamp>,
+}
+
+impl Cause {
+    /// A cause without a time. The texts are shortened, since they can quote a remote system.
+    #[must_use]
+    pub fn new(code: &str, detail: &str) -> Self {
+        Self {
+            code: code[..code.floor_char_boundary(128)].to_owned(),
+            detail: problem::excerpt(detail),
+            since: None,
+        }
+    }
+}
+
+/// The state of a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkState {
+    /// No node has contacted the other end yet with this configuration.
+    #[default]
+    Starting,
+    /// It works.
+    Running,
+    /// It is paused.
+    Paused,
+    /// It has an `error`, and keeps retrying.
+    Failing,
+}
+
+/// The state and the counters of a link.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct LinkCounters {
+    /// Its state.
+    pub state: LinkState,
+    /// Events that wait at the source; null if that is not known.
+    pub lag: Option<u64>,
+    /// How long the next event has waited, in seconds.
+    pub lag_seconds: u64,
+    /// Events that it has transferred. Updated every few seconds.
+    pub transferred: u64,
+    /// Events that it has moved to its dead-letter queue. Updated every few seconds.
+    pub dead_lettered: u64,
+    /// Events that the target lacks: `incidents` has the causes.
+    pub lost: u64,
+    /// Why it is failing.
+    pub error: Option<Cause>,
+    /// Past losses and restores, and the last dead letter.
+    pub incidents: Vec<Cause>,
+}
+
+/// What one node knows of a link that it runs or has run. Nodes exchange it as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Activity {
+    /// When the node began to count.
+    pub started_at: Timestamp,
+    /// The version of the link that the node runs, once it has tried the other end.
+    pub running: Option<Revision>,
+    /// Events transferred.
+    pub transferred: u64,
+    /// Events moved to the dead-letter queue.
+    pub dead_lettered: u64,
+    /// Why the last of them was rejected.
+    pub last_dead_letter: Option<Cause>,
+    /// Events not sent back to a cluster that they came from.
+    pub echoes: u64,
+    /// See [`super::Progress::lost`].
+    pub lost: u64,
+    /// Messages in the remote queue of an inbound link.
+    pub backlog: Option<u64>,
+    /// When the last pulled message was sent, unless the remote queue was empty since.
+    pub sent_at: Option<Timestamp>,
+    /// Why the link is failing.
+    pub error: Option<Cause>,
+}
+
+/// The activities of a node, by [`crate::catalog::Link::id`].
+#[derive(Debug, Default)]
+pub struct Activities(Mutex<BTreeMap<u64, Activity>>);
+
+impl Activities {
+    /// Locks them.
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Activity>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,98 @@
+//! Links as named resources. The `link` crate runs them.
+
+use millrace_model::access::{Action, Resource};
+use millrace_model::catalog::Link;
+use millrace_model::link::{Direction, LinkConfig, PREFIX};
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Catalog, Feature, Name, limit};
+
+use super::pipeline::check_feature;
+use super::resource::{Change, NamedResource, stored};
+use crate::auth::access::Principal;
+use crate::base::error::ServiceError;
+use crate::base::precondition::Precondition;
+use crate::context::Context;
+
+stored! {
+    Link(LinkConfig) as link in |catalog| catalog.links;
+    PutLink, DeleteLink, LinkNotFound
+}
+
+impl NamedResource for Link {
+    fn stored_name(context: &Context, name: Name) -> Result<Name, ServiceError> {
+        check_feature(&context.full_catalog(), Feature::Links, "a link")?;
+        let most = limit::NAME_BYTES_MAX - PREFIX.len();
+        if name.as_str().len() > most {
+            return Err(ServiceError::problem(
+                "link",
+                "invalid_name",
+                format!("the name of a link may have at most {most} characters"),
+            ));
+        }
+        Ok(name)
+    }
+
+    async fn validate(change: Change<'_>, config: &mut LinkConfig) -> Result<(), ServiceError> {
+        ServiceError::check(config.problems())?;
+        for resource in Vec::from_iter(config.uses()) {
+            match (config.direction, resource) {
+                // Whoever chooses the target can read the events there.
+                (Direction::Outbound, DestinationRef::Topic(topic)) => {
+                    change
+                        .authorize(Action::Peek, Resource::Topic(topic.as_str()))
+                        .await?;
+                }
+                _ => {
+                    change
+                        .api
+                        .auth()
+                        .authorize_for(change.principal, resource)
+                        .await?;
+                }
+            }
+        }
+        for plugin in &config.plugins {
+            change
+                .authorize(Action::Use, Resource::Plugin(plugin.name.as_str()))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn check(
+        change: Change<'_>,
+        catalog: &Catalog,
+        config: &LinkConfig,
+    ) -> Result<(), ServiceError> {
+        let before = catalog
+            .links
+            .get(change.name)
+            .map(|it| &it.settings.config.remote);
+        ServiceError::check(Vec::from_iter(config.remote.missing_credentials(before)))?;
+        let Some(parts) = config.parts(change.name) else {
+            return Ok(());
+        };
+        let (subscription, names) = (
+            config.subscription(&parts),
+            (parts.topic, parts.subscription),
+        );
+        let (present, _) = change
+            .api
+            .check_subscription(
+                Principal::BROKER,
+                &names,
+                &subscription,
+                &Precondition::default(),
+            )
+            .await?;
+        change
+            .api
+            .check_new_plugins(
+                change.principal,
+                names.0.as_str(),
+                present.as_deref(),
+                &subscription,
+            )
+            .await
+    }
+}

@@ -1,0 +1,97 @@
+//! The buffer of an outbound link, which its sender reads without leases.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::catalog::Queue;
+use millrace_model::command::Confirm;
+use millrace_model::link::Progress;
+use millrace_model::query::Peeked;
+use millrace_model::{KeyScope, Query, limit};
+
+use crate::base::error::ServiceError;
+use crate::messaging::Messaging;
+
+impl Messaging<'_> {
+    /// The stored progress of the link that owns `buffer`.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `queue_moving`, or an availability error.
+    pub async fn link_progress(self, buffer: &Queue) -> Result<Progress, ServiceError> {
+        let read = self.context.locate(buffer.name.as_str(), |_, queue| {
+            self.link_record(queue.group, KeyScope::Queue(buffer.id), 0)
+        });
+        Ok(read.await?.into())
+    }
+
+    /// Up to `limit` entries behind the sequence `after`, as many as fit a batch.
+    ///
+    /// # Errors
+    /// As [`Self::link_progress`].
+    pub async fn read_buffer(
+        self,
+        buffer: &Queue,
+        after: u64,
+        limit: u32,
+    ) -> Result<Vec<(Peeked, Bytes)>, ServiceError> {
+        let mut entries: Vec<Peeked> = self
+            .context
+            .read(
+                buffer.group,
+                Query::LinkBuffer {
+                    queue: buffer.id,
+                    after,
+                    limit,
+                },
+            )
+            .await??;
+        let mut bytes = 0;
+        let fitting = entries.iter().take_while(|it| {
+            bytes += it.payload.len as usize;
+            bytes <= limit::LINK_BATCH_BYTES
+        });
+        entries.truncate(fitting.count().max(1));
+        let events = self
+            .context
+            .log()
+            .payloads(buffer.group, entries.iter().map(|it| it.payload).collect())
+            .await?;
+        Ok(entries.into_iter().zip(events).collect())
+    }
+
+    /// Waits up to `wait` until the buffer has an entry that is not delayed.
+    ///
+    /// # Errors
+    /// As [`Self::link_progress`].
+    pub async fn await_buffer(self, buffer: &Queue, wait: Duration) -> Result<bool, ServiceError> {
+        Ok(self
+            .context
+            .log()
+            .ready(buffer.group, buffer.id, wait)
+            .await??)
+    }
+
+    /// Deletes the entries up to the sequence `upto`, and stores `progress` as the next step.
+    ///
+    /// # Errors
+    /// As [`Self::link_progress`]; `precondition_failed` if another task has stored a step.
+    pub async fn confirm_buffer(
+        self,
+        buffer: &Queue,
+        upto: u64,
+        progress: &mut Progress,
+    ) -> Result<(), ServiceError> {
+        progress.step += 1;
+        self.context
+            .commit_bare(
+                buffer.group,
+                Confirm {
+                    queue: buffer.id,
+                    upto,
+                    progress: *progress,
+                },
+            )
+            .await??;
+        Ok(())
+    }
+}

@@ -1,0 +1,165 @@
+//! Accepts the batches of another cluster's outbound link.
+
+use std::time::Duration;
+
+use millrace_model::link::{BatchHead, BatchReceipt, BatchRefusal, Mark, Path};
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Event, Feature, KeyScope, Refusal};
+use tokio::time::{Instant, timeout};
+
+use super::check_unpartitioned;
+use crate::auth::access::Principal;
+use crate::base::error::ServiceError;
+use crate::base::lookup;
+use crate::limits::memory::Permit;
+use crate::messaging::Messaging;
+use crate::messaging::event::Refused;
+use crate::messaging::transfer::Origin;
+
+/// How long a batch waits for those before it, which travel on other connections.
+const TURN_MAX: Duration = Duration::from_secs(10);
+
+/// How often it looks whether another node has committed them.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Messaging<'_> {
+    /// Authorizes [`Self::accept_batch`], before the batch is read.
+    ///
+    /// # Errors
+    /// `forbidden`, `upgrade_first`, `account_full`.
+    pub async fn may_accept_batch(
+        self,
+        principal: Principal,
+        to: DestinationRef<'_>,
+    ) -> Result<(), ServiceError> {
+        self.auth().authorize_for(principal, to).await?;
+        if !self.context.format().has(Feature::Links) {
+            return Err(ServiceError::problem(
+                "",
+                "upgrade_first",
+                "the target cluster must finish its upgrade before it accepts links",
+            ));
+        }
+        self.check_storage()
+    }
+
+    /// Stores a batch if it follows its stream's mark, and returns the mark. It waits for earlier
+    /// batches unless the client `has_left`.
+    ///
+    /// # Errors
+    /// `link_to_itself`, `invalid_value`, or those of a publish or send.
+    pub async fn accept_batch(
+        self,
+        to: DestinationRef<'_>,
+        head: BatchHead,
+        events: Vec<Result<Event, Refused>>,
+        (permit, has_left): (&mut Permit, &(dyn Fn() -> bool + Sync)),
+    ) -> Result<BatchReceipt, ServiceError> {
+        self.context.check_other_cluster(head.cluster)?;
+        ServiceError::check_range("/head/stream", head.stream, 1, u64::MAX)?;
+        if head.sequences.len() != events.len()
+            || ![head.after]
+                .iter()
+                .chain(&head.sequences)
+                .is_sorted_by(|a, b| a < b)
+        {
+            return Err(ServiceError::problem(
+                "/head/sequences",
+                "invalid_value",
+                "must have one sequence for each event, ascending from `after`",
+            ));
+        }
+        let mut refusal = None;
+        if !events.is_empty() && self.await_turn(to, &head, has_left).await? {
+            let stamped = |event: Result<Event, Refused>| {
+                let mut event = event?;
+                Path::extend(&mut event, head.cluster).map_err(ServiceError::Problem)?;
+                Ok(event)
+            };
+            let events = events.into_iter().map(stamped).collect();
+            match self
+                .store_linked(to, events, &Origin::Stream(head.clone()), permit)
+                .await
+            {
+                Ok(None) => drop(
+                    self.state
+                        .link_positions
+                        .send((head.stream, head.sequences[head.sequences.len() - 1])),
+                ),
+                Ok(Some(stopped)) => {
+                    let cause = stopped.error.told();
+                    refusal = Some(BatchRefusal {
+                        sequence: head.sequences[stopped.at],
+                        code: cause.code,
+                        detail: cause.detail,
+                        permanent: stopped.is_permanent(),
+                    });
+                }
+                Err(ServiceError::Refused(Refusal::LinkMoved)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let Mark {
+            position,
+            count,
+            time,
+        } = self.mark(to, head.stream).await?;
+        Ok(BatchReceipt {
+            cluster: self.context.cluster_tag()?,
+            position,
+            count,
+            time,
+            refusal,
+        })
+    }
+
+    /// Waits for the batch's predecessors, and returns whether it is next.
+    async fn await_turn(
+        self,
+        to: DestinationRef<'_>,
+        head: &BatchHead,
+        has_left: &(dyn Fn() -> bool + Sync),
+    ) -> Result<bool, ServiceError> {
+        let (mut positions, until) = (
+            self.state.link_positions.subscribe(),
+            Instant::now() + TURN_MAX,
+        );
+        loop {
+            let position = self.mark(to, head.stream).await?.position;
+            if position >= head.after
+                || Instant::now() >= until
+                || self.context.is_stopping()
+                || has_left()
+            {
+                return Ok(position == head.after);
+            }
+            let announced =
+                async { while positions.recv().await != Ok((head.stream, head.after)) {} };
+            if timeout(POLL_INTERVAL, announced).await.is_ok() {
+                return Ok(true);
+            }
+        }
+    }
+
+    async fn mark(self, to: DestinationRef<'_>, stream: u64) -> Result<Mark, ServiceError> {
+        let numbers = match to {
+            DestinationRef::Topic(name) => {
+                // A stale catalog could name a group without the mark, which would look like loss.
+                let catalog = self.context.fresh_for_topic(name.as_str()).await?;
+                let topic = &lookup::topic(&catalog, name.as_str())?.topic;
+                self.link_record(topic.group, KeyScope::Topic(topic.id), stream)
+                    .await??
+            }
+            DestinationRef::Queue(name) => {
+                self.context
+                    .locate(name.as_str(), |_, queue| async move {
+                        check_unpartitioned(&queue)?;
+                        self.link_record(queue.group, KeyScope::Queue(queue.id), stream)
+                            .await
+                    })
+                    .await?
+            }
+        };
+        Ok(numbers.into())
+    }
+}

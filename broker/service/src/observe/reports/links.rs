@@ -1,0 +1,127 @@
+//! The statistics of each link, from the nodes that have run it, its subscription and its buffer.
+
+use std::collections::BTreeMap;
+
+use millrace_model::board::{BoardWriter, Thing};
+use millrace_model::catalog::Link;
+use millrace_model::link::Activity;
+use millrace_model::metric::{LinkFigures, QueueFigures, SubscriptionFigures};
+use millrace_model::{Account, Catalog, Timestamp, Watch};
+
+use super::{last, now};
+use crate::observe::Observe;
+
+pub(super) struct Links {
+    started_at: Timestamp,
+    known: BTreeMap<u64, Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    figures: LinkFigures,
+    /// The last report of each node.
+    nodes: BTreeMap<u64, Activity>,
+    /// How many events the subscription had processed when it last moved or had no lag, and when.
+    moved: Option<(u64, u64)>,
+}
+
+impl Links {
+    pub(super) fn new(started_at: Timestamp) -> Self {
+        Self {
+            started_at,
+            known: BTreeMap::new(),
+        }
+    }
+
+    pub(super) async fn collect(&mut self, observe: Observe<'_>, writer: &mut BoardWriter) {
+        let (catalog, watch) = (observe.context.full_catalog(), &*observe.state.watch);
+        let nodes = if catalog.links.is_empty() {
+            BTreeMap::new()
+        } else {
+            observe.state.reports.links().await
+        };
+        let mut previous = std::mem::take(&mut self.known);
+        for link in catalog.links.values() {
+            let id = link.id(Account::DEFAULT);
+            let mut known = previous.remove(&id).unwrap_or_else(|| Known {
+                figures: last(watch, Thing::Link(id)).unwrap_or_default(),
+                ..Known::default()
+            });
+            let mut running = None;
+            for (node, activity) in nodes
+                .iter()
+                .filter_map(|(node, all)| Some((*node, all.as_ref()?.get(&id)?)))
+            {
+                known.count(node, activity, self.started_at);
+                running = running.or(activity.running.and(Some(activity)));
+            }
+            known.set_state(link, running.unwrap_or(&Activity::default()));
+            known.set_outbound_state(
+                link,
+                (&catalog, watch),
+                observe.context.clock().now().0 / 1_000,
+            );
+            writer.write(Thing::Link(id), Some(&known.figures));
+            self.known.insert(id, known);
+        }
+        previous
+            .into_keys()
+            .for_each(|id| writer.remove(Thing::Link(id)));
+    }
+}
+
+impl Known {
+    /// Adds a node's increments. What it counted before this node started is in the history.
+    fn count(&mut self, node: u64, now: &Activity, started_at: Timestamp) {
+        let before = match self.nodes.insert(node, now.clone()) {
+            Some(before) if before.started_at == now.started_at => before,
+            None if now.started_at < started_at => return,
+            _ => Activity::default(),
+        };
+        self.figures.transferred += now.transferred.saturating_sub(before.transferred);
+        self.figures.dead_lettered += now.dead_lettered.saturating_sub(before.dead_lettered);
+        self.figures.echoes += now.echoes.saturating_sub(before.echoes);
+    }
+
+    fn set_state(&mut self, link: &Link, activity: &Activity) {
+        self.figures.failing = activity.error.is_some().into();
+        self.figures.lag = activity.backlog.unwrap_or(0);
+        // An on-demand link leaves messages at their source on purpose.
+        self.figures.oldest = activity
+            .sent_at
+            .filter(|_| !link.settings.config.on_demand)
+            .map_or(0, |it| it.0 / 1_000);
+    }
+
+    fn set_outbound_state(
+        &mut self,
+        link: &Link,
+        (catalog, watch): (&Catalog, &dyn Watch),
+        at: u64,
+    ) {
+        let Some((subscription, buffer)) = catalog.link_parts(link) else {
+            return;
+        };
+        let cursor: SubscriptionFigures =
+            now(watch, Thing::Subscription(subscription.id)).unwrap_or_default();
+        let buffer = now::<QueueFigures>(watch, Thing::Queue(buffer.id))
+            .unwrap_or_default()
+            .state;
+        let processed = cursor.delivered + cursor.filtered + cursor.dropped;
+        self.moved
+            .take_if(|(before, _)| *before != processed || cursor.lag == 0);
+        let (_, moved_at) = *self.moved.get_or_insert((processed, at));
+        let lost = self.nodes.values().map(|it| it.lost).max().unwrap_or(0);
+        // An alarm on the total would miss a loss that precedes the first sample.
+        if lost + cursor.missed > self.figures.lost {
+            (self.figures.lost, self.figures.loss_until) = (lost + cursor.missed, at + 3_600);
+        }
+        self.figures.lost_recently = (at < self.figures.loss_until).into();
+        self.figures.lag = cursor.lag + buffer.ready + buffer.delayed;
+        self.figures.oldest = if buffer.oldest == 0 && cursor.lag > 0 {
+            moved_at
+        } else {
+            buffer.oldest
+        };
+    }
+}
