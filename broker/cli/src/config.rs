@@ -4,7 +4,7 @@ mod apply;
 mod change;
 mod document;
 mod export;
-mod listing;
+pub(crate) mod listing;
 mod startup;
 
 use std::path::PathBuf;

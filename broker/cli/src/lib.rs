@@ -25,6 +25,7 @@ pub mod job;
 mod json_file;
 mod key;
 mod limits;
+mod link;
 mod log_line;
 mod login;
 mod moving;
@@ -67,7 +68,7 @@ use resource::ResourceArgs;
 
 /// The API paths of the named resources that `config` and `import` cover. A kind follows those
 /// that it refers to.
-const KINDS: [&str; 11] = [
+const KINDS: [&str; 12] = [
     "accounts",
     "policies",
     "teams",
@@ -78,6 +79,7 @@ const KINDS: [&str; 11] = [
     "schedules",
     "notifiers",
     "alarms",
+    "links",
     "silences",
 ];
 
@@ -91,6 +93,8 @@ pub enum Command {
     Queue(ResourceArgs<queue::QueueConfig, queue::QueueVerb>),
     /// Manage subscriptions, which route events to queues
     Subscription(ResourceArgs<subscription::SubscriptionConfig, subscription::SubscriptionVerb>),
+    /// Manage links to other clusters, SQS and CMQ
+    Link(ResourceArgs<link::LinkConfig, link::LinkVerb>),
     /// Manage schedules, which publish events at set times
     Schedule(ResourceArgs<schedule::ScheduleConfig>),
     /// Manage alarms on queue, plugin and node metrics
@@ -148,7 +152,7 @@ pub enum Command {
     Cluster(Group<cluster::ClusterVerb>),
     /// Diagnose problems in a cluster and its queues
     Doctor(doctor::DoctorArgs),
-    /// Copy configuration, plugins and messages from another Millrace
+    /// Import from another Millrace, or from SQS, SNS or CMQ
     Import(import::ImportArgs),
 }
 
@@ -167,6 +171,7 @@ impl Command {
             Self::Topic(args) => args.run().await,
             Self::Queue(args) => args.run().await,
             Self::Subscription(args) => args.run().await,
+            Self::Link(args) => args.run().await,
             Self::Schedule(args) => args.run().await,
             Self::Alarm(args) => args.run().await,
             Self::Notifier(args) => args.run().await,

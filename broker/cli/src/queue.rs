@@ -3,7 +3,7 @@
 mod dead_letters;
 mod diagnosis;
 mod kind;
-mod push;
+pub(crate) mod push;
 mod redrive;
 mod transaction;
 

@@ -247,6 +247,7 @@ fn without_secrets(field: &str, value: &Value) -> Value {
         "/push/headers",
         "/webhook/secrets",
         "/slack/url",
+        "/remote/credentials",
     ] {
         let inner = pointer[1..].strip_prefix(field);
         if let Some(secret) = inner.and_then(|inner| value.pointer_mut(inner)) {

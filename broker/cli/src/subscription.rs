@@ -71,19 +71,8 @@ pub(crate) struct SubscriptionConfig {
     /// Named destination for a router plugin, such as eu=orders-eu or log=topic:audit; repeatable
     #[arg(long, value_name = "NAME=QUEUE", group = "target", value_parser = destination)]
     destination: Vec<(String, Destination)>,
-    /// Only events with one of these tags
-    #[arg(long, value_name = "TAG", value_delimiter = ',', group = "filters", help_heading = FILTER)]
-    tags: Vec<String>,
-    /// Only events whose routingkey matches a pattern (binding key): `*` matches one word, `#` zero
-    /// or more
-    #[arg(long, value_name = "PATTERN", value_delimiter = ',', group = "filters", help_heading = FILTER)]
-    keys: Vec<String>,
-    /// Only events that match this SNS-style filter policy, as JSON or a JSON file
-    #[arg(long = "match", value_name = "JSON|FILE", group = "filters", help_heading = FILTER)]
-    policy: Option<JsonArg>,
-    /// Part of the event that the filter policy applies to [default: attributes]
-    #[arg(long, value_enum, conflicts_with_all = ["tags", "keys"], help_heading = FILTER)]
-    scope: Option<Scope>,
+    #[command(flatten)]
+    filter: FilterArgs,
     /// Only events that match no other subscription of the topic
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", help_heading = FILTER)]
     unmatched: Option<bool>,
@@ -106,6 +95,45 @@ pub(crate) struct SubscriptionConfig {
     /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
     label: Vec<Pair>,
+}
+
+/// The filter of a subscription or link.
+#[derive(Debug, Args)]
+pub(crate) struct FilterArgs {
+    /// Only events with one of these tags
+    #[arg(long, value_name = "TAG", value_delimiter = ',', group = "filters", help_heading = FILTER)]
+    tags: Vec<String>,
+    /// Only events whose routingkey matches a pattern (binding key): `*` matches one word, `#` zero
+    /// or more
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',', group = "filters", help_heading = FILTER)]
+    keys: Vec<String>,
+    /// Only events that match this SNS-style filter policy, as JSON or a JSON file
+    #[arg(long = "match", value_name = "JSON|FILE", group = "filters", help_heading = FILTER)]
+    policy: Option<JsonArg>,
+    /// Part of the event that the filter policy applies to [default: attributes]
+    #[arg(long, value_enum, conflicts_with_all = ["tags", "keys"], help_heading = FILTER)]
+    scope: Option<Scope>,
+}
+
+impl FilterArgs {
+    /// The filter; of a policy and its scope, the part that is not given stays as it is `present`.
+    pub(crate) fn filter(&self, present: &Value) -> Result<Option<Value>, Usage> {
+        if self.policy.is_none() && self.scope.is_none() {
+            let tags = (!self.tags.is_empty()).then(|| json!({ "tags": self.tags }));
+            let keys = (!self.keys.is_empty()).then(|| json!({ "keys": self.keys }));
+            return Ok(tags.or(keys));
+        }
+        let policy = self.policy.as_ref().map(|policy| &policy.0);
+        let Some(policy) = policy.or_else(|| present.get("match")) else {
+            let sentence = "--scope requires --match: there is no filter policy";
+            return Err(Usage::new(sentence));
+        };
+        let scope = self.scope.map(|scope| json!(scope));
+        let filter = Fields::default()
+            .with("match", Some(policy))
+            .with("scope", scope.as_ref().or_else(|| present.get("scope")));
+        Ok(Some(Value::Object(filter.0)))
+    }
 }
 
 const FILTER: &str = "Filter";
@@ -160,7 +188,7 @@ pub(crate) enum Scope {
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum OnFailure {
+pub(crate) enum OnFailure {
     /// Park the event with its error until it is redriven
     Park,
     /// Drop the event for this subscription
@@ -211,7 +239,7 @@ impl Resource for SubscriptionConfig {
         Ok(self
             .run
             .add_to(Fields(self.plugins.fields(present)?))
-            .with("filter", self.filter(&present["filter"])?)
+            .with("filter", self.filter.filter(&present["filter"])?)
             .with("unmatched", self.unmatched)
             .with("to", self.to()?)
             .with("on_failure", self.on_failure)
@@ -246,25 +274,6 @@ impl SubscriptionConfig {
         };
         notification["topic_arn"] = json!(self.notification.as_ref()?);
         Some(notification)
-    }
-
-    /// The filter; of a policy and its scope, the part that is not given stays as it is `present`.
-    fn filter(&self, present: &Value) -> Result<Option<Value>, Usage> {
-        if self.policy.is_none() && self.scope.is_none() {
-            let tags = (!self.tags.is_empty()).then(|| json!({ "tags": self.tags }));
-            let keys = (!self.keys.is_empty()).then(|| json!({ "keys": self.keys }));
-            return Ok(tags.or(keys));
-        }
-        let policy = self.policy.as_ref().map(|policy| &policy.0);
-        let Some(policy) = policy.or_else(|| present.get("match")) else {
-            let sentence = "--scope requires --match: the subscription has no filter policy";
-            return Err(Usage::new(sentence));
-        };
-        let scope = self.scope.map(|scope| json!(scope));
-        let filter = Fields::default()
-            .with("match", Some(policy))
-            .with("scope", scope.as_ref().or_else(|| present.get("scope")));
-        Ok(Some(Value::Object(filter.0)))
     }
 
     fn to(&self) -> Result<Option<Value>, Usage> {

@@ -94,12 +94,18 @@ impl Omissions {
                 add("the Slack URLs of these notifiers", name);
             }
         }
+        for (name, link) in &things["links"] {
+            if link["remote"]["credentials"].is_object() {
+                add("the credentials of these links", name);
+            }
+        }
         for name in things["users"].keys() {
             add("the keys of these users", name);
         }
         let bound = things[SUBSCRIPTIONS]
             .values()
-            .chain(things["topics"].values());
+            .chain(things["topics"].values())
+            .chain(things["links"].values());
         for plugin in bound.flat_map(stages::used) {
             add(PLUGINS, &plugin);
         }

@@ -39,11 +39,12 @@ pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
 
 /// All kinds in an order that mostly works: things before those that need them.
 pub(super) fn kinds() -> Vec<&'static str> {
-    let [first @ .., last] = KINDS;
+    let [first @ .., links, last] = KINDS;
     let mut kinds = Vec::from(first);
-    // A subscription may need what the policy of a queue allows.
+    // A subscription may need what the policy of a queue allows. A link must not pull into a
+    // topic before that has its subscriptions.
     kinds.extend(RESOURCE_POLICIES.map(|(kind, _)| kind));
-    kinds.extend([SUBSCRIPTIONS, last]);
+    kinds.extend([SUBSCRIPTIONS, links, last]);
     kinds
 }
 
@@ -76,7 +77,13 @@ pub(crate) async fn shown(
     let mut things = Things::new();
     for kind in KINDS {
         let own = match list(client, &Endpoint::of(["v1", kind])).await {
+            // Brokers and policies from before links keep working.
+            Err(error) if kind == "links" && failure::is(&error, "not_found") => BTreeMap::new(),
             Err(error) if is_optional(kind, &error) => BTreeMap::new(),
+            Err(error) if kind == "links" && failure::is(&error, "forbidden") => {
+                failure::note("links are omitted: you lack permission to list them");
+                BTreeMap::new()
+            }
             own => own?,
         };
         things.insert(kind.to_owned(), own);
@@ -117,6 +124,11 @@ pub(crate) fn settings(mut things: Things) -> Things {
     for (_, queue) in things.get_mut("queues").into_iter().flatten() {
         if let Some(Value::Object(push)) = queue.get_mut("push") {
             push.remove("headers");
+        }
+    }
+    for (_, link) in things.get_mut("links").into_iter().flatten() {
+        if let Some(Value::Object(remote)) = link.get_mut("remote") {
+            remote.remove("credentials");
         }
     }
     things

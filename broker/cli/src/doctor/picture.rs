@@ -12,12 +12,13 @@ use crate::client::{Client, Endpoint};
 use crate::response::{Cluster, Page, Queue, decode};
 
 /// The lists of the pages, each with whether it has counters.
-const LISTS: [(&str, bool); 13] = [
+const LISTS: [(&str, bool); 14] = [
     ("queues", true),
     ("topics", true),
     ("subscriptions", true),
     ("plugins", false),
     ("schedules", false),
+    ("links", true),
     ("alarms", false),
     ("alarm-states", false),
     ("alarm-log", false),

@@ -39,6 +39,10 @@ pub(super) fn mask(config: &mut Value) {
             .filter_map(|stage| stage.get_mut("config"))
             .for_each(mask_values);
     }
+    // The causes of a link can quote events.
+    for place in ["/counters/error/detail", "/counters/incidents"] {
+        config.pointer_mut(place).into_iter().for_each(mask_values);
+    }
     if let Some(event) = config.get_mut("event").and_then(Value::as_object_mut) {
         event.retain(|name, _| !name.starts_with("data"));
     }

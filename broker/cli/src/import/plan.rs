@@ -118,6 +118,14 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
                  source, set them, then resume it with `millrace queue update`",
             );
         }
+        "links" => {
+            config["paused"] = json!(true);
+            gap(
+                "links",
+                "it is paused in the target and has no credentials: let it drain in the source, \
+                 pause it there, set them, then resume it",
+            );
+        }
         "schedules" if config["enabled"] == true => {
             config["enabled"] = json!(false);
             gap(

@@ -68,7 +68,13 @@ impl PushConfig {
             .with("format", self.push_format)
             .with("secrets", secrets.map(read_secrets).transpose()?)
             .with("headers", headers.map(read_headers).transpose()?)
-            .with("ca", self.push_ca.as_deref().map(read_ca).transpose()?)
+            .with(
+                "ca",
+                self.push_ca
+                    .as_deref()
+                    .map(|it| read_ca("--push-ca", it))
+                    .transpose()?,
+            )
             .with("max_in_flight", self.push_max_in_flight)
             .with("max_per_second", self.push_max_per_second)
             .with("timeout_seconds", self.push_timeout_seconds)
@@ -118,14 +124,14 @@ fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
 }
 
 /// The text of the file, checked here so that no private key in it is sent.
-fn read_ca(file: &Path) -> Result<String, Usage> {
-    let text = read("--push-ca", file)?;
+pub(crate) fn read_ca(flag: &str, file: &Path) -> Result<String, Usage> {
+    let text = read(flag, file)?;
     if text.trim().is_empty() {
         return Ok(String::new());
     }
     match ClientTls::from_pem(&text) {
         Ok(_) => Ok(text),
-        Err(why) => Err(Usage::new(format!("--push-ca: {}: {why}", file.display()))),
+        Err(why) => Err(Usage::new(format!("{flag}: {}: {why}", file.display()))),
     }
 }
 

@@ -1,0 +1,306 @@
+//! `millrace link …`
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand, ValueEnum};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::choice::Start;
+use crate::client_args::first_token;
+use crate::config::listing;
+use crate::failure::Usage;
+use crate::queue::push::read_ca;
+use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
+use crate::stages::{self, PluginOptions};
+use crate::subscription::{Destination, FilterArgs, OnFailure};
+
+const EXAMPLES: &str = "\
+Examples:
+  millrace link create orders-eu --from-topic orders \\
+      --url https://eu.example.com:7440 --remote-token-file eu.token
+  millrace link create jobs-eu --into jobs --on-demand --url https://eu.example.com:7440
+  millrace link create old-jobs --into jobs --kind sqs --region eu-west-1 \\
+      --url https://sqs.eu-west-1.amazonaws.com/123456789012/jobs --credentials-from-env";
+
+const REMOTE: &str = "Other end";
+
+#[derive(Debug, Args)]
+pub(crate) struct LinkConfig {
+    /// Outbound: local topic whose events are sent
+    #[arg(long, value_name = "TOPIC", conflicts_with = "into")]
+    from_topic: Option<String>,
+    /// Inbound: local QUEUE or topic:TOPIC that gets the pulled messages
+    #[arg(long, value_name = "DESTINATION")]
+    into: Option<Destination>,
+    /// Inbound: pull only while local consumers wait
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    on_demand: Option<bool>,
+    /// Inbound: how long a second delivery is recognized [default: 3600]
+    #[arg(long, value_name = "S")]
+    deduplication_seconds: Option<u64>,
+    /// Outbound: sequence number or time at which a new link starts [default: the next event]
+    #[arg(long, value_name = "SEQUENCE|TIME")]
+    start: Option<Start>,
+    /// Local queue for events that the destination rejects
+    #[arg(long, value_name = "QUEUE")]
+    dead_letter: Option<String>,
+    /// Maximum events per second [default: no limit]
+    #[arg(long, value_name = "N")]
+    max_per_second: Option<u32>,
+    /// Whether the link is paused
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    paused: Option<bool>,
+    /// URL of a Millrace node (repeatable), an SQS queue, or the CMQ endpoint
+    #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = REMOTE)]
+    url: Vec<String>,
+    /// Remote QUEUE or topic:TOPIC [default: the local name]
+    #[arg(long, value_name = "DESTINATION", help_heading = REMOTE)]
+    remote: Option<Destination>,
+    /// Kind of system [default: millrace]
+    #[arg(long, value_enum, help_heading = REMOTE)]
+    kind: Option<RemoteKind>,
+    /// AWS region of the SQS queue
+    #[arg(long, help_heading = REMOTE)]
+    region: Option<String>,
+    /// CA certificates for verifying the other end (PEM); an empty file selects the system roots
+    #[arg(long, value_name = "FILE", help_heading = REMOTE)]
+    remote_ca: Option<PathBuf>,
+    /// File containing a token of the other Millrace cluster
+    #[arg(long, value_name = "FILE", help_heading = REMOTE)]
+    remote_token_file: Option<PathBuf>,
+    /// Store the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in
+    /// TENCENTCLOUD_SECRET_ID and TENCENTCLOUD_SECRET_KEY, with the session token
+    #[arg(long, conflicts_with = "remote_token_file", help_heading = REMOTE)]
+    credentials_from_env: bool,
+    #[command(flatten)]
+    filter: FilterArgs,
+    #[command(flatten)]
+    plugins: PluginOptions,
+    /// Action when a plugin fails on an event [default: stop]
+    #[arg(long, value_name = "POLICY", value_enum, help_heading = "Plugin")]
+    on_failure: Option<OnFailure>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum RemoteKind {
+    Millrace,
+    Sqs,
+    Cmq,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LinkVerb {
+    /// List links with their state and lag
+    List(ListArgs),
+    /// Pause links; events stay at their source
+    Pause(Selection),
+    /// Resume paused links
+    Resume {
+        #[command(flatten)]
+        links: Selection,
+        /// Also store credentials for links to SQS and CMQ, as `update` does
+        #[arg(long)]
+        credentials_from_env: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Selection {
+    /// Names of the links
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    /// All links of the account
+    #[arg(long)]
+    all: bool,
+}
+
+impl Resource for LinkConfig {
+    const KIND: Kind = Kind {
+        fields: &[
+            "direction",
+            "local",
+            "remote",
+            "filter",
+            "plugins",
+            "on_failure",
+            "start",
+            "on_demand",
+            "deduplication_seconds",
+            "dead_letter",
+            "max_per_second",
+            "paused",
+        ],
+        columns: &[
+            "name",
+            "direction",
+            "local",
+            "counters/state",
+            "counters/lag",
+            "counters/lost",
+            "counters/error/code",
+        ],
+        examples: Some(EXAMPLES),
+        help: &[
+            ("show", "Show a link with its state, lag and errors"),
+            (
+                "delete",
+                "Delete a link; events that it has not sent stay unsent",
+            ),
+        ],
+        unset: Some(("FIELD", "Setting to remove, such as filter or dead_letter")),
+        ..Kind::new("link", "links")
+    };
+
+    fn fields(&self, present: &Value) -> Result<Fields, Usage> {
+        let local = self
+            .from_topic
+            .clone()
+            .map(Destination::Topic)
+            .or_else(|| self.into.clone());
+        let direction = if self.into.is_some() {
+            "inbound"
+        } else {
+            "outbound"
+        };
+        let plugins = self
+            .plugins
+            .fields(&json!({"plugin": null, "plugins": present["plugins"]}))?;
+        let plugins = (!plugins.is_empty()).then(|| stages::of(&plugins.into()).to_vec());
+        Ok(Fields::default()
+            .with("direction", local.as_ref().map(|_| direction))
+            .with("local", local)
+            .with("remote", Some(self.remote(&present["remote"])?))
+            .with("filter", self.filter.filter(&present["filter"])?)
+            .with("plugins", plugins)
+            .with("on_failure", self.on_failure)
+            .with("start", self.start.as_ref())
+            .with("on_demand", self.on_demand)
+            .with("deduplication_seconds", self.deduplication_seconds)
+            .with("dead_letter", self.dead_letter.as_ref())
+            .with("max_per_second", self.max_per_second)
+            .with("paused", self.paused))
+    }
+
+    async fn create(&self, links: &mut Collection, name: &str) -> Result<()> {
+        let direction = "a direction is required: --from-topic TOPIC sends, and --into QUEUE pulls";
+        ensure!(
+            self.from_topic.is_some() || self.into.is_some(),
+            Usage::new(direction)
+        );
+        ensure!(
+            !self.url.is_empty(),
+            Usage::new("the other end is required: --url URL")
+        );
+        links.create(name, self.fields(&Value::Null)?).await
+    }
+}
+
+impl LinkConfig {
+    /// The `remote` setting; what is not given stays as it is `present`.
+    fn remote(&self, present: &Value) -> Result<Value, Usage> {
+        let namesake = match &self.into {
+            _ if !present.is_null() || self.kind == Some(RemoteKind::Sqs) => None,
+            Some(Destination::Queue(name) | Destination::Topic(name)) => {
+                Some(Destination::Queue(name.clone()))
+            }
+            None => self.from_topic.clone().map(Destination::Topic),
+        };
+        let mut remote = Fields::of(present)
+            .with("urls", Some(&self.url).filter(|it| !it.is_empty()))
+            .with("kind", self.kind)
+            .with("region", self.region.as_ref())
+            .with(
+                "ca",
+                self.remote_ca
+                    .as_deref()
+                    .map(|it| read_ca("--remote-ca", it))
+                    .transpose()?,
+            );
+        remote
+            .0
+            .extend(Fields::of(&self.remote.clone().or(namesake)).0);
+        remote.0.retain(|field, value| field != "ca" || value != "");
+        let mut remote = Value::Object(remote.0);
+        if let Some(file) = &self.remote_token_file {
+            let token = first_token("--remote-token-file", file)
+                .map_err(|it| Usage::new(format!("{it:#}")))?;
+            remote["credentials"] = json!({ "token": token });
+        }
+        if self.credentials_from_env && !add_credentials(&mut remote)? {
+            return Err(Usage::new(
+                "--credentials-from-env is for SQS and CMQ: use --remote-token-file",
+            ));
+        }
+        Ok(remote)
+    }
+}
+
+/// Sets the credentials of SQS or CMQ from their usual variables. False for another kind.
+fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
+    let names = match remote["kind"].as_str() {
+        Some("sqs") => [
+            "AWS_ACCESS_KEY_ID",
+            "AWS_SECRET_ACCESS_KEY",
+            "AWS_SESSION_TOKEN",
+        ],
+        Some("cmq") => [
+            "TENCENTCLOUD_SECRET_ID",
+            "TENCENTCLOUD_SECRET_KEY",
+            "TENCENTCLOUD_SESSION_TOKEN",
+        ],
+        _ => return Ok(false),
+    };
+    let [key, secret, token] = names.map(|it| std::env::var(it).ok().filter(|it| !it.is_empty()));
+    if key.is_none() || secret.is_none() {
+        return Err(Usage::new(format!(
+            "--credentials-from-env: set {} and {}",
+            names[0], names[1]
+        )));
+    }
+    remote["credentials"] = Fields::default()
+        .with("key_id", key)
+        .with("secret", secret)
+        .with("session_token", token)
+        .0
+        .into();
+    Ok(true)
+}
+
+impl Verbs for LinkVerb {
+    async fn run(self, all: &mut Collection) -> Result<()> {
+        let (mut links, paused, has_credentials) = match self {
+            Self::List(list) => {
+                all.endpoint = all.endpoint.clone().query("usage", Some(true));
+                return all.list(&list).await;
+            }
+            Self::Pause(links) => (links, true, false),
+            Self::Resume {
+                links,
+                credentials_from_env,
+            } => (links, false, credentials_from_env),
+        };
+        if links.all {
+            links.names = listing::list(&mut all.client, &all.endpoint)
+                .await?
+                .into_keys()
+                .collect();
+        }
+        let changes = |present: &Value| {
+            let mut remote = present["remote"].clone();
+            if has_credentials {
+                add_credentials(&mut remote)?;
+            }
+            Ok(Fields::default()
+                .with("paused", Some(paused))
+                .with("remote", Some(remote)))
+        };
+        for name in &links.names {
+            all.update(name, changes, &[]).await?;
+        }
+        Ok(())
+    }
+}
