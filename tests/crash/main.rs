@@ -22,6 +22,7 @@ mod full;
 mod growth;
 mod kill;
 mod letters;
+mod links;
 mod lost_disk;
 mod machine;
 mod moves;

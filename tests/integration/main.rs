@@ -53,6 +53,7 @@ mod incidents;
 mod kept;
 mod kinds;
 mod life;
+mod links;
 mod login;
 mod mails;
 mod markdown;

@@ -104,6 +104,12 @@ impl Hosts {
         self.last_byte(u8::try_from(node).expect("few nodes"))
     }
 
+    /// The address at which the nodes reach the test.
+    #[must_use]
+    pub fn own_address(&self) -> String {
+        self.last_byte(CLIENT)
+    }
+
     fn last_byte(&self, of: u8) -> String {
         format!("{}.{}", self.prefix, self.base + of)
     }

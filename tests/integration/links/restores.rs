@@ -1,0 +1,94 @@
+//! Either end of an outbound link goes back in time.
+
+use millrace_tests::Broker;
+use tempfile::TempDir;
+
+use super::{FLAGS, Site, run};
+
+fn restored(site: &Site, folder: &TempDir) -> Broker {
+    let [backup, data] = ["backup", "data"].map(|it| folder.path().join(it));
+    site.run(&format!("backup --to {}", backup.display()));
+    run(&format!(
+        "restore {} --data {}",
+        backup.display(),
+        data.display()
+    ));
+    let mut broker = Broker::idle(&FLAGS);
+    broker.keep_data_in(data);
+    broker
+}
+
+fn replace(site: &mut Site, broker: Broker) {
+    site.kill();
+    site.broker = broker;
+    site.restart();
+}
+
+fn linked() -> (TempDir, Site, Site) {
+    let (a, b) = (Site::start(), Site::start());
+    a.link(&b, "--from-topic t");
+    a.post("topics/t", 0..10);
+    a.until("/lag", 0);
+    (TempDir::new().unwrap(), a, b)
+}
+
+#[test]
+fn a_restored_target_lacks_counted_events_that_a_replay_brings_back() {
+    let (folder, a, mut b) = linked();
+    let old = restored(&b, &folder);
+    a.post("topics/t", 10..25);
+    a.until("/lag", 0);
+    replace(&mut b, old);
+    a.post("topics/t", 25..30);
+    assert_eq!(
+        a.until("/lost", 15)["incidents"][0]["code"],
+        "target_restored"
+    );
+    b.expect("q", (0..10).chain(25..30));
+    a.run("subscription replay t link.l --from 11 --to 25");
+    b.expect("q", 10..25);
+    a.until_at("live?watch=link:l", "/objects/link:l/lost", 15);
+}
+
+#[test]
+fn new_events_of_a_restored_or_copied_source_are_not_taken_for_duplicates() {
+    for is_copy in [false, true] {
+        let (folder, mut a, b) = linked();
+        let mut old = restored(&a, &folder);
+        if is_copy {
+            let copy = folder.path().join("copy");
+            a.kill();
+            assert!(
+                std::process::Command::new("cp")
+                    .arg("-a")
+                    .args([a.broker.data(), &copy])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            old.keep_data_in(copy);
+            a.restart();
+        }
+        a.post("topics/t", 10..25);
+        a.until("/lag", 0);
+        replace(&mut a, old);
+        a.post("topics/t", 25..60);
+        b.expect("q", 0..60);
+        assert_eq!(a.until("/incidents/0/code", "source_restored")["lost"], 0);
+    }
+}
+
+#[test]
+fn the_earlier_events_of_a_restored_cluster_do_not_echo() {
+    let (folder, mut a, b) = linked();
+    b.link(&a, "--from-topic t");
+    b.until("/state", "running");
+    b.run("link pause l");
+    a.post("topics/t", [10]);
+    a.until("/lag", 0);
+    let copy = restored(&a, &folder);
+    replace(&mut a, copy);
+    b.post("topics/t", [11]);
+    b.run("link resume l");
+    a.expect("q", 0..12);
+}
