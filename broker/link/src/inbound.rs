@@ -69,7 +69,7 @@ impl Driver {
         if let Some(remote) = remote {
             worker.service.context().check_other_cluster(remote)?;
         }
-        let (limits, on_demand) = (self.puller.source.limits(), worker.config().on_demand);
+        let (limits, on_demand) = (self.puller.source.limits(worker), worker.config().on_demand);
         let (mut window, mut wait_seconds) = (1, limits.wait_seconds_min);
         loop {
             while self.flights.len() < window

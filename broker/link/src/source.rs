@@ -75,7 +75,7 @@ pub(crate) struct Limits {
 
 /// The protocol of a kind of source.
 pub(crate) trait Source: Sync {
-    fn limits(&self) -> Limits;
+    fn limits(&self, worker: &Worker) -> Limits;
 
     /// The remote cluster, if it is Millrace and has links.
     fn identify<'a>(&self, _worker: &'a Worker) -> Reply<'a, Option<ClusterTag>> {

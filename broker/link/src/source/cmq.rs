@@ -49,7 +49,7 @@ struct Failed {
 }
 
 impl Source for Cmq {
-    fn limits(&self) -> Limits {
+    fn limits(&self, _: &Worker) -> Limits {
         Limits {
             batch: 16,
             receives: 16,

@@ -40,7 +40,7 @@ struct Leased<'a> {
 }
 
 impl Source for Millrace {
-    fn limits(&self) -> Limits {
+    fn limits(&self, _: &Worker) -> Limits {
         Limits {
             batch: limit::RECEIVE_MESSAGES_MAX,
             receives: 4,

@@ -62,10 +62,12 @@ struct Failed {
 }
 
 impl Source for Sqs {
-    fn limits(&self) -> Limits {
+    fn limits(&self, worker: &Worker) -> Limits {
+        // Some imitations of SQS hand one message group to several concurrent long polls.
+        let is_fifo = worker.client.url().path().ends_with(".fifo");
         Limits {
             batch: 10,
-            receives: 16,
+            receives: if is_fifo { 1 } else { 16 },
             wait_seconds_min: 1,
         }
     }
