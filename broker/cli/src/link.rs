@@ -11,6 +11,7 @@ use crate::choice::Start;
 use crate::client_args::first_token;
 use crate::config::listing;
 use crate::failure::Usage;
+use crate::output::{Output, wrapped};
 use crate::queue::push::read_ca;
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::stages::{self, PluginOptions};
@@ -95,6 +96,11 @@ enum RemoteKind {
 pub(crate) enum LinkVerb {
     /// List links with their state and lag
     List(ListArgs),
+    /// Show a link with its state, lag and errors
+    Show {
+        /// Name of the link
+        name: String,
+    },
     /// Pause links; events stay at their source
     Pause(Selection),
     /// Resume paused links
@@ -144,13 +150,10 @@ impl Resource for LinkConfig {
             "counters/error/code",
         ],
         examples: Some(EXAMPLES),
-        help: &[
-            ("show", "Show a link with its state, lag and errors"),
-            (
-                "delete",
-                "Delete a link; events that it has not sent stay unsent",
-            ),
-        ],
+        help: &[(
+            "delete",
+            "Delete a link; events that it has not sent stay unsent",
+        )],
         unset: Some(("FIELD", "Setting to remove, such as filter or dead_letter")),
         ..Kind::new("link", "links")
     };
@@ -270,6 +273,34 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
     Ok(true)
 }
 
+/// Prints the causes above the table, whose cells would truncate them.
+fn show(mut link: Value, out: Output) -> Result<()> {
+    if out.is_json() {
+        return out.object(&link);
+    }
+    let mut counters = Fields::of(&link["counters"]).0;
+    let error = counters.remove("error").filter(|it| !it.is_null());
+    let incidents = counters.remove("incidents").unwrap_or_default();
+    let incidents = incidents.as_array().into_iter().flatten();
+    let causes = error
+        .iter()
+        .map(|it| ("error", it))
+        .chain(incidents.map(|it| ("incident", it)));
+    let lines = Vec::from_iter(causes.map(|(kind, cause)| {
+        let text = |field: &str| cause[field].as_str().unwrap_or_default();
+        wrapped(&format!("{kind} {}: {}", text("code"), text("detail")), "")
+    }));
+    link["counters"] = counters.into();
+    let mut fields = Fields::of(&link).0;
+    let remote = Fields::of(&fields.remove("remote")).0;
+    fields.extend(
+        remote
+            .into_iter()
+            .map(|(name, value)| (format!("remote {name}"), value)),
+    );
+    out.headed_object(&lines.join("\n"), &fields)
+}
+
 impl Verbs for LinkVerb {
     async fn run(self, all: &mut Collection) -> Result<()> {
         let (mut links, paused, has_credentials) = match self {
@@ -277,6 +308,7 @@ impl Verbs for LinkVerb {
                 all.endpoint = all.endpoint.clone().query("usage", Some(true));
                 return all.list(&list).await;
             }
+            Self::Show { name } => return show(all.get(&name).await?, all.out),
             Self::Pause(links) => (links, true, false),
             Self::Resume {
                 links,

@@ -138,6 +138,7 @@ fn a_link_to_its_own_cluster_or_a_guarded_address_moves_nothing() {
         a.run(&format!("link create l --url {}{flags}", a.line.url()));
         a.post("topics/t", [0]);
         a.until("/error/code", "link_to_itself");
+        assert!(a.run("link show l").starts_with("error link_to_itself: "));
         a.expect("q", [0]);
         a.run("link delete l");
     }
@@ -247,4 +248,37 @@ fn a_wrong_certificate_or_key_is_shown_and_the_right_ones_work() {
         assert_eq!(consume(&a.client, "back", 1)[0]["event"]["data"], "1");
         a.run(&format!("link delete {name}"));
     }
+}
+
+#[test]
+fn links_and_their_alarms_wait_for_format_2() {
+    let (a, mut old) = (Site::start(), Broker::idle(&super::FLAGS));
+    old.set("MILLRACE_FORMAT_VERSION_MAX", "1");
+    old.restart();
+    let client = old.client();
+    crate::scene::topic(&client, "t");
+    client
+        .put("/v1/links/l", &nowhere())
+        .refused(409, "upgrade_first");
+    client.get("/v1/alarms/link-lags").expect(404);
+    client
+        .put(
+            "/v1/alarms/link-fails",
+            &json!({"metric": "queue.ready", "threshold": 1}),
+        )
+        .expect(201);
+    a.put("links/l", &outbound(old.url()));
+    a.until("/error/code", "upgrade_first");
+    a.run("link delete l");
+    old.kill();
+    old.set("MILLRACE_FORMAT_VERSION_MAX", "2");
+    old.restart();
+    eventually("the upgrade", PATIENCE, || {
+        old.client().get("/v1/alarms/link-lags").status == 200
+    });
+    assert_eq!(
+        get(&old.client(), "alarms/link-fails")["metric"],
+        "queue.ready"
+    );
+    audit(&mut old);
 }
