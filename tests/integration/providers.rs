@@ -141,9 +141,10 @@ fn claims_of_a_token_say_what_its_owner_may_do() {
     let me = ask(&broker, &ann, "GET", "/v1/me").with(200).json();
     let subject = json!({"name": "example/ann", "policies": ["administrator"]});
     let account = "000000000000";
+    let cluster = me["cluster"].as_str().expect("the cluster's identity");
     assert_eq!(
         me,
-        json!({"account": account, "user": null, "subject": subject})
+        json!({"account": account, "cluster": cluster, "user": null, "subject": subject})
     );
     let trail = ask(&broker, TOKEN, "GET", "/v1/audit").with(200).json();
     assert_eq!(trail["items"][0]["subject"], "example/ann");
