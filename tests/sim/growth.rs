@@ -181,13 +181,24 @@ impl Client {
                     .values()
                     .filter(|it| it.partitioning.raised_from.is_some())
                     .flat_map(|it| it.partitions());
-                update.groups = raised
-                    .any(|it| catalog.layout.is_closed(it.group))
-                    .then_some(4);
+                // So can tied resources, which only an operator may move.
+                let plan = &self.scene.growth.borrow().plan;
+                let is_pinned = plan
+                    .iter()
+                    .flat_map(|it| &it.warnings)
+                    .any(|it| it.contains("a move would interrupt it"));
+                update.groups =
+                    (is_pinned || raised.any(|it| catalog.layout.is_closed(it.group))).then_some(4);
             }
             _ if self.cluster.catalog().layout.balancing.is_none() => {}
+            (Phase::Load, _) if self.scene.plant.get() == Some(Plant::Dissolve) => {
+                update.groups = Some(if percent(70) { 1 } else { 3 });
+            }
+            (Phase::Load, 10..) if self.scene.plant.get() == Some(Plant::Fence) => {
+                update.replicas = Some(if percent(50) { 3 } else { 5 });
+            }
             (Phase::Load, 0..=1) => {
-                update.replicas = Some(if risk == Risk::SingleReplica { 1 } else { 3 })
+                update.replicas = Some(if risk == Risk::SingleReplica { 1 } else { 3 });
             }
             (Phase::Load, 2..=3) => update.replicas = Some(if percent(60) { 5 } else { 3 }),
             (Phase::Load, 4 | 8) => update.groups = Some(1 + below(4) as u32),

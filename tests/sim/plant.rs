@@ -79,6 +79,10 @@ pub(crate) enum Plant {
     Topic,
     /// A raise is said to be over while the old partitions still have their keys.
     Raise,
+    /// A replica that returns to a node elects itself without its old log.
+    Fence,
+    /// A group is dissolved before its messages have arrived in other groups.
+    Dissolve,
 }
 
 impl Plant {
@@ -122,6 +126,8 @@ impl Plant {
             Self::Stray,
             Self::Topic,
             Self::Raise,
+            Self::Fence,
+            Self::Dissolve,
         ];
         all.into_iter()
             .find(|plant| format!("{plant:?}").to_lowercase() == name)

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use millrace_store::simulation;
@@ -60,7 +61,10 @@ pub(crate) fn main() -> ExitCode {
 fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     simulation::begin(seed);
     let grows = seed.is_multiple_of(4)
-        || matches!(plant, Some(Plant::Replicas | Plant::Zones | Plant::Stray));
+        || matches!(
+            plant,
+            Some(Plant::Replicas | Plant::Zones | Plant::Stray | Plant::Fence | Plant::Dissolve)
+        );
     let nodes = if below(4) == 0 || grows { 5 } else { 3 };
     let groups = 1 + u32::try_from(below(3)).unwrap();
     let snapshot_bytes = [30 << 10, 200 << 10, 128 << 20][usize::try_from(below(3)).unwrap()];
@@ -72,6 +76,8 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
             || matches!(plant, Some(Plant::Topic | Plant::Raise)),
     );
     scene.growth.borrow_mut().risk = grows.then(Risk::random);
+    simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
+    simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"
     ));

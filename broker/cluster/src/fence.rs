@@ -44,3 +44,21 @@ pub(crate) struct Dropped {
     /// Whether the group's data on this node belongs to a new replica.
     pub(crate) has_returned: bool,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::position;
+
+    #[test]
+    fn only_logs_and_leaders_that_know_of_the_removal_pass() {
+        let fence = Fence::at(&position(3, 10));
+        let logs = [(2, 99), (3, 9), (3, 10), (4, 11)];
+        assert_eq!(
+            logs.map(|(term, index)| fence.is_reached_by(Some(&position(term, index)))),
+            [false, false, true, true]
+        );
+        assert_eq!([2, 3].map(|term| fence.admits_leader(term)), [false, true]);
+        assert!(!fence.is_reached_by(None) && Fence::default().is_reached_by(None));
+    }
+}

@@ -112,7 +112,13 @@ impl Replicas {
             return spill::remove(node.spiller(), id).await.map(|()| true);
         }
         let layout = Arc::clone(&node.catalog().layout);
-        if layout.dissolved.contains(&id) {
+        let is_dissolved = layout.dissolved.contains(&id);
+        #[cfg(simulation)]
+        let is_dissolved = is_dissolved
+            || layout.retiring == Some(id)
+                && millrace_store::simulation::DISSOLVES_EARLY
+                    .load(std::sync::atomic::Ordering::Relaxed);
+        if is_dissolved {
             // Catalog changes that began before the dissolution may still wait for this group.
             route.note_adopted(Revision(u64::MAX));
             route.mirror.store(None);
@@ -223,7 +229,16 @@ impl Slot {
     async fn start(&self, node: &Node) -> Result<(), Fault> {
         let (view, peers) = (Arc::clone(&self.route.view), Arc::clone(node.peers()));
         let group = Group::start(self.lane.clone(), self.fence(), view, peers, node.options());
-        self.route.set_replica(Some(Arc::new(group.await?)));
+        let group = group.await?;
+        #[cfg(simulation)]
+        if self.dropped.is_some()
+            && millrace_store::simulation::IGNORES_FENCES.load(std::sync::atomic::Ordering::Relaxed)
+        {
+            let mut own = std::collections::BTreeMap::clone(&node.membership().members.get());
+            own.retain(|it, _| *it == node.options().node);
+            group.found(&own).await?;
+        }
+        self.route.set_replica(Some(Arc::new(group)));
         Ok(())
     }
 

@@ -15,6 +15,7 @@ mod pages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use image::Image;
@@ -309,3 +310,9 @@ impl World {
 pub(crate) fn off() -> io::Error {
     io::Error::other("the machine is off")
 }
+
+/// A planted violation: a replica that returns to a node elects itself before its fence.
+pub static IGNORES_FENCES: AtomicBool = AtomicBool::new(false);
+
+/// A planted violation: nodes delete a retiring group before it is empty.
+pub static DISSOLVES_EARLY: AtomicBool = AtomicBool::new(false);
