@@ -59,7 +59,8 @@ impl Status {
         let before = errors.remove(&part);
         if let Some(error) = error {
             if before.as_ref().is_none_or(|it| it.code != error.code) {
-                tracing::warn!(link = %self.link.name, code = error.code, detail = error.detail, "a link fails; retrying");
+                let (code, detail) = (&error.code, &error.detail);
+                tracing::warn!(link = %self.link.name, code, detail, "a link fails; retrying");
             }
             let since = before
                 .and_then(|it| it.since)

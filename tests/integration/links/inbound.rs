@@ -84,7 +84,8 @@ fn a_source_that_throttles_and_delivers_twice_causes_no_duplicate() {
             Some(1..=3) => (200, json!({"Messages": [message, message]})),
             Some(_) => (
                 400,
-                json!({"__type": "com.amazonaws.sqs#RequestThrottled", "message": request.headers["x-amz-security-token"]}),
+                json!({"__type": "com.amazonaws.sqs#RequestThrottled",
+                    "message": request.headers["x-amz-security-token"]}),
             ),
             None => (200, json!({})),
         };

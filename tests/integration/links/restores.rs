@@ -92,3 +92,24 @@ fn the_earlier_events_of_a_restored_cluster_do_not_echo() {
     b.run("link resume l");
     a.expect("q", 0..12);
 }
+
+#[test]
+fn offline_backups_of_both_ends_keep_the_waiting_events() {
+    let (folder, mut a, mut b) = linked();
+    b.kill();
+    a.post("topics/t", 10..25);
+    a.until("/lag", 15);
+    a.kill();
+    for (name, site) in [("b", &mut b), ("a", &mut a)] {
+        let data = format!("{}/{name}", folder.path().display());
+        let old = site.broker.data().display();
+        run(&format!("backup --data {old} --to {data}.backup"));
+        run(&format!("restore {data}.backup --data {data}"));
+        site.broker = Broker::idle(&FLAGS);
+        site.broker.keep_data_in(data.into());
+        site.restart();
+    }
+    a.post("topics/t", 25..30);
+    b.expect("q", 0..30);
+    assert_eq!(a.until("/lag", 0)["lost"], 0);
+}

@@ -28,7 +28,8 @@ impl Machine<dyn Tables> {
         match command {
             Command::Publish(it) => is_closed(moves.phase(it.topic)) || parks!(it),
             Command::Transfer(transfer) => {
-                matches!(&transfer.events, Transferred::Publish(it) if is_closed(moves.phase(it.topic)) || parks!(it))
+                matches!(&transfer.events, Transferred::Publish(it)
+                    if is_closed(moves.phase(it.topic)) || parks!(it))
             }
             Command::Conclude(it) => {
                 it.events.iter().filter_map(|it| it.topic).any(topic) || parks!(it.event)
