@@ -70,16 +70,7 @@ pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
             "transactions or queue limits require one group",
         ));
     }
-    let is_calm = !state.settings.paused
-        && !state.is_forming
-        && state.groups.values().all(|it| {
-            it.is_settled()
-                && it
-                    .nodes
-                    .iter()
-                    .all(|it| state.health(*it) == NodeHealth::Up)
-        });
-    if !is_calm {
+    if state.settings.paused || state.is_forming || unsettled_group(state).is_some() {
         return None;
     }
     evacuate(state, &resources.leaving)
@@ -87,8 +78,27 @@ pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
         .or_else(|| even_out(state, &resources.bundles))
 }
 
+/// A group that is changing its replicas, or a data group with a replica that is not up. Group 0
+/// keeps a dead voter for as long as there is no spare node, and no resource is copied to it.
+fn unsettled_group(state: &State) -> Option<GroupId> {
+    state.groups.iter().find_map(|(id, group)| {
+        let is_up = group
+            .nodes
+            .iter()
+            .all(|it| state.health(*it) == NodeHealth::Up);
+        (!group.is_settled() || (!is_up && *id != GroupId::CATALOG)).then_some(*id)
+    })
+}
+
 /// Why the retiring group cannot be emptied, if so.
 pub(super) fn warning(state: &State, resources: &Resources) -> Option<String> {
+    if let Some((retiring, other)) = state.retiring.zip(unsettled_group(state))
+        && !resources.leaving.is_empty()
+    {
+        return Some(format!(
+            "group {retiring} is not emptied until all replicas of group {other} are up and in place"
+        ));
+    }
     let stuck = resources
         .leaving
         .first()

@@ -6,7 +6,7 @@ use millrace_model::layout::NodeHealth;
 use millrace_model::{GroupId, Name};
 
 use super::{GIB, cluster};
-use crate::controller::spread::{BUSY, Bundle, Growable, Resources, next_step};
+use crate::controller::spread::{BUSY, Bundle, Growable, Resources, next_step, warning};
 use crate::controller::state::State;
 
 fn loaded(loads: impl IntoIterator<Item = u64>) -> Resources {
@@ -133,4 +133,47 @@ fn a_busy_queue_doubles_within_its_limit_and_the_groups() {
 fn a_step_gives_a_group_no_more_than_its_share() {
     let (step, _) = next_step(&cluster(6, 6, 0), &loaded([BUSY / 8; 48])).unwrap();
     assert!(step.reason.contains("and 7 more"), "{}", step.reason);
+}
+
+#[test]
+fn a_dead_node_delays_moves_only_while_it_has_data() {
+    let mut state = cluster(5, 3, 3);
+    let mut all = loaded([BUSY, BUSY]);
+    all.leaving = vec![Bundle {
+        group: GroupId(3),
+        ..all.bundles[0].clone()
+    }];
+    state.retiring = Some(GroupId(3));
+    state.nodes.get_mut(&5).unwrap().health = NodeHealth::Dead;
+    let place = |state: &mut State, id, nodes: &[u64]| {
+        let group = state.groups.get_mut(&GroupId(id)).unwrap();
+        group.nodes = nodes.iter().copied().collect();
+        (group.voters, group.members) = (group.nodes.clone(), group.nodes.clone());
+    };
+    place(&mut state, 0, &[1, 2, 3, 4, 5]);
+    place(&mut state, 2, &[1, 2, 5]);
+    assert!(next_step(&state, &all).is_none());
+    assert!(
+        warning(&state, &all)
+            .unwrap()
+            .contains("replicas of group 2")
+    );
+
+    place(&mut state, 2, &[1, 2, 4]);
+    assert_eq!(warning(&state, &all), None);
+    assert!(
+        next_step(&state, &all)
+            .unwrap()
+            .0
+            .reason
+            .ends_with("is retiring")
+    );
+    state.retiring = None;
+    assert!(
+        next_step(&state, &all)
+            .unwrap()
+            .0
+            .reason
+            .contains("carries more")
+    );
 }
