@@ -2,6 +2,8 @@
 
 use millrace_gateway::GatewayConfig;
 use millrace_model::{GroupId, ReplicatedLog as _};
+use millrace_service::Supervisor;
+use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
 use super::rig::{Door, EVENT};
@@ -108,4 +110,35 @@ async fn only_a_publish_that_reaches_a_fifo_queue_elsewhere_waits_for_its_group(
     *door.ledger.relays_late.lock().unwrap() = false;
     attempt().await.expect(200);
     assert_eq!(door.receive_of("work-fifo").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cursor_takes_no_step_while_its_earlier_fifo_deliveries_may_be_in_transit() {
+    let door = door().await;
+    door.create("/v1/queues/work-fifo", &json!({"kind": "fifo"}))
+        .await;
+    let to = json!({"to": {"queue": "work-fifo"}, "run": "from_events"});
+    door.create("/v1/topics/orders/subscriptions/ordered", &to)
+        .await;
+    let start = || {
+        let service = door.service();
+        let supervisor = Supervisor::new(service.context(), &mut Registry::default());
+        service.jobs().run_cursors(&supervisor);
+        supervisor
+    };
+    let publish_and_count = async || {
+        publish(&door, "event").await;
+        tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+        door.get("/v1/queues/work-fifo").await.json()["counters"]["ready"].clone()
+    };
+    let supervisor = start();
+    assert_eq!(publish_and_count().await, 1);
+    *door.ledger.relays_late.lock().unwrap() = true;
+    assert_eq!(publish_and_count().await, 2);
+    assert_eq!(publish_and_count().await, 2, "after an unknown outcome");
+    supervisor.stop().await;
+    let _supervisor = start();
+    assert_eq!(publish_and_count().await, 2, "after a change of leader");
+    *door.ledger.relays_late.lock().unwrap() = false;
+    assert_eq!(publish_and_count().await, 5);
 }

@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millrace_model::catalog::{Queue, Topic};
+use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::command::Transferred;
 use millrace_model::command::{Delivery, Elsewhere, RedriveSelected, RedriveStep};
 use millrace_model::ports::Relay;
+use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
 use crate::{Context, ServiceError};
@@ -72,6 +73,34 @@ impl Context {
     /// Waits for the deliveries of an earlier publish to `topic` that is now repeated. Its plan is
     /// not known any more, so every FIFO queue that the topic leads to counts.
     pub(crate) async fn await_repeated_publish(&self, topic: &Topic) -> Result<(), ServiceError> {
+        let name = topic.name.full(self.account());
+        self.await_earlier(topic, |catalog| catalog.reachable(&name))
+            .await
+    }
+
+    /// Waits for the earlier deliveries of a cursor to FIFO queues. The end of a raise
+    /// shortens the route of a key, so the next step could overtake them.
+    pub(crate) async fn await_earlier_steps(
+        &self,
+        topic: &Topic,
+        subscription: &Subscription,
+    ) -> Result<(), ServiceError> {
+        self.await_earlier(topic, |catalog| {
+            let destinations = subscription.settings.config.to.iter();
+            let queues = destinations.flat_map(|(_, to)| match to {
+                DestinationRef::Queue(name) => Vec::from_iter(catalog.queues.get(name)),
+                DestinationRef::Topic(name) => catalog.reachable(name),
+            });
+            queues.collect()
+        })
+        .await
+    }
+
+    async fn await_earlier(
+        &self,
+        topic: &Topic,
+        queues: impl Fn(&Catalog) -> Vec<&Arc<Queue>>,
+    ) -> Result<(), ServiceError> {
         if self.log().data_groups().len() == 1 {
             return Ok(());
         }
@@ -79,7 +108,7 @@ impl Context {
         for home in topic.left.iter().copied().chain([topic.group]) {
             let relay = {
                 let catalog = self.full_catalog();
-                let queues = catalog.reachable(&topic.name.full(self.account()));
+                let queues = queues(&catalog);
                 let has_stayed = |queue: &Queue| {
                     queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
                 };

@@ -68,6 +68,8 @@ struct Known {
     pace: Pace,
     /// An obstacle to store in the cursor before the next step.
     unreported: Option<Obstacle>,
+    /// The step of the cursor up to which deliveries to FIFO queues are known to have arrived.
+    relayed: Option<u64>,
 }
 
 impl Jobs<'_> {
@@ -108,6 +110,12 @@ impl Jobs<'_> {
             Some(cursor) => cursor,
             None => self.messaging().cursor_of(group, subscription.id).await??.0,
         };
+        if known.relayed != Some(cursor.step) {
+            self.context
+                .await_earlier_steps(&route.topic, subscription)
+                .await?;
+            known.relayed = Some(cursor.step);
+        }
         let Ok(turn) = timeout(TURN_WAIT, turns.take(tenant, &known.pace)).await else {
             known.unreported = cursor.obstacle.is_none().then(pace::no_turn);
             return Ok(None);
@@ -219,6 +227,9 @@ impl Jobs<'_> {
         match self.context.commit(here.route.topic.group, step).await? {
             Ok(reached) => {
                 known.was_in_vain = reached.step == cursor.step;
+                if !events.is_empty() {
+                    known.relayed = Some(reached.step);
+                }
                 let rest = rest(reached.obstacle.as_ref());
                 known.cursor = Some(reached);
                 Ok(rest)
