@@ -4,8 +4,10 @@
 //! once a thing has figures, so readers never hold up an event. A read during a write may mix the
 //! figures of two batches.
 
+mod block;
+
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,6 +15,8 @@ use crate::digest;
 use crate::id::{GroupId, QueueId, SubscriptionId, TopicId};
 use crate::metric::{Figures, Object};
 use crate::with_figures;
+
+pub use block::{Block, BlockVersion};
 
 /// A thing that has figures.
 #[derive(
@@ -78,7 +82,13 @@ const SOME: usize = 1_024;
 
 /// The figures of all things of a group, as its replica on this node has them.
 #[derive(Debug, Default)]
-pub struct Board(Mutex<BTreeMap<Thing, Option<Cells>>>);
+pub struct Board {
+    cells: Mutex<BTreeMap<Thing, Option<Cells>>>,
+    changes: Mutex<Changes>,
+}
+
+/// A change counter for each block that has a queue.
+type Changes = BTreeMap<Block, Arc<AtomicU64>>;
 
 impl Board {
     /// The figures of a thing, if this group has it.
@@ -89,18 +99,40 @@ impl Board {
     }
 
     /// Looks at the figures of every thing, in order.
-    pub fn each(&self, mut look: impl FnMut(Thing, &[u64])) {
-        let mut after = None;
-        while let Some(last) = self.page(after, &mut look) {
-            after = Some(last);
+    pub fn each(&self, look: impl FnMut(Thing, &[u64])) {
+        self.each_in(.., look);
+    }
+
+    /// Visits the resources of a range, in order.
+    pub fn each_in(&self, range: impl RangeBounds<Thing>, mut look: impl FnMut(Thing, &[u64])) {
+        let mut rest = (range.start_bound().cloned(), range.end_bound().cloned());
+        while let Some(last) = self.page_in(rest, &mut look) {
+            rest.0 = Bound::Excluded(last);
         }
     }
 
+    /// The blocks that have queues.
+    #[must_use]
+    pub fn blocks(&self) -> Vec<(Block, BlockVersion)> {
+        self.changes()
+            .iter()
+            .map(|(block, it)| (*block, BlockVersion::of(it)))
+            .collect()
+    }
+
     /// Visits the next resources behind `after`, and returns the last one; `None` at the end.
-    pub fn page(&self, after: Option<Thing>, mut look: impl FnMut(Thing, &[u64])) -> Option<Thing> {
+    pub fn page(&self, after: Option<Thing>, look: impl FnMut(Thing, &[u64])) -> Option<Thing> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.page_in((from, Bound::Unbounded), look)
+    }
+
+    fn page_in(
+        &self,
+        range: impl RangeBounds<Thing>,
+        mut look: impl FnMut(Thing, &[u64]),
+    ) -> Option<Thing> {
         // Copied, because the visitor may be slow and new queues must not wait for the lock.
-        let some: Vec<_> = (self.lock().range((from, Bound::Unbounded)))
+        let some: Vec<_> = (self.lock().range(range))
             .take(SOME)
             .map(|(thing, cells)| (*thing, cells.clone()))
             .collect();
@@ -119,7 +151,11 @@ impl Board {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Thing, Option<Cells>>> {
         // The map is whole between any two statements, so a panic elsewhere leaves it usable.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cells.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn changes(&self) -> MutexGuard<'_, Changes> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -141,6 +177,7 @@ pub struct BoardWriter {
     board: Arc<Board>,
     /// The cells that are in use.
     known: BTreeMap<Thing, Cells>,
+    changes: Changes,
 }
 
 impl BoardWriter {
@@ -150,6 +187,7 @@ impl BoardWriter {
         Self {
             board,
             known: BTreeMap::new(),
+            changes: Changes::new(),
         }
     }
 
@@ -167,20 +205,44 @@ impl BoardWriter {
     /// Removes a resource from the board.
     pub fn remove(&mut self, thing: Thing) {
         self.known.remove(&thing);
-        self.board.lock().remove(&thing);
+        if self.board.lock().remove(&thing).is_some()
+            && let Some(block) = Block::of(thing)
+        {
+            self.count_change(thing);
+            if self.board.lock().range(block.queues()).next().is_none() {
+                self.changes.remove(&block);
+                self.board.changes().remove(&block);
+            }
+        }
+    }
+
+    fn count_change(&mut self, resource: Thing) {
+        if let Some(block) = Block::of(resource) {
+            let shared = || Arc::clone(self.board.changes().entry(block).or_default());
+            self.changes
+                .entry(block)
+                .or_insert_with(shared)
+                .fetch_add(1, Ordering::Release);
+        }
     }
 
     /// Writes the [`Thing::count`] values of a resource, as [`Board::get`] returns them.
     pub fn write_values(&mut self, thing: Thing, values: &[u64]) {
         if let Some(cells) = self.known.get(&thing) {
+            if read(cells).eq(values.iter().copied()) {
+                return;
+            }
             for (cell, value) in cells.iter().zip(values) {
                 cell.store(*value, Ordering::Relaxed);
             }
-            return;
+            return self.count_change(thing);
         }
         let cells: Option<Cells> = (!is_blank(values))
             .then(|| values.iter().map(|value| AtomicU64::new(*value)).collect());
-        self.board.lock().insert(thing, cells.clone());
+        let before = self.board.lock().insert(thing, cells.clone());
+        if cells.is_some() || !matches!(before, Some(None)) {
+            self.count_change(thing);
+        }
         self.known.extend(cells.map(|it| (thing, it)));
     }
 
@@ -188,6 +250,8 @@ impl BoardWriter {
     pub fn clear(&mut self) {
         self.known.clear();
         self.board.lock().clear();
+        self.changes.clear();
+        self.board.changes().clear();
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use millrace_model::QueueId;
-use millrace_model::board::Thing;
+use millrace_model::board::{Block, Thing};
 use millrace_model::watch;
 
 use crate::ring::{Ring, TIERS, tick};
@@ -71,6 +71,16 @@ impl Past {
     pub(crate) fn sample(&mut self, at: u64, thing: Thing, figures: &[u64]) {
         self.sum.add(thing, figures);
         self.note(at, thing, figures);
+    }
+
+    /// Samples a block of queues that has not changed since the sample at `before`.
+    pub(crate) fn repeat(&mut self, (before, at): (u64, u64), block: Block, sums: Sums) {
+        self.sum = self.sum.with(sums);
+        for (_, ring) in self.rings.range_mut(block.queues()) {
+            if ring.seen_at == before {
+                ring.repeat(at);
+            }
+        }
     }
 
     /// After the sample of an unused queue that got no history: the queues from it to the next one

@@ -94,13 +94,18 @@ impl Ring {
 
     /// Takes in a sample. Each tier notes the first one of each of its ticks.
     pub(crate) fn sample(&mut self, at: u64, figures: &[u64]) {
-        let before = std::mem::replace(&mut self.seen_at, at);
         if *self.now != *figures {
             for noted in &mut self.noted {
                 noted.get_or_insert_with(|| self.now.clone());
             }
             self.now.copy_from_slice(figures);
         }
+        self.repeat(at);
+    }
+
+    /// Takes in a sample with unchanged figures.
+    pub(crate) fn repeat(&mut self, at: u64) {
+        let before = std::mem::replace(&mut self.seen_at, at);
         for (index, tier) in self.tiers.iter_mut().enumerate() {
             let tick = tick(index, at);
             if tick > self::tick(index, before)

@@ -1,6 +1,7 @@
 //! Takes the samples, saves them, and answers who asks.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod scan;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -16,6 +17,7 @@ use crate::file;
 use crate::past::Past;
 use crate::ring::TIERS;
 use crate::sums::{Sums, list};
+use scan::BlockSums;
 
 /// Name of the file in the data directory.
 const FILE: &str = "history";
@@ -39,7 +41,9 @@ pub struct Watcher {
     told: Arc<Board>,
     partitions: Box<dyn Fn() -> Partitions + Send + Sync>,
     past: Mutex<Past>,
-    sums: Mutex<Option<(Instant, Sums)>>,
+    /// The blocks of queues at the last sample.
+    sampled: Mutex<BlockSums>,
+    sums: Mutex<Option<(Instant, Sums, BlockSums)>>,
     /// Held while the file is written, because the save at shutdown may overlap a periodic one.
     saving: Mutex<()>,
     path: PathBuf,
@@ -71,6 +75,7 @@ impl Watcher {
             partitions: Box::new(Partitions::new),
             told,
             past: Mutex::new(past),
+            sampled: Mutex::default(),
             sums: Mutex::new(None),
             saving: Mutex::new(()),
             path,
@@ -133,11 +138,17 @@ impl Watcher {
     /// Takes a sample at a time, in seconds since 1970.
     fn sample(&self, at: u64) {
         let mut past = self.lock();
+        let before = past.last();
         if !past.begin(at) {
             return;
         }
+        let mut sampled = self.sampled.lock().unwrap_or_else(PoisonError::into_inner);
+        // A clock that went back has changed the times of all histories.
+        if at < before {
+            sampled.clear();
+        }
         let mut untracked = None;
-        self.each(|thing, figures| {
+        let skipped = self.scan(&mut sampled, |thing, figures| {
             if !is_blank(figures) {
                 return past.sample(at, thing, figures);
             }
@@ -149,39 +160,10 @@ impl Watcher {
                 untracked = past.untracked_from(thing);
             }
         });
+        for (block, sums) in skipped {
+            past.repeat((before, at), block, sums);
+        }
         past.end(at);
-    }
-
-    /// Looks at the figures of every thing, once.
-    fn each(&self, mut look: impl FnMut(Thing, &[u64])) {
-        let mut told = BTreeMap::new();
-        self.told.each(|thing, figures| match thing {
-            // Its group knows nothing of a topic that has taken no event.
-            Thing::Topic(_) if self.known(thing).is_none() => look(thing, figures),
-            Thing::Queue(_) | Thing::Topic(_) => drop(told.insert(thing, figures.to_vec())),
-            _ => look(thing, figures),
-        });
-        // Two groups can have a queue or topic while it moves.
-        let mut seen = Seen::default();
-        for (id, others) in &(self.partitions)() {
-            for id in others.iter().chain([id]) {
-                seen.insert(Thing::Queue(*id));
-            }
-            if let Some(figures) = self.now(Thing::Queue(*id)) {
-                look(Thing::Queue(*id), &figures);
-            }
-        }
-        for board in (self.boards)() {
-            board.each(|thing, figures| {
-                if !seen.insert(thing) {
-                    return;
-                }
-                match told.get(&thing) {
-                    Some(more) => look(thing, &together(figures, more)),
-                    None => look(thing, figures),
-                }
-            });
-        }
     }
 
     /// What a group knows of a thing.
@@ -208,14 +190,16 @@ impl Watcher {
     /// All queues and all topics together. One count serves all who ask within a second.
     fn sums(&self) -> Sums {
         let mut known = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((at, sums)) = &*known
+        if let Some((at, sums, _)) = &*known
             && at.elapsed() < SUMS_MAX
         {
             return *sums;
         }
         let mut sums = self.lock().away;
-        self.each(|thing, figures| sums.add(thing, figures));
-        *known = Some((Instant::now(), sums));
+        let mut blocks = known.take().map(|(.., it)| it).unwrap_or_default();
+        let skipped = self.scan(&mut blocks, |thing, figures| sums.add(thing, figures));
+        let sums = skipped.into_iter().fold(sums, |all, (_, it)| all.with(it));
+        *known = Some((Instant::now(), sums, blocks));
         sums
     }
 
@@ -249,28 +233,6 @@ impl Watch for Watcher {
 
     fn glance(&self, thing: Thing, range: watch::Range) -> watch::Past {
         self.lock().glance(thing, range, seconds(SystemTime::now()))
-    }
-}
-
-/// A set of resources. Queues can be very many, and have consecutive ids, so they take a bit each.
-#[derive(Default)]
-struct Seen {
-    queues: BTreeMap<u32, Box<[u64; 1 << 10]>>,
-    others: BTreeSet<Thing>,
-}
-
-impl Seen {
-    /// Returns whether the resource is new.
-    fn insert(&mut self, resource: Thing) -> bool {
-        let Thing::Queue(QueueId(id)) = resource else {
-            return self.others.insert(resource);
-        };
-        let words = self
-            .queues
-            .entry(id >> 16)
-            .or_insert_with(|| Box::new([0; _]));
-        let (word, bit) = (&mut words[usize::from(id as u16) / 64], 1 << (id % 64));
-        std::mem::replace(word, *word | bit) & bit == 0
     }
 }
 

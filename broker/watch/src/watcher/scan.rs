@@ -1,0 +1,192 @@
+//! Reads the statistics of all resources, except for blocks of queues that have not changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use millrace_model::board::{Block, BlockVersion, Board, Thing};
+use millrace_model::{QueueId, Watch as _};
+
+use super::{Watcher, together};
+use crate::sums::Sums;
+
+/// The sums of each block at the last scan, with its versions on the boards that had it.
+pub(super) type BlockSums = BTreeMap<Block, (Vec<BlockVersion>, Sums)>;
+
+impl Watcher {
+    /// Visits each resource once, except those in the returned blocks, which are still as in `cache`.
+    pub(super) fn scan(
+        &self,
+        cache: &mut BlockSums,
+        mut visit: impl FnMut(Thing, &[u64]),
+    ) -> Vec<(Block, Sums)> {
+        // Two groups can have a queue or topic while it moves.
+        let (mut seen, mut uncached) = (Seen::default(), BTreeSet::new());
+        for (id, others) in &(self.partitions)() {
+            for partition in others.iter().chain([id]).copied().map(Thing::Queue) {
+                seen.insert(partition);
+                uncached.extend(Block::of(partition));
+            }
+            if let Some(figures) = self.now(Thing::Queue(*id)) {
+                visit(Thing::Queue(*id), &figures);
+            }
+        }
+        let (boards, mut blocks) = ((self.boards)(), BTreeMap::<Block, Vec<BlockVersion>>::new());
+        // Before the queues, which can use up the memory for histories.
+        let others = (
+            Bound::Excluded(Thing::Queue(QueueId(u32::MAX))),
+            Bound::Unbounded,
+        );
+        self.scan_range(&boards, others, &mut seen, &mut visit);
+        for (block, version) in boards.iter().chain([&self.told]).flat_map(|it| it.blocks()) {
+            blocks.entry(block).or_default().push(version);
+        }
+        cache.retain(|block, (versions, _)| {
+            blocks.get(block) == Some(versions) && !uncached.contains(block)
+        });
+        let skipped = cache
+            .iter()
+            .map(|(block, (_, sums))| (*block, *sums))
+            .collect();
+        blocks.retain(|block, _| !cache.contains_key(block));
+        for (block, versions) in blocks {
+            let mut sums = Sums::default();
+            self.scan_range(&boards, block.queues(), &mut seen, |queue, figures| {
+                sums.add(queue, figures);
+                visit(queue, figures);
+            });
+            if !uncached.contains(&block) {
+                cache.insert(block, (versions, sums));
+            }
+        }
+        skipped
+    }
+
+    fn scan_range(
+        &self,
+        boards: &[Arc<Board>],
+        range: impl RangeBounds<Thing> + Clone,
+        seen: &mut Seen,
+        mut visit: impl FnMut(Thing, &[u64]),
+    ) {
+        let mut reported = BTreeMap::new();
+        self.told
+            .each_in(range.clone(), |resource, figures| match resource {
+                // A topic without events is on no group's board.
+                Thing::Topic(_) if self.known(resource).is_none() => visit(resource, figures),
+                Thing::Queue(_) | Thing::Topic(_) => {
+                    reported.insert(resource, figures.to_vec());
+                }
+                _ => visit(resource, figures),
+            });
+        for board in boards {
+            board.each_in(range.clone(), |resource, figures| {
+                if !seen.insert(resource) {
+                    return;
+                }
+                match reported.get(&resource) {
+                    Some(more) => visit(resource, &together(figures, more)),
+                    None => visit(resource, figures),
+                }
+            });
+        }
+    }
+}
+
+/// A set of resources. Queues can be very many, and have consecutive ids, so they take a bit each.
+#[derive(Default)]
+struct Seen {
+    queues: BTreeMap<u32, Box<[u64; 1 << 10]>>,
+    others: BTreeSet<Thing>,
+}
+
+impl Seen {
+    /// Returns whether the resource is new.
+    fn insert(&mut self, resource: Thing) -> bool {
+        let Thing::Queue(QueueId(id)) = resource else {
+            return self.others.insert(resource);
+        };
+        let words = self
+            .queues
+            .entry(id >> 16)
+            .or_insert_with(|| Box::new([0; _]));
+        let (word, bit) = (&mut words[usize::from(id as u16) / 64], 1 << (id % 64));
+        std::mem::replace(word, *word | bit) & bit == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use millrace_model::board::BoardWriter;
+
+    use super::super::Partitions;
+    use super::*;
+
+    #[test]
+    fn skipping_unchanged_blocks_records_the_same_history() {
+        let boards: [Arc<Board>; 3] = Default::default();
+        let mut writers = boards.clone().map(BoardWriter::new);
+        let partitions = Arc::new(Mutex::new(Partitions::new()));
+        let folder = tempfile::tempdir().unwrap();
+        let [cached, complete] = [(); 2].map(|()| {
+            let (groups, partitions) = (boards[1..].to_vec(), Arc::clone(&partitions));
+            Watcher::open(
+                folder.path(),
+                1 << 20,
+                move || groups.clone(),
+                Arc::clone(&boards[0]),
+            )
+            .summing(move || partitions.lock().unwrap().clone())
+        });
+        let (ids, mut at) = (
+            [1, 1_023, 1_024, 1_025, 9_000, u32::MAX].map(QueueId),
+            1_800_000_000,
+        );
+        for step in 0..3_000_u32 {
+            let random = millrace_model::digest::of(&step.to_le_bytes())
+                .0
+                .map(usize::from);
+            let (queue, writer) = (
+                Thing::Queue(ids[random[0] % 6]),
+                &mut writers[random[1] % 3],
+            );
+            match random[2] % 40 {
+                0 => writer.clear(),
+                1 => at -= 200,
+                2 => at += 700,
+                3 => drop(partitions.lock().unwrap().insert(ids[0], vec![ids[2]])),
+                4 => partitions.lock().unwrap().clear(),
+                5..15 => writer.remove(queue),
+                _ => writer.write_values(queue, &vec![random[3] as u64 % 3; queue.count()]),
+            }
+            at += 10;
+            complete.sampled.lock().unwrap().clear();
+            complete.sample(at);
+            cached.sample(at);
+            assert_eq!(*cached.lock(), *complete.lock(), "step {step}");
+        }
+    }
+
+    #[test]
+    fn only_the_block_of_a_changed_queue_is_read_again() {
+        let (board, folder) = (Arc::<Board>::default(), tempfile::tempdir().unwrap());
+        let mut writer = BoardWriter::new(Arc::clone(&board));
+        let watcher = Watcher::open(
+            folder.path(),
+            0,
+            move || vec![Arc::clone(&board)],
+            Arc::default(),
+        );
+        let mut cache = BlockSums::new();
+        for (ids, value, expected) in [(0..3_000, 1, 3_000), (0..3_000, 1, 0), (7..8, 2, 1_024)] {
+            for queue in ids.map(QueueId).map(Thing::Queue) {
+                writer.write_values(queue, &vec![value; queue.count()]);
+            }
+            let mut visits = 0;
+            watcher.scan(&mut cache, |_, _| visits += 1);
+            assert_eq!(visits, expected);
+        }
+    }
+}
