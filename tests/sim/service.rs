@@ -271,8 +271,9 @@ impl ReplicatedLog for Forgetful {
         group: GroupId,
         settle: Settle,
         receive: Receive,
+        will_wait: bool,
     ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
-        self.0.settle_and_receive(group, settle, receive)
+        self.0.settle_and_receive(group, settle, receive, will_wait)
     }
 
     fn ready(

@@ -14,6 +14,8 @@ pub(crate) struct Waiting {
     pub(crate) proposal: Proposal,
     /// Its [`Proposal::bytes`].
     pub(crate) bytes: usize,
+    /// Whether it may wait a moment for another command to share its sync.
+    pub(crate) is_deferrable: bool,
     /// The channel to the caller that waits for the outcome.
     pub(crate) reply: oneshot::Sender<Answered>,
 }

@@ -1,5 +1,7 @@
 //! Many requests become one log entry.
 
+mod gather;
+
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,6 +21,7 @@ use crate::returns::{Awaited, Returns};
 use crate::state_machine::Raft;
 use crate::types::{Body, Callback, Outcomes, WriteResult};
 use crate::waiters::WaitersByQueue;
+use gather::gather;
 
 /// The time between two checks whether this node still leads, while a batch is unanswered.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -29,10 +32,10 @@ const LOOKS_WITHOUT_LEAD: u32 = 7;
 
 /// Collects the commands of one group and proposes them, many to an entry.
 ///
-/// There is no linger: a batch leaves as soon as no other is in flight, with all commands that have
-/// arrived meanwhile. So an idle broker answers at once, and a busy one makes large batches. With
-/// 64 clients a batch has 24 commands. Two batches in flight would have 14 each; four would have 8
-/// each and need three times the syncs.
+/// A batch leaves as soon as no other is in flight, with all commands that have arrived meanwhile,
+/// unless all of them are deferrable. So an idle broker answers at once, and a busy one makes large
+/// batches. With 64 clients a batch has 24 commands. Two batches in flight would have 14 each; four
+/// would have 8 each and need three times the syncs.
 ///
 /// Every submitted command gets an answer: one task with one timer watches the batch in flight.
 pub(crate) struct Batcher {
@@ -96,12 +99,16 @@ impl Batcher {
     /// [`Unavailable::NotReady`] when the group has stopped or its log does not answer,
     /// [`Unavailable::NoQuorum`] when it was not proposed since this node leads no more,
     /// [`Unavailable::OutcomeUnknown`] when it was.
-    pub(crate) fn propose(&self, proposal: Proposal) -> impl Future<Output = Answered> + use<> {
-        let submitted = self.submit(proposal);
+    pub(crate) fn propose(
+        &self,
+        proposal: Proposal,
+        is_deferrable: bool,
+    ) -> impl Future<Output = Answered> + use<> {
+        let submitted = self.submit(proposal, is_deferrable);
         async move { submitted?.answered().await }
     }
 
-    fn submit(&self, proposal: Proposal) -> Result<Awaited, Unavailable> {
+    fn submit(&self, proposal: Proposal, is_deferrable: bool) -> Result<Awaited, Unavailable> {
         let (reply, answer) = oneshot::channel();
         let bytes = proposal.bytes();
         if bytes > self.command_bytes_max {
@@ -111,6 +118,7 @@ impl Batcher {
         let waiting = Waiting {
             proposal,
             bytes,
+            is_deferrable,
             reply,
         };
         let sent = self.queue.send(waiting);
@@ -188,7 +196,7 @@ impl Proposer {
                     None => return,
                 },
             };
-            let (batch, next) = self.gather(first, &mut queue);
+            let (batch, next) = gather(first, &mut queue, self.load.waiting()).await;
             left_over = next;
             let mut under_way = self.send(batch).await;
             if !self.watch(&mut under_way, timer.as_mut()).await {
@@ -198,28 +206,6 @@ impl Proposer {
                 self.refuse_all(&mut queue, under_way.done).await;
             }
         }
-    }
-
-    /// Takes waiting commands, up to the limits of a batch. Also returns the command that did not
-    /// fit.
-    fn gather(
-        &self,
-        first: Waiting,
-        queue: &mut mpsc::UnboundedReceiver<Waiting>,
-    ) -> (Vec<Waiting>, Option<Waiting>) {
-        let mut bytes = first.bytes;
-        let commands = self.load.waiting().clamp(1, limit::BATCH_COMMANDS_MAX);
-        let mut batch = Vec::with_capacity(commands);
-        batch.push(first);
-        while batch.len() < limit::BATCH_COMMANDS_MAX {
-            let Ok(next) = queue.try_recv() else { break };
-            if bytes + next.bytes > limit::BATCH_BYTES_MAX {
-                return (batch, Some(next));
-            }
-            bytes += next.bytes;
-            batch.push(next);
-        }
-        (batch, None)
     }
 
     /// Adds the receives of sleeping receivers whose queues get entries from this batch.
@@ -239,6 +225,7 @@ impl Proposer {
         batch.extend(sleepers.into_iter().map(|sleeper| Waiting {
             proposal: Proposal::bare(Command::Receive(sleeper.receive)),
             bytes: piggyback::RECEIVE_BYTES_MAX,
+            is_deferrable: false,
             reply: sleeper.reply,
         }));
     }

@@ -16,17 +16,19 @@ pub(crate) async fn request(
     group: GroupId,
     settle: Settle,
     receive: Receive,
+    will_wait: bool,
 ) -> Exchanged {
     let (route, deadline, settle) = (node.route(group)?, node.commit_deadline(), &settle);
     let attempt = |leader| async move {
         let settle = settle.clone();
         let Some(leader) = leader else {
-            return as_leader(node, group, settle, receive).await;
+            return as_leader(node, group, settle, receive, will_wait).await;
         };
         let request = Request::SettleAndReceive {
             group,
             receive,
             settle,
+            will_wait,
         };
         let (Reply::SettledAndReceived(outcome, leases, lengths), events) =
             forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline).await?
@@ -46,12 +48,15 @@ pub(crate) async fn as_leader(
     group: GroupId,
     settle: Settle,
     receive: Receive,
+    will_wait: bool,
 ) -> Exchanged {
     let (group, waiters) = (node.group(group)?, node.waiters().get(group, receive.queue));
     // The receive is proposed even without a claim: the acks may release FIFO keys.
     let claim = waiters.as_ref().and_then(|it| it.claim(receive.max));
-    let settled = group.propose(Proposal::bare(Command::Settle(settle)));
-    let leased = group.propose(Proposal::bare(Command::Receive(receive)));
+    let is_deferrable =
+        will_wait && claim.is_none() && waiters.as_ref().is_some_and(|it| !it.is_fifo());
+    let [settled, leased] = [Command::Settle(settle), Command::Receive(receive)]
+        .map(|it| group.batcher().propose(Proposal::bare(it), is_deferrable));
     let (outcome, leased) = (settled.await?, leased.await);
     drop(claim);
     if let Ok(leased) = leased

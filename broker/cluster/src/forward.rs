@@ -86,6 +86,7 @@ pub(crate) enum Request {
     /// Settles leases, and leases what is ready then. Since format 2.
     SettleAndReceive {
         group: GroupId,
+        will_wait: bool,
         receive: Receive,
         settle: Settle,
     },

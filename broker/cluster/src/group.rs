@@ -281,7 +281,11 @@ impl Group {
         &self,
         proposal: Proposal,
     ) -> impl Future<Output = Result<Outcome, Unavailable>> + use<> {
-        self.batcher.propose(proposal)
+        self.batcher.propose(proposal, false)
+    }
+
+    pub(crate) fn batcher(&self) -> &Batcher {
+        &self.batcher
     }
 
     /// Answers a query from the local replica, without confirming the leadership.

@@ -45,6 +45,12 @@ pub(crate) fn arrivals<'p>(
                 delays.for_each(|delay_ms| arrive(send.queue, delay_ms, marks));
             }
             Command::Deliver(deliver) => delivered(&deliver.items, arrive),
+            // Receives come last in a batch, and leave only the rest to sleepers.
+            Command::Receive(receive) => {
+                arrivals
+                    .entry(receive.queue)
+                    .and_modify(|it: &mut u64| *it = it.saturating_sub(receive.max.into()));
+            }
             _ => {}
         }
     }
@@ -173,6 +179,20 @@ mod tests {
         assert_eq!(all, BTreeMap::from([(SOON, 6)]));
         for nothing in [send(LATER, Some(5)), Proposal::bare(Command::Tick)] {
             assert!(arrivals(std::iter::once(&nothing)).is_empty());
+        }
+    }
+
+    #[test]
+    fn receives_of_the_batch_are_served_before_sleepers() {
+        for (max, left) in [(1, 1), (5, 0)] {
+            let receive = millrace_model::command::Receive {
+                queue: SOON,
+                max,
+                visibility_ms: None,
+                nonce: 1,
+            };
+            let batch = [send(SOON, None), Proposal::bare(Command::Receive(receive))];
+            assert_eq!(arrivals(batch.iter())[&SOON], left);
         }
     }
 

@@ -69,6 +69,7 @@ impl Returns {
             return;
         }
         let waiting = Waiting {
+            is_deferrable: false,
             proposal,
             bytes,
             // Nobody asked for it, so nobody is told.

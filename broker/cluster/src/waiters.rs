@@ -105,6 +105,10 @@ impl Waiters {
         }
     }
 
+    pub(crate) fn is_fifo(&self) -> bool {
+        self.by_key.load(Ordering::SeqCst)
+    }
+
     /// Whether the queue is gone.
     pub(crate) fn is_gone(&self) -> bool {
         self.gone.load(Ordering::SeqCst)

@@ -42,8 +42,11 @@ impl ReplicatedLog for Cluster {
         group: GroupId,
         settle: Settle,
         receive: Receive,
+        will_wait: bool,
     ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
-        Box::pin(crate::exchange::request(&self.node, group, settle, receive))
+        Box::pin(crate::exchange::request(
+            &self.node, group, settle, receive, will_wait,
+        ))
     }
 
     fn ready(

@@ -52,9 +52,10 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             group,
             receive,
             settle,
+            will_wait,
         } => {
             let (outcome, messages) =
-                exchange::as_leader(leads(node, group)?, group, settle, receive).await?;
+                exchange::as_leader(leads(node, group)?, group, settle, receive, will_wait).await?;
             Ok(with_events(messages, |leases, lengths| {
                 Reply::SettledAndReceived(outcome, leases, lengths)
             }))

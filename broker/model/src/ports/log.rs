@@ -69,7 +69,8 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>>;
 
     /// Settles leases, and leases what is ready then, if possible in one log entry. Returns the
-    /// outcome of `settle` and the messages, which are empty if the receive fails.
+    /// outcome of `settle` and the messages, which are empty if the receive fails. If the caller
+    /// will wait for messages anyway, the entry may be delayed by a few milliseconds.
     ///
     /// # Errors
     /// As [`ReplicatedLog::commit`].
@@ -78,6 +79,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         group: GroupId,
         settle: Settle,
         receive: Receive,
+        _will_wait: bool,
     ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
         Box::pin(async move {
             let outcome = self

@@ -192,8 +192,11 @@ impl ReplicatedLog for AccountScope {
         group: GroupId,
         settle: Settle,
         receive: Receive,
+        will_wait: bool,
     ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
-        let exchanged = self.log.settle_and_receive(group, settle, receive);
+        let exchanged = self
+            .log
+            .settle_and_receive(group, settle, receive, will_wait);
         if self.account.is_default() {
             return exchanged;
         }

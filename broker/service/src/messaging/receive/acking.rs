@@ -85,11 +85,11 @@ impl Messaging<'_> {
         }
         let mut settle = Settle::all(queue.id, receipts.iter().copied(), how.verb(format));
         settle.is_late = how.is_late();
-        let (receive, _) = request.of(queue, self.context.entropy().number() & !Receive::AGAIN);
+        let (receive, wait) = request.of(queue, self.context.entropy().number() & !Receive::AGAIN);
         let (outcome, messages) = self
             .context
             .log()
-            .settle_and_receive(queue.group, settle, receive)
+            .settle_and_receive(queue.group, settle, receive, !wait.is_zero())
             .await?;
         let leased = self.leased(queue, messages);
         let Outcome::Settled(settled) = outcome else {
