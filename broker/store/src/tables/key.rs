@@ -1,13 +1,15 @@
 //! The key of a row in memory.
 
+use std::cmp::Ordering;
+
 /// The key of a row in memory: compared by machine words instead of bytes, and without an
 /// allocation up to 24 bytes, which is what makes an ordered map three times as fast as one of byte
 /// vectors.
 ///
-/// Ordered as its bytes are. The derived order is right because a head is filled up with zeros:
+/// Ordered as its bytes are. The order is right because a head is filled up with zeros:
 /// equal heads mean that the shorter key is a beginning of the longer one, or that both are long
 /// and the tails decide.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Key {
     head: [u64; WORDS],
     // One pointer, `None` for nearly all keys.
@@ -22,7 +24,29 @@ pub(crate) struct Key {
 const WORDS: usize = 3;
 const HEAD: usize = WORDS * 8;
 
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Neighbours share their first word, so one wide comparison saves a branch.
+        let wide = |it: &Self| u128::from(it.head[0]) << 64 | u128::from(it.head[1]);
+        wide(self).cmp(&wide(other)).then_with(|| {
+            (self.head[2], &self.tail, self.len).cmp(&(other.head[2], &other.tail, other.len))
+        })
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl Key {
+    /// The first byte, which names the kind of row.
+    pub(crate) fn tag(&self) -> usize {
+        (self.head[0] >> 56) as usize
+    }
+
     /// The key of these bytes.
     pub(crate) fn new(bytes: &[u8]) -> Self {
         let (head, tail) = bytes.split_at(bytes.len().min(HEAD));

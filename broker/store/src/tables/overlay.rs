@@ -33,7 +33,8 @@ impl Slot {
 /// Rows in memory, in order, in front of older ones.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
-    rows: BTreeMap<Key, Slot>,
+    /// One map per tag, so that short-lived rows are not searched among those of a backlog.
+    rows: Vec<BTreeMap<Key, Slot>>,
     bytes: usize,
     elided: u64,
 }
@@ -50,7 +51,7 @@ impl Overlay {
 
     /// Rows, removals included.
     pub(crate) fn len(&self) -> usize {
-        self.rows.len()
+        self.rows.iter().map(BTreeMap::len).sum()
     }
 
     /// Rows that came and went without a trace.
@@ -60,13 +61,13 @@ impl Overlay {
 
     /// What is known of `key`; `None` says: look below.
     pub(crate) fn get(&self, key: &Key) -> Option<&Slot> {
-        self.rows.get(key)
+        self.rows.get(key.tag())?.get(key)
     }
 
     /// Writes a row of which the caller promises that there is none.
     pub(crate) fn insert(&mut self, key: Key, value: Vec<u8>) {
         self.bytes += ROW_BYTES + key.heap_bytes() + value.capacity();
-        match self.rows.entry(key) {
+        match entry(&mut self.rows, key) {
             Entry::Vacant(entry) => {
                 entry.insert(Slot::Fresh(value));
             }
@@ -82,7 +83,7 @@ impl Overlay {
     /// Writes a row, new or not.
     pub(crate) fn put(&mut self, key: Key, value: Vec<u8>) {
         self.bytes += ROW_BYTES + key.heap_bytes() + value.capacity();
-        match self.rows.entry(key) {
+        match entry(&mut self.rows, key) {
             Entry::Vacant(entry) => {
                 entry.insert(Slot::Value(value));
             }
@@ -101,7 +102,7 @@ impl Overlay {
     /// Removes a row.
     pub(crate) fn remove(&mut self, key: Key) {
         let row_bytes = ROW_BYTES + key.heap_bytes();
-        match self.rows.entry(key) {
+        match entry(&mut self.rows, key) {
             Entry::Vacant(entry) => {
                 entry.insert(Slot::Gone);
                 self.bytes += row_bytes;
@@ -116,13 +117,21 @@ impl Overlay {
 
     /// The rows from `from` to before `until`, which is not before `from`.
     pub(crate) fn range(&self, from: &Key, until: &Key) -> impl Iterator<Item = (&Key, &Slot)> {
-        self.rows.range(from..until)
+        let maps = self.rows.iter().take(until.tag() + 1).skip(from.tag());
+        maps.flat_map(move |it| it.range(from..until))
     }
 
     /// All rows in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &Slot)> {
-        self.rows.iter()
+        self.rows.iter().flatten()
     }
+}
+
+fn entry(rows: &mut Vec<BTreeMap<Key, Slot>>, key: Key) -> Entry<'_, Key, Slot> {
+    if rows.len() <= key.tag() {
+        rows.resize_with(key.tag() + 1, BTreeMap::new);
+    }
+    rows[key.tag()].entry(key)
 }
 
 #[cfg(test)]

@@ -159,16 +159,24 @@ fn push(page: &mut Vec<u8>, place: u8, value: &[u8]) {
     page.extend_from_slice(value);
 }
 
-/// The row at `place` of a page.
-pub(crate) fn find(page: &[u8], place: u8) -> Result<Option<Vec<u8>>, Fault> {
-    let mut rest = content(page)?;
-    while !rest.is_empty() {
-        let cell = split(&mut rest).ok_or_else(damaged)?;
-        if cell.place >= place {
-            return Ok((cell.place == place).then(|| cell.value.to_vec()));
+/// A page with the offset of each row; 0 where it has none.
+pub(crate) struct Indexed<P>(P, [u32; ROWS]);
+
+impl<P: AsRef<[u8]>> Indexed<P> {
+    pub(crate) fn new(page: P) -> Result<Self, Fault> {
+        let (mut rest, mut offsets) = (content(page.as_ref())?, [0; ROWS]);
+        while !rest.is_empty() {
+            let offset = (page.as_ref().len() - rest.len()) as u32;
+            let slot = split(&mut rest).and_then(|it| offsets.get_mut(usize::from(it.place)));
+            *slot.ok_or_else(damaged)? = offset;
         }
+        Ok(Self(page, offsets))
     }
-    Ok(None)
+
+    pub(crate) fn row(&self, place: u8) -> Option<Vec<u8>> {
+        let offset = Some(self.1[usize::from(place)] as usize).filter(|it| *it > 0)?;
+        Some(split(&mut &self.0.as_ref()[offset..])?.value.to_vec())
+    }
 }
 
 /// A page after `changes`, which are in order of their places: new values, or removals. `None` when
@@ -344,7 +352,7 @@ mod tests {
             &[FORM, 3, 2, 0],
             &[FORM, 3, LONG, 1, 0],
         ] {
-            assert!(find(bad, 3).is_err(), "{bad:02x?}");
+            assert!(Indexed::new(bad).is_err(), "{bad:02x?}");
             assert!(rewrite(Some(bad), &[(9, None)]).is_err(), "{bad:02x?}");
         }
     }
@@ -370,7 +378,7 @@ mod tests {
                 }
                 prop_assert_eq!(page.is_none(), model.is_empty());
                 for place in 0..64 {
-                    let found = page.as_ref().map_or(Ok(None), |page| find(page, place)).unwrap();
+                    let found = page.as_ref().and_then(|page| Indexed::new(page).unwrap().row(place));
                     prop_assert_eq!(found.as_ref(), model.get(&place));
                 }
             }

@@ -6,7 +6,7 @@ use quick_cache::unsync::Cache;
 
 use crate::kv::Value;
 use crate::tables::home::Home;
-use crate::tables::page::{self, PageKey};
+use crate::tables::page::{Indexed, PageKey};
 
 const PAGES_MAX: usize = 512;
 
@@ -14,7 +14,7 @@ pub(super) struct RecentPages {
     /// The last commit that was known to be in fjall when the pages were read. Rows that changed
     /// later are in an overlay until this number changes.
     written: u64,
-    pages: Cache<PageKey, Option<Value>>,
+    pages: Cache<PageKey, Option<Box<Indexed<Value>>>>,
 }
 
 impl RecentPages {
@@ -39,11 +39,15 @@ impl RecentPages {
             self.pages.clear();
         }
         let find =
-            |page: &Option<Value>| page.as_ref().map_or(Ok(None), |it| page::find(it, place));
+            |page: &Option<Box<Indexed<Value>>>| Ok(page.as_ref().and_then(|it| it.row(place)));
         if let Some(page) = self.pages.get(&key) {
             return find(page);
         }
-        let page = home.get(key.as_ref())?;
+        let page = home
+            .get(key.as_ref())?
+            .map(Indexed::new)
+            .transpose()?
+            .map(Box::new);
         let row = find(&page);
         self.pages.insert(key, page);
         row
