@@ -4,6 +4,7 @@ mod alarms;
 mod bundle;
 mod cluster;
 mod finding;
+mod links;
 mod member;
 mod node;
 mod picture;
@@ -69,6 +70,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
         // The other findings may say why: nobody tells of queues without a majority of the nodes.
         Err(error) => findings.push(queue::unseen(&error)),
     }
+    findings.extend(links::look(&mut nodes[0]).await);
     let firing = alarms::look(&mut nodes[0], &findings).await?;
     findings.extend(firing);
     if !out.is_json()

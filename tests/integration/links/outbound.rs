@@ -78,12 +78,33 @@ fn a_filter_keeps_a_link_from_relaying_and_a_plugin_changes_what_leaves() {
         .expect(200);
     b.post("topics/t", [3]);
     assert_eq!(b.until("/state", "failing")["lag"], 2);
+    let doctor = || {
+        let mut command = std::process::Command::new(millrace_tests::millrace());
+        let output = command
+            .args(["doctor", "--server", &b.broker.url()])
+            .output()
+            .unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let await_failing = |value: &str| {
+        crate::scene::eventually("the series", super::PATIENCE, || {
+            b.client
+                .get("/metrics/objects?kind=link")
+                .text()
+                .lines()
+                .any(|it| it.starts_with("millrace_link_failing{") && it.ends_with(value))
+        })
+    };
+    assert!(doctor().contains("link l fails with "));
+    await_failing(" 1");
     b.run("link update l --on-failure park");
     b.until("/incidents/0/code", "parked");
     c.expect("q", [30, 300]);
     b.run("link update l --no-plugin");
     b.post("topics/t", [4]);
     c.expect("q", [4]);
+    await_failing(" 0");
+    assert!(!doctor().contains("link l fails"));
 }
 
 #[test]
@@ -187,4 +208,26 @@ fn a_paused_link_resumes_at_its_rate_and_counts_what_retention_has_dropped() {
     a.run("link resume l");
     b.expect("q", lost..100);
     assert!(began.elapsed() >= Duration::from_millis(50 * (96 - lost)));
+}
+
+#[test]
+fn a_redo_replaces_buffered_events_and_corrects_transferred_ones() {
+    let (a, b) = (Site::start(), Site::start());
+    a.link(&b, "--from-topic t --jq .*10");
+    a.post("topics/t", [1]);
+    b.expect("q", [10]);
+    a.until("/lag", 0);
+    b.line.cut();
+    a.post("topics/t", [2, 3]);
+    a.until_at("queues/link.l", "/counters/ready", 2);
+    a.run("link update l --jq .*100");
+    let redo = "topics/t/subscriptions/link.l/redo";
+    a.client
+        .post(&format!("/v1/{redo}"), &json!({"from": {"sequence": 1}}))
+        .expect(202);
+    a.until_at(redo, "/state", "done");
+    a.post("topics/t", [4]);
+    b.line.connect(b.broker.address());
+    b.expect("q", [100, 200, 300, 400]);
+    assert_eq!(a.until("/lag", 0)["lost"], 0);
 }

@@ -58,6 +58,9 @@ fn is_known(state: &State, known: &[Finding]) -> bool {
         Some(kind @ ("node" | "group")) => {
             texts.any(|it| it.contains(&format!("{kind} {object} ")))
         }
+        Some("link") if state.metric == "link.failing" => {
+            texts.any(|it| it.starts_with(&format!("link {object} ")))
+        }
         _ => false,
     }
 }

@@ -7,6 +7,7 @@ use millrace_model::Timestamp;
 use millrace_model::access::{Action, Resource};
 use millrace_model::board::Thing;
 use millrace_model::catalog::Link;
+use millrace_model::cursor::Cursor;
 use millrace_model::link::{Activity, Cause, LinkCounters, LinkState};
 use millrace_model::metric::{Figures, LinkFigures, SubscriptionFigures};
 
@@ -101,15 +102,7 @@ impl Observe<'_> {
         let progress = self.messaging().link_progress(buffer).await?;
         let (missed, lost) = (cursor.missed, progress.lost);
         counters.lost = missed + lost;
-        // A full buffer is a symptom.
-        if let Some(obstacle) = cursor
-            .obstacle
-            .filter(|it| it.code != "queue_full" && !is_advisory(it))
-        {
-            counters
-                .error
-                .get_or_insert_with(|| Cause::new(&obstacle.code, &obstacle.detail));
-        }
+        counters.error = counters.error.take().or_else(|| cursor_error(&cursor));
         let mut add = |code, at, detail: &str| {
             counters.incidents.push(Cause {
                 since: (at > 0).then_some(Timestamp(at)),
@@ -154,4 +147,13 @@ impl Observe<'_> {
         }
         Ok(())
     }
+}
+
+/// What stops the subscription of a link. A full buffer is only a symptom.
+pub(super) fn cursor_error(cursor: &Cursor) -> Option<Cause> {
+    let obstacle = cursor
+        .obstacle
+        .as_ref()
+        .filter(|it| it.code != "queue_full" && !is_advisory(it))?;
+    Some(Cause::new(&obstacle.code, &obstacle.detail))
 }

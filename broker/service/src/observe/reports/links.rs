@@ -1,15 +1,21 @@
 //! The statistics of each link, from the nodes that have run it, its subscription and its buffer.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use millrace_model::board::{BoardWriter, Thing};
 use millrace_model::catalog::Link;
 use millrace_model::link::Activity;
 use millrace_model::metric::{LinkFigures, QueueFigures, SubscriptionFigures};
 use millrace_model::{Account, Catalog, Timestamp, Watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::{last, now};
 use crate::observe::Observe;
+use crate::observe::links::cursor_error;
+
+/// How long one round may read the cursors of stalled links.
+const CURSORS_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Links {
     started_at: Timestamp,
@@ -40,6 +46,8 @@ impl Links {
         } else {
             observe.state.reports.links().await
         };
+        let at = observe.context.clock().now().0 / 1_000;
+        let deadline = Instant::now() + CURSORS_MAX;
         let mut previous = std::mem::take(&mut self.known);
         for link in catalog.links.values() {
             let id = link.id(Account::DEFAULT);
@@ -56,11 +64,19 @@ impl Links {
                 running = running.or(activity.running.and(Some(activity)));
             }
             known.set_state(link, running.unwrap_or(&Activity::default()));
-            known.set_outbound_state(
-                link,
-                (&catalog, watch),
-                observe.context.clock().now().0 / 1_000,
-            );
+            known.set_outbound_state(link, (&catalog, watch), at);
+            let is_stalled =
+                known.moved.is_some_and(|(_, since)| since < at) && !link.settings.config.paused;
+            if is_stalled
+                && known.figures.failing == 0
+                && let Some((subscription, _)) = catalog.link_parts(link)
+            {
+                let group = catalog.placement.subscription(subscription.id);
+                let read = observe.messaging().cursor_of(group, subscription.id);
+                if let Ok(Ok(Ok((cursor, _)))) = timeout_at(deadline, read).await {
+                    known.figures.failing = cursor_error(&cursor).is_some().into();
+                }
+            }
             writer.write(Thing::Link(id), Some(&known.figures));
             self.known.insert(id, known);
         }
