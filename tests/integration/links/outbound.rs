@@ -96,14 +96,14 @@ fn a_filter_keeps_a_link_from_relaying_and_a_plugin_changes_what_leaves() {
         })
     };
     assert!(doctor().contains("link l fails with "));
-    await_failing(" 1");
+    await_failing(" 1.0");
     b.run("link update l --on-failure park");
     b.until("/incidents/0/code", "parked");
     c.expect("q", [30, 300]);
     b.run("link update l --no-plugin");
     b.post("topics/t", [4]);
     c.expect("q", [4]);
-    await_failing(" 0");
+    await_failing(" 0.0");
     assert!(!doctor().contains("link l fails"));
 }
 
