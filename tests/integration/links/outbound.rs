@@ -81,7 +81,7 @@ fn a_filter_keeps_a_link_from_relaying_and_a_plugin_changes_what_leaves() {
     let doctor = || {
         let mut command = std::process::Command::new(millrace_tests::millrace());
         let output = command
-            .args(["doctor", "--server", &b.broker.url()])
+            .args(["doctor", "--server", b.broker.url()])
             .output()
             .unwrap();
         String::from_utf8(output.stdout).unwrap()
@@ -93,7 +93,7 @@ fn a_filter_keeps_a_link_from_relaying_and_a_plugin_changes_what_leaves() {
                 .text()
                 .lines()
                 .any(|it| it.starts_with("millrace_link_failing{") && it.ends_with(value))
-        })
+        });
     };
     assert!(doctor().contains("link l fails with "));
     await_failing(" 1.0");
