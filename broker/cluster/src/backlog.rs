@@ -14,7 +14,7 @@ pub(crate) struct Waiting {
     pub(crate) proposal: Proposal,
     /// Its [`Proposal::bytes`].
     pub(crate) bytes: usize,
-    /// Whether it may wait a moment for another command to share its sync.
+    /// Whether the command may be delayed briefly to share a sync with the next one.
     pub(crate) is_deferrable: bool,
     /// The channel to the caller that waits for the outcome.
     pub(crate) reply: oneshot::Sender<Answered>,

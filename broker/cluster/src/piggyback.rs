@@ -45,7 +45,7 @@ pub(crate) fn arrivals<'p>(
                 delays.for_each(|delay_ms| arrive(send.queue, delay_ms, marks));
             }
             Command::Deliver(deliver) => delivered(&deliver.items, arrive),
-            // Receives come last in a batch, and leave only the rest to sleepers.
+            // Receives already in the batch are served before waiting consumers.
             Command::Receive(receive) => {
                 arrivals
                     .entry(receive.queue)

@@ -103,7 +103,7 @@ impl Ring {
         self.repeat(at);
     }
 
-    /// Takes in a sample with unchanged figures.
+    /// Records a sample with unchanged values.
     pub(crate) fn repeat(&mut self, at: u64) {
         let before = std::mem::replace(&mut self.seen_at, at);
         for (index, tier) in self.tiers.iter_mut().enumerate() {

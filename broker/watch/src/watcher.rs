@@ -143,7 +143,7 @@ impl Watcher {
             return;
         }
         let mut sampled = self.sampled.lock().unwrap_or_else(PoisonError::into_inner);
-        // A clock that went back has changed the times of all histories.
+        // A backward clock jump rewinds all histories, so no block can be skipped.
         if at < before {
             sampled.clear();
         }

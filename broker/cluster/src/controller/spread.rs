@@ -96,7 +96,7 @@ pub(super) fn warning(state: &State, resources: &Resources) -> Option<String> {
         && !resources.leaving.is_empty()
     {
         return Some(format!(
-            "group {retiring} is not emptied until all replicas of group {other} are up and in place"
+            "group {retiring} is not emptied until all replicas of group {other} are up and placed"
         ));
     }
     let stuck = resources

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 /// allocation up to 24 bytes, which is what makes an ordered map three times as fast as one of byte
 /// vectors.
 ///
-/// Ordered as its bytes are. The order is right because a head is filled up with zeros:
+/// Keys sort in byte order, because the head is padded with zeros:
 /// equal heads mean that the shorter key is a beginning of the longer one, or that both are long
 /// and the tails decide.
 #[derive(Clone, Debug, PartialEq, Eq)]

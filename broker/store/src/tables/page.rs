@@ -378,7 +378,7 @@ mod tests {
                 }
                 prop_assert_eq!(page.is_none(), model.is_empty());
                 for place in 0..64 {
-                    let found = page.as_ref().and_then(|page| Indexed::new(page).unwrap().row(place));
+                    let found = page.as_ref().and_then(|it| Indexed::new(it).unwrap().row(place));
                     prop_assert_eq!(found.as_ref(), model.get(&place));
                 }
             }

@@ -14,7 +14,7 @@ use crate::sums::Sums;
 pub(super) type BlockSums = BTreeMap<Block, (Vec<BlockVersion>, Sums)>;
 
 impl Watcher {
-    /// Visits each resource once, except those in the returned blocks, which are still as in `cache`.
+    /// Visits each resource once. Skips unchanged blocks, and returns their cached sums.
     pub(super) fn scan(
         &self,
         cache: &mut BlockSums,
@@ -93,7 +93,7 @@ impl Watcher {
     }
 }
 
-/// A set of resources. Queues can be very many, and have consecutive ids, so they take a bit each.
+/// A set of resources. Queue ids are dense, so they are stored in a bitmap.
 #[derive(Default)]
 struct Seen {
     queues: BTreeMap<u32, Box<[u64; 1 << 10]>>,

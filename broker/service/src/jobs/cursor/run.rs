@@ -68,7 +68,7 @@ struct Known {
     pace: Pace,
     /// An obstacle to store in the cursor before the next step.
     unreported: Option<Obstacle>,
-    /// The step of the cursor up to which deliveries to FIFO queues are known to have arrived.
+    /// The last cursor step whose FIFO deliveries are confirmed.
     relayed: Option<u64>,
 }
 
