@@ -9,6 +9,7 @@ pub mod disk;
 pub mod fault;
 mod kv;
 pub mod log;
+mod read_cache;
 pub mod refs;
 #[cfg(simulation)]
 pub mod simulation;

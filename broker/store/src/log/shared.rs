@@ -47,7 +47,12 @@ impl Shared {
             options,
             metrics: Arc::default(),
             state: Mutex::new(state),
-            blocks: Cache::new(BLOCKS_MAX),
+            blocks: Cache::with_options(
+                crate::read_cache::options(BLOCKS_MAX),
+                Default::default(),
+                Default::default(),
+                Default::default(),
+            ),
             work: engine.signal(),
             room: engine.signal(),
             spares: engine.signal(),

@@ -21,7 +21,12 @@ impl RecentPages {
     pub(super) fn new() -> Self {
         Self {
             written: 0,
-            pages: Cache::new(PAGES_MAX),
+            pages: Cache::with_options(
+                crate::read_cache::options(PAGES_MAX),
+                Default::default(),
+                Default::default(),
+                Default::default(),
+            ),
         }
     }
 
