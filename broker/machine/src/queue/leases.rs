@@ -12,14 +12,15 @@ use super::entry::Entry;
 /// sequence.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
-    entries: BTreeMap<u64, Entry>,
+    /// Boxed: acks remove from the front of a node, which shifts all its values.
+    entries: BTreeMap<u64, Box<Entry>>,
     ends: BTreeSet<(Timestamp, u64)>,
 }
 
 impl Leases {
     pub(crate) fn insert(&mut self, sequence: u64, entry: Entry) {
         let term = entry.lease.expect("only leased entries are put here");
-        let before = self.entries.insert(sequence, entry);
+        let before = self.entries.insert(sequence, Box::new(entry));
         assert!(before.is_none(), "an entry is leased once");
         self.ends.insert((term.visible_at, sequence));
     }
@@ -29,11 +30,11 @@ impl Leases {
         let term = entry.lease.expect("only leased entries are put here");
         let listed = self.ends.remove(&(term.visible_at, sequence));
         assert!(listed, "every lease has its end listed");
-        Some(entry)
+        Some(*entry)
     }
 
     pub(crate) fn get(&self, sequence: u64) -> Option<&Entry> {
-        self.entries.get(&sequence)
+        self.entries.get(&sequence).map(Box::as_ref)
     }
 
     /// Sets the end of a lease anew and gives the entry as it is then.
@@ -64,7 +65,7 @@ impl Leases {
     pub(crate) fn begun_by(&self, nonce: u64) -> impl Iterator<Item = (u64, &Entry)> {
         let leases = self.entries.iter();
         let own = leases.filter(move |(_, entry)| entry.lease.is_some_and(|it| it.nonce == nonce));
-        own.map(|(sequence, entry)| (*sequence, entry))
+        own.map(|(sequence, entry)| (*sequence, &**entry))
     }
 
     /// Sequences from `from` on.
