@@ -354,8 +354,8 @@ impl Applier {
 
     /// Updates the whole view: at the start, and after a snapshot was installed.
     fn publish_all(&mut self) {
-        for (queue, receivable) in self.machine.queues_receivable() {
-            self.show_queue(queue);
+        for (queue, receivable, figures) in self.machine.queue_states() {
+            self.board.write(Thing::Queue(queue), Some(&figures));
             self.view
                 .waiters
                 .update(self.group, queue, Some(receivable));

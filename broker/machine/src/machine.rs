@@ -229,6 +229,13 @@ impl Machine<dyn Tables> {
         receivable.collect()
     }
 
+    /// The receivable entries and the statistics of each queue, in no order.
+    pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueFigures)> {
+        self.queues
+            .iter()
+            .map(|(id, queue)| (id, queue.receivable(), queue.figures()))
+    }
+
     /// What is known of a queue; `None` when there is no such queue.
     pub fn queue_figures(&self, queue: QueueId) -> Option<QueueFigures> {
         self.queues.get(queue).map(|queue| queue.figures())

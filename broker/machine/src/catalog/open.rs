@@ -26,25 +26,19 @@ impl CatalogState {
     /// Reads the whole catalog: it is held in memory.
     pub(crate) fn open(tables: &dyn Tables, revision: Revision) -> Result<Self, Fault> {
         let topics = topics(tables)?;
-        let name = |queue: &Queue| queue.name.clone();
-        let queues = json_rows(tables, keys::CATALOG_QUEUE, "a queue of the catalog", name)?;
         let name = |plugin: &PluginVersion| (plugin.name.clone(), plugin.version.clone());
         let plugins = json_rows(tables, keys::PLUGIN, "a plugin version", name)?;
         let accounts = named::open(tables)?;
         let number = |record: &Record| record.number;
-        let names = queues
-            .values()
-            .flat_map(|it| it.partitions())
-            .map(|queue| (queue.id, queue.name.clone()));
-        let catalog = Catalog {
+        let mut catalog = Catalog {
             revision,
             version: version::open(tables)?,
-            placement: placement(&topics, &queues),
-            uses: uses(&topics, &queues),
-            sizes: sizes(&topics, &queues, &plugins),
-            queue_names: names.collect(),
+            placement: placement(&topics),
+            uses: uses(&topics),
+            sizes: sizes(&topics, &plugins),
+            queue_names: SharedMap::new(),
             topics,
-            queues,
+            queues: SharedMap::new(),
             plugins,
             schedules: named::open(tables)?,
             alarms: alarm::open(tables, &accounts, version::open(tables)?)?,
@@ -63,6 +57,13 @@ impl CatalogState {
             layout: Arc::new(super::layout::open(tables)?),
             former: former(tables)?,
         };
+        each_tagged(tables, keys::CATALOG_QUEUE, |_, value| {
+            add_queue(
+                &mut catalog,
+                row::decode_json("a queue of the catalog", value)?,
+            );
+            Ok(())
+        })?;
         Ok(Self {
             catalog: Arc::new(catalog),
             news_from: Revision(0),
@@ -70,7 +71,7 @@ impl CatalogState {
     }
 }
 
-fn placement(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Placement {
+fn placement(topics: &ByName<TopicRoute>) -> Placement {
     let mut placement = Placement::default();
     for route in topics.values() {
         let group = route.topic.group;
@@ -79,7 +80,14 @@ fn placement(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Placement {
             placement.add_subscription(subscription.id, group);
         }
     }
-    for queue in queues.values().flat_map(|it| it.partitions()) {
+    placement
+}
+
+/// Fills all indexes at once: another pass over a million queues would miss the CPU's caches.
+fn add_queue(catalog: &mut Catalog, queue: Queue) {
+    let placement = &mut catalog.placement;
+    for queue in queue.partitions() {
+        catalog.queue_names.insert(queue.id, queue.name.clone());
         if queue.is_partitioned() {
             placement.partitions.insert(
                 queue.id,
@@ -91,10 +99,12 @@ fn placement(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Placement {
             placement.begin_move(queue.id, moving);
         }
     }
-    placement
+    catalog.uses.add_queue(&queue.name, &queue.settings.config);
+    catalog.sizes.change(&queue.name, |size| size.queues += 1);
+    catalog.queues.insert(queue.name.clone(), Arc::new(queue));
 }
 
-fn uses(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Uses {
+fn uses(topics: &ByName<TopicRoute>) -> Uses {
     let mut uses = Uses::default();
     for (topic, route) in topics {
         uses.add_topic(&route.topic.settings.config);
@@ -102,13 +112,10 @@ fn uses(topics: &ByName<TopicRoute>, queues: &ByName<Queue>) -> Uses {
             uses.add_subscription(topic, &subscription.settings.config);
         }
     }
-    for queue in queues.values() {
-        uses.add_queue(&queue.name, &queue.settings.config);
-    }
     uses
 }
 
-fn sizes(topics: &ByName<TopicRoute>, queues: &ByName<Queue>, plugins: &Versions) -> Sizes {
+fn sizes(topics: &ByName<TopicRoute>, plugins: &Versions) -> Sizes {
     let mut sizes = Sizes::default();
     for (name, route) in topics {
         let subscriptions = route.subscriptions.len();
@@ -116,9 +123,6 @@ fn sizes(topics: &ByName<TopicRoute>, queues: &ByName<Queue>, plugins: &Versions
             size.topics += 1;
             size.subscriptions += subscriptions;
         });
-    }
-    for name in queues.keys() {
-        sizes.change(name, |size| size.queues += 1);
     }
     for (name, _) in plugins.keys() {
         sizes.change(name, |size| size.plugins += 1);
