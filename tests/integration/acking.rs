@@ -162,3 +162,37 @@ fn acks_commit_before_the_wait_and_each_receipt_is_reported() {
         assert_eq!(response["messages"][0]["event"]["data"], 3);
     }
 }
+
+#[test]
+fn a_long_poll_frees_a_full_queue_and_follows_its_move_in_another_account() {
+    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--groups", "2"]);
+    broker.restart();
+    let (client, name) = (broker.client(), "111111111111:q");
+    client
+        .put("/v1/accounts/111111111111", &json!({}))
+        .expect(201);
+    queue_with(
+        &client,
+        name,
+        &json!({"max_entries": 1, "visibility_seconds": 600}),
+    );
+    send(&client, name, &json!(0));
+    let mut message = receive(&client, name, 1).remove(0);
+    for group in [2, 1] {
+        let (other, path) = (broker.client(), format!("/v1/queues/{name}/receive"));
+        let body = json!({"ack": [message["receipt"]], "wait_seconds": 30});
+        let poll = thread::spawn(move || other.post(&path, &body).with(200).json());
+        eventually("the move", PATIENCE, || {
+            let body = json!({"queue": name, "group": group});
+            client.post("/v1/cluster/move", &body).status == 200
+        });
+        eventually("the ack", PATIENCE, || {
+            counter(&client, name, "leased") == 0
+        });
+        send(&client, name, &json!(group));
+        let mut response = poll.join().unwrap();
+        assert_eq!(response["acked"], 1, "{response}");
+        message = response["messages"][0].take();
+        assert_eq!(message["event"]["data"], group);
+    }
+}
