@@ -86,7 +86,7 @@ impl Client {
     }
 
     async fn configure(&self, command: &CatalogCommand) {
-        let proposal = Proposal::bare(Command::Catalog(command.clone()));
+        let proposal = Proposal::bare(Command::from(command.clone()));
         self.propose(proposal).await;
     }
 
@@ -129,7 +129,7 @@ impl Client {
                 0 => OnFailure::Park,
                 _ => OnFailure::Skip,
             };
-            let command = Command::Catalog(put_subscription(change));
+            let command = Command::from(put_subscription(change));
             // An attempt that is lost is as good as none.
             let _ = self
                 .cluster
@@ -140,7 +140,7 @@ impl Client {
 
     async fn reconfigure(&self) {
         let seconds = 2 + u32::try_from(below(4)).unwrap();
-        let command = Command::Catalog(self.put_queue(THREE, seconds));
+        let command = Command::from(self.put_queue(THREE, seconds));
         let outcome = self
             .cluster
             .commit(GroupId::CATALOG, Proposal::bare(command))

@@ -54,7 +54,7 @@ pub(crate) fn put_followers() -> Vec<Proposal> {
 }
 
 fn put_topic(retention_bytes: u64) -> Proposal {
-    Proposal::bare(Command::Catalog(CatalogCommand::PutTopic {
+    Proposal::bare(Command::from(CatalogCommand::PutTopic {
         cause: Cause::default(),
         name: name(PAST),
         config: TopicConfig {
@@ -85,7 +85,7 @@ fn put_plugin((plugin, world): (&str, World), version: &str) -> Proposal {
         },
     };
     Proposal {
-        command: Command::Catalog(CatalogCommand::PutPlugin { version }),
+        command: Command::from(CatalogCommand::PutPlugin { version }),
         payloads: vec![component],
     }
 }
@@ -103,7 +103,7 @@ fn put_follower(follower: &str, version: &str) -> Proposal {
 
 /// Makes or changes a subscription of the topic.
 pub(crate) fn put_subscription(subscription: &str, config: serde_json::Value) -> Proposal {
-    Proposal::bare(Command::Catalog(CatalogCommand::PutSubscription {
+    Proposal::bare(Command::from(CatalogCommand::PutSubscription {
         topic: name(PAST),
         name: name(subscription),
         config: serde_json::from_value(config).expect("a subscription"),

@@ -57,7 +57,7 @@ impl Client {
             name: name(queue),
             to,
         };
-        let proposal = Proposal::bare(Command::Catalog(command));
+        let proposal = Proposal::bare(Command::from(command));
         match self.cluster.commit(GroupId::CATALOG, proposal).await {
             Ok(Outcome::Queue { queue: found, .. }) => {
                 self.tell_asked(&found, to);
@@ -116,7 +116,7 @@ impl Client {
             CatalogCommand::Leave { revision },
             CatalogCommand::EndMove { revision },
         ] {
-            let proposal = Proposal::bare(Command::Catalog(command));
+            let proposal = Proposal::bare(Command::from(command));
             while self
                 .cluster
                 .commit(GroupId::CATALOG, proposal.clone())

@@ -49,7 +49,7 @@ impl Client {
             let names: Vec<Name> = self.cluster.catalog().schedules.keys().cloned().collect();
             for name in names {
                 let expect = Expect::Any;
-                let command = Command::Catalog(CatalogCommand::DeleteSchedule { name, expect });
+                let command = Command::from(CatalogCommand::DeleteSchedule { name, expect });
                 let deleted = self
                     .cluster
                     .commit(GroupId::CATALOG, Proposal::bare(command));

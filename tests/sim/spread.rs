@@ -37,7 +37,7 @@ impl Client {
     async fn try_change(&self, command: CatalogCommand) -> bool {
         let outcome = self
             .cluster
-            .commit(GroupId::CATALOG, Proposal::bare(Command::Catalog(command)))
+            .commit(GroupId::CATALOG, Proposal::bare(Command::from(command)))
             .await;
         let is_done = outcome.is_ok_and(|it| !matches!(it, Outcome::Refused(_)));
         self.scene.move_began.set(is_done);

@@ -102,7 +102,7 @@ pub(crate) async fn forget(meta: Arc<Group>, data: impl Fn() -> Vec<Arc<Route>>)
         }
         let forget = CatalogCommand::Forget { upto: adopted };
         if meta
-            .propose(Proposal::bare(Command::Catalog(forget)))
+            .propose(Proposal::bare(Command::from(forget)))
             .await
             .is_ok()
         {

@@ -170,7 +170,7 @@ impl Controller {
         let outcome = self
             .node
             .meta()
-            .propose(Proposal::bare(Command::Catalog(command.clone())))
+            .propose(Proposal::bare(Command::from(command.clone())))
             .await?;
         let is_refused = matches!(outcome, Outcome::Refused(_));
         if is_refused {
@@ -287,7 +287,7 @@ impl Controller {
             return Ok(());
         }
         layout.version += 1;
-        let command = Command::Catalog(CatalogCommand::SetLayout(layout));
+        let command = Command::from(CatalogCommand::SetLayout(layout));
         match self.node.meta().propose(Proposal::bare(command)).await? {
             // Another leader has changed the layout meanwhile.
             Outcome::Refused(_) => Err(Unavailable::NoQuorum),

@@ -138,7 +138,7 @@ async fn tell(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
     commit_once(
         node,
         node.meta_route(),
-        Proposal::bare(Command::Catalog(command)),
+        Proposal::bare(Command::from(command)),
     )
     .await?;
     Ok(())

@@ -254,7 +254,7 @@ impl Node {
     ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
         // An audit record precedes operations on one group, which must not wait for the others.
         let changes_catalog = match &proposal.command {
-            Command::Catalog(it) => !matches!(it, CatalogCommand::Note { .. }),
+            Command::Catalog(it) => !matches!(**it, CatalogCommand::Note { .. }),
             _ => false,
         };
         let proposed = if !proposal.payloads.is_empty() && self.is_full() {

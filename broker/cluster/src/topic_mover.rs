@@ -182,7 +182,7 @@ impl Mover {
         let committed = commit_once(
             &self.node,
             self.node.meta_route(),
-            Proposal::bare(Command::Catalog(step)),
+            Proposal::bare(Command::from(step)),
         );
         tokio::select! {
             outcome = committed => outcome.map(drop),

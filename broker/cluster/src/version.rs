@@ -143,7 +143,7 @@ async fn raise(node: &Node, to: FormatVersion) -> Result<(), Unavailable> {
     for prepared in join_all(prepared).await {
         prepared?;
     }
-    let raise = Command::Catalog(CatalogCommand::StartAtVersion { to });
+    let raise = Command::from(CatalogCommand::StartAtVersion { to });
     node.commit_here(GroupId::CATALOG, Proposal::bare(raise))
         .await?;
     Ok(())

@@ -54,7 +54,8 @@ pub use crate::outcome::TopicStage;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Changes the catalog. As JSON text, so that configuration stays extensible.
-    Catalog(#[serde(with = "json_text")] CatalogCommand),
+    // Boxed: it is four times the size of a publish, and each command is moved many times.
+    Catalog(#[serde(with = "json_text")] Box<CatalogCommand>),
     /// Tells a data group what changed in the catalog, up to a revision.
     Adopt(#[serde(with = "json_text")] Adopt),
     /// Accepts events of a topic, with their plans.
@@ -130,6 +131,12 @@ pub enum Command {
 }
 
 json_text::texts!(CatalogCommand, Adopt);
+
+impl From<CatalogCommand> for Command {
+    fn from(command: CatalogCommand) -> Self {
+        Self::Catalog(Box::new(command))
+    }
+}
 
 /// Deletes entries of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -198,6 +198,16 @@ pub(crate) mod json_text {
         }
     }
 
+    impl<T: Text> Text for Box<T> {
+        fn write(&self) -> serde_json::Result<String> {
+            T::write(self)
+        }
+
+        fn read(text: &str) -> serde_json::Result<Self> {
+            T::read(text).map(Self::new)
+        }
+    }
+
     /// Gives types their JSON text.
     macro_rules! texts {
         ($($value:ty),*) => {$(

@@ -18,7 +18,7 @@ async fn an_alarm_on_a_series_that_is_gone_says_nothing_and_can_be_mended() {
             config: serde_json::from_value(config.clone()).expect("an alarm"),
             expect: Expect::Any,
         };
-        let proposal = Proposal::bare(Command::Catalog(command));
+        let proposal = Proposal::bare(Command::from(command));
         let put = door.ledger.commit(GroupId::CATALOG, proposal).await;
         assert!(matches!(put, Ok(Outcome::Alarm { .. })), "{put:?}");
         let shown = door.read("/v1/alarms/old").await;

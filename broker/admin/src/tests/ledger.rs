@@ -78,7 +78,7 @@ impl MemoryLedger {
         let mut groups: Vec<_> = (0..=data_groups).map(GroupId).map(Group::new).collect();
         let to = FormatVersion::MAX;
         let start = CatalogCommand::StartAtVersion { to };
-        groups[0].apply(clock.now(), &Proposal::bare(Command::Catalog(start)));
+        groups[0].apply(clock.now(), &Proposal::bare(Command::from(start)));
         Arc::new(Self {
             clock,
             groups: Mutex::new(groups),
@@ -107,7 +107,7 @@ impl MemoryLedger {
     pub(super) fn change_elsewhere(&self, changes: Vec<CatalogCommand>) {
         let behind = self.catalog();
         for change in changes {
-            let proposal = Proposal::bare(Command::Catalog(change));
+            let proposal = Proposal::bare(Command::from(change));
             let outcome = self.run(GroupId::CATALOG, &proposal).expect("no outage");
             assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
         }
@@ -230,7 +230,7 @@ fn hand_over(at: Timestamp, groups: &mut [Group]) {
     }
     for Departure { revision, .. } in leaving {
         let end = CatalogCommand::EndMove { revision };
-        groups[0].apply(at, &Proposal::bare(Command::Catalog(end)));
+        groups[0].apply(at, &Proposal::bare(Command::from(end)));
     }
     adopt(at, groups);
 }
@@ -245,7 +245,7 @@ fn leave(at: Timestamp, groups: &mut [Group]) {
     let catalog = groups[0].machine.catalog();
     for (_, Moving { revision, .. }) in catalog.placement.bound() {
         let leave = CatalogCommand::Leave { revision };
-        groups[0].apply(at, &Proposal::bare(Command::Catalog(leave)));
+        groups[0].apply(at, &Proposal::bare(Command::from(leave)));
     }
     adopt(at, groups);
 }

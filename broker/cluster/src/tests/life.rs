@@ -27,7 +27,7 @@ pub(super) fn options(dir: &TempDir) -> ClusterOptions {
 }
 
 pub(super) async fn configure(cluster: &Cluster, command: CatalogCommand) -> Outcome {
-    let proposal = Proposal::bare(Command::Catalog(command));
+    let proposal = Proposal::bare(Command::from(command));
     retry(|| cluster.commit(GroupId::CATALOG, proposal.clone())).await
 }
 

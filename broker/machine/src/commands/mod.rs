@@ -50,7 +50,7 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(Refusal::TopicMoving));
         }
         Ok(match command {
-            Command::Catalog(command) => return self.run_catalog(command, places, body),
+            Command::Catalog(command) => return self.run_catalog(*command, places, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
             Command::Publish(publish) => return self.publish(&publish, places, false),
             Command::Conclude(conclude) => return self.conclude(&conclude, places),

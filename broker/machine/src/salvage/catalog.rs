@@ -80,7 +80,7 @@ impl Salvage<'_> {
     }
 
     fn attempt(&mut self, command: CatalogCommand) -> Result<Outcome, Fault> {
-        self.step(META, |it| it.run(Command::Catalog(command), &[], &[]))
+        self.step(META, |it| it.run(Command::from(command), &[], &[]))
     }
 
     fn require(&mut self, command: CatalogCommand) -> Result<(), Fault> {

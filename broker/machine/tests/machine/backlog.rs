@@ -444,7 +444,7 @@ fn ready_entries_behind_many_delayed_ones_are_found() {
 #[test]
 fn the_catalog_holds_a_bounded_number_of_things() {
     let mut group = Group::new(GroupId::CATALOG);
-    let catalog = |command| Proposal::bare(Command::Catalog(command));
+    let catalog = |command| Proposal::bare(Command::from(command));
     let topic = catalog(CatalogCommand::PutTopic {
         cause: Cause::default(),
         among: vec![],
@@ -477,7 +477,7 @@ fn the_catalog_holds_a_bounded_number_of_things() {
 fn the_trail_keeps_the_last_records_and_hangs_together() {
     let mut group = Group::new(GroupId::CATALOG);
     let note = || {
-        Proposal::bare(Command::Catalog(CatalogCommand::Note {
+        Proposal::bare(Command::from(CatalogCommand::Note {
             actor: Actor::default(),
             action: "queue:purge".to_owned(),
             resource: "queue/work".to_owned(),

@@ -143,7 +143,7 @@ fn proposal(command: &Do) -> Option<Proposal> {
         },
         Do::Adopt | Do::Forget | Do::Reopen => return None,
     };
-    let command = Command::Catalog(command);
+    let command = Command::from(command);
     Some(Proposal { command, payloads })
 }
 
@@ -216,7 +216,7 @@ fn step(world: &mut World, command: &Do) {
         }
         (None, Do::Forget) => {
             let upto = world.data.machine.revision();
-            let forget = Command::Catalog(CatalogCommand::Forget { upto });
+            let forget = Command::from(CatalogCommand::Forget { upto });
             world.meta.run(world.at, forget);
             let other = world.meta.machine.news(Revision(0), GroupId(2)).unwrap();
             assert_eq!(other.revision, world.meta.machine.revision());
@@ -283,7 +283,7 @@ fn queues_that_dead_letters_tie_move_at_once_if_there_are_not_too_many() {
     let all = std::iter::once(Do::Queue(0, 0, None)).chain(sources);
     let all: Vec<_> = all.filter_map(|queue| proposal(&queue)).collect();
     meta.apply(at, &all);
-    let mut run = |command| meta.run(at, Command::Catalog(command));
+    let mut run = |command| meta.run(at, Command::from(command));
     let move_one = CatalogCommand::MoveQueue {
         name: name('q', 20),
         to: GroupId(2),
@@ -306,7 +306,7 @@ fn a_group_that_missed_a_lot_adopts_it_in_parts() {
     const QUEUES: usize = 16_000;
     let mut world = World::new();
     let put = |n: usize| {
-        Proposal::bare(Command::Catalog(CatalogCommand::PutQueue {
+        Proposal::bare(Command::from(CatalogCommand::PutQueue {
             name: Name::new(&format!("queue-{n}-{}", "x".repeat(60))).unwrap(),
             config: QueueConfig::default(),
             group: GroupId::DATA,

@@ -53,7 +53,7 @@ impl Groups {
 
     pub(crate) fn change(&mut self, command: CatalogCommand) -> Outcome {
         let before = self.meta.machine.catalog();
-        let outcome = self.meta.run(self.at, Command::Catalog(command));
+        let outcome = self.meta.run(self.at, Command::from(command));
         if self.meta.machine.revision() > before.revision {
             self.before = before;
         }

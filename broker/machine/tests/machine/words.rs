@@ -348,7 +348,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
             .or_else(|| alarms::command(line))
             .or_else(|| links::catalog(line))?,
     };
-    let command = Command::Catalog(wrappers::wrap(line, command));
+    let command = Command::from(wrappers::wrap(line, command));
     Some(Proposal { command, payloads })
 }
 

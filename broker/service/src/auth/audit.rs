@@ -30,9 +30,9 @@ impl Auth<'_> {
     /// elsewhere, and is not recorded.
     pub(crate) fn by(self, principal: Principal, command: CatalogCommand) -> Command {
         if principal.who == Who::Broker {
-            return Command::Catalog(command);
+            return Command::from(command);
         }
-        Command::Catalog(CatalogCommand::By {
+        Command::from(CatalogCommand::By {
             actor: self.actor(principal),
             command: Box::new(command),
         })
@@ -61,7 +61,7 @@ impl Auth<'_> {
             action: deed.action_text(),
             resource: deed.thing_text(),
         };
-        let proposal = Proposal::bare(Command::Catalog(note));
+        let proposal = Proposal::bare(Command::from(note));
         self.context
             .log()
             .commit(GroupId::CATALOG, proposal)

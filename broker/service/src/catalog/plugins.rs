@@ -191,7 +191,7 @@ impl CatalogApi<'_> {
             };
             offset += part.len() as u64;
             let proposal = Proposal {
-                command: Command::Catalog(command),
+                command: Command::from(command),
                 payloads: vec![part],
             };
             let read = |outcome| matches!(outcome, Outcome::Adopted(_)).then_some(());

@@ -121,7 +121,7 @@ impl CatalogApi<'_> {
                 ] {
                     context
                         .log()
-                        .commit(GroupId::CATALOG, Proposal::bare(Command::Catalog(step)))
+                        .commit(GroupId::CATALOG, Proposal::bare(Command::from(step)))
                         .await?;
                 }
             }

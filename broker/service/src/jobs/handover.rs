@@ -69,7 +69,7 @@ async fn run(context: Context, ids: Vec<QueueId>) {
         }
         sleep(RETRY).await;
     }
-    let end = Proposal::bare(Command::Catalog(CatalogCommand::EndRaise { queue, count }));
+    let end = Proposal::bare(Command::from(CatalogCommand::EndRaise { queue, count }));
     while context
         .log()
         .commit(GroupId::CATALOG, end.clone())

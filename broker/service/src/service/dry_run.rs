@@ -82,7 +82,7 @@ impl ReplicatedLog for DryRunLog {
         let Command::Catalog(command) = proposal.command else {
             return refuse();
         };
-        let outcome = self.copy().change(command, self.clock.now());
+        let outcome = self.copy().change(*command, self.clock.now());
         Box::pin(ready(outcome.map_err(Unavailable::from)))
     }
 

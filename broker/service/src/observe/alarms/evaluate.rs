@@ -121,7 +121,7 @@ impl Observe<'_> {
         if is_on_queues {
             self.diagnose_all(account, &mut note).await;
         }
-        let proposal = Proposal::bare(Command::Catalog(CatalogCommand::NoteAlarm(note)));
+        let proposal = Proposal::bare(Command::from(CatalogCommand::NoteAlarm(note)));
         let read = |outcome| matches!(outcome, Outcome::AlarmNoted(_)).then_some(());
         let noted = self.context.commit_any(GroupId::CATALOG, proposal, read);
         // A refusal means that the note was based on a stale state: the alarm is evaluated again.

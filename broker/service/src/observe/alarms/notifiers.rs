@@ -176,7 +176,7 @@ impl Observe<'_> {
     }
 
     async fn note_telling(self, command: CatalogCommand) -> Result<u64, ServiceError> {
-        let proposal = Proposal::bare(Command::Catalog(command));
+        let proposal = Proposal::bare(Command::from(command));
         let read = |outcome| match outcome {
             Outcome::AlarmNoted(number) => Some(number),
             _ => None,
