@@ -44,7 +44,7 @@ fn ok(dir: &Path, line: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs a compiler for WebAssembly and crates.io; run by tests/run integration"]
+#[ignore = "needs a compiler for WebAssembly and crates.io; run by tests/run --long tutorials"]
 fn a_plugin_is_written_tested_built_and_run_without_the_source_of_millrace() {
     let folder = tempfile::tempdir().expect("a folder");
     let broker = Broker::start();

@@ -67,7 +67,7 @@ fn each_page_runs_on_an_empty_broker() {
 
 /// Fails if two tutorials use the same name, or one depends on the broker being empty.
 #[test]
-#[ignore = "needs curl and jq; run by tests/run integration"]
+#[ignore = "needs curl and jq; run by tests/run --long tutorials"]
 fn the_pages_run_in_order_on_one_broker() {
     let reader = Reader::new();
     for page in pages() {
