@@ -229,7 +229,7 @@ impl Machine<dyn Tables> {
         receivable.collect()
     }
 
-    /// The receivable entries and the statistics of each queue, in no order.
+    /// Returns each queue's receivable count and statistics, in unspecified order.
     pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueFigures)> {
         self.queues
             .iter()

@@ -54,7 +54,7 @@ pub use crate::outcome::TopicStage;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Changes the catalog. As JSON text, so that configuration stays extensible.
-    // Boxed: it is four times the size of a publish, and each command is moved many times.
+    // This variant is boxed to keep `Command` small and cheap to move.
     Catalog(#[serde(with = "json_text")] Box<CatalogCommand>),
     /// Tells a data group what changed in the catalog, up to a revision.
     Adopt(#[serde(with = "json_text")] Adopt),

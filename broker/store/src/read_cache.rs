@@ -1,9 +1,9 @@
-//! The eviction policy of the caches that a draining backlog reads through.
+//! Eviction settings for the log block cache and the table page cache.
 
 use quick_cache::{Options, OptionsBuilder};
 
-/// A drain reads each item a few times in a row, and never again. By default, items that were read
-/// twice keep 97 % of the cache, and new ones are evicted before their second read.
+/// Favours recent items, because consumers reuse a block or page only briefly. The default leaves
+/// 3 % of the cache for new items, which can evict them before their second read.
 pub(crate) fn options(items: usize) -> Options {
     OptionsBuilder::new()
         .estimated_items_capacity(items)

@@ -83,7 +83,7 @@ fn placement(topics: &ByName<TopicRoute>) -> Placement {
     placement
 }
 
-/// Fills all indexes at once: another pass over a million queues would miss the CPU's caches.
+/// Adds a queue to the catalog and its indexes, so that startup needs only one pass.
 fn add_queue(catalog: &mut Catalog, queue: Queue) {
     let placement = &mut catalog.placement;
     for queue in queue.partitions() {

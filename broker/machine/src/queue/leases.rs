@@ -12,7 +12,7 @@ use super::entry::Entry;
 /// sequence.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
-    /// Boxed: acks remove from the front of a node, which shifts all its values.
+    /// Entries are boxed so that a removal shifts pointers instead of whole entries.
     entries: BTreeMap<u64, Box<Entry>>,
     ends: BTreeSet<(Timestamp, u64)>,
 }
