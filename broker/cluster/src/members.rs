@@ -79,6 +79,11 @@ pub(crate) async fn change(
     group: &Arc<Group>,
     change: GroupChange,
 ) -> Result<(), GroupChangeError> {
+    if !matches!(change, GroupChange::Transfer(_)) {
+        // A new leader may change the members only after it has committed an entry. Without a
+        // majority, the checks below have the better error.
+        let _ = group.linear(Instant::now() + STEP_MAX).await;
+    }
     match change {
         GroupChange::Add(node, member) => add(group, node, member).await,
         GroupChange::Remove(node) => remove(group, node, false).await,
@@ -371,8 +376,8 @@ pub(crate) async fn transfer(
     Err(ChangeError::Unavailable(reason).into())
 }
 
-/// Proposes a change of the members. A change of voters takes two steps, so it runs in its own task
-/// and outlives the caller. It can fail between the steps while this node stays the leader, after a
+/// Proposes a change of the members. A change of voters can take two steps, so it runs in its own
+/// task and outlives the caller. It can fail between the steps while this node stays the leader, after a
 /// transfer that nobody took up. `finish` then completes it, because a half-done change would block
 /// all others until the next election.
 pub(crate) async fn propose(
@@ -414,6 +419,9 @@ fn refusal(group: &Group, error: WriteError) -> ChangeError {
             let reason = format!("a membership change of group {} is in progress", group.id());
             ChangeError::Conflict(reason)
         }
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        )) => ChangeError::Unavailable(format!("group {} has a new leader: retry", group.id())),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) => {
             ChangeError::Conflict(format!("group {}: {error}", group.id()))
         }

@@ -231,13 +231,8 @@ impl PeerHandler {
         if let Some(group) = self.replica((id, requests), group, follows(request.vote)) {
             let raft = group.raft().clone();
             requests.spawn(id, async move {
-                let last = request.entries.last().map(|entry| entry.log_id);
-                let (previous, last) = (request.prev_log_id, last.or(request.prev_log_id));
                 match raft.append_entries(request).await {
-                    Ok(response) => {
-                        let result = response.into_stream_result(previous, last);
-                        replied(&AppendReply::from(&result))
-                    }
+                    Ok(result) => replied(&AppendReply::from(&result)),
                     Err(error) => failed(&error),
                 }
             });
@@ -247,11 +242,14 @@ impl PeerHandler {
 
     fn vote(&self, id: u64, verb: Verb, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (question, _) = message::open::<VoteForward>(body)?;
-        let (group, request) = (question.group, question.request());
-        let admits = |group: &Group| group.fence().is_reached_by(request.last_log_id.as_ref());
-        if let Some(group) = self.replica((id, requests), group, admits) {
+        let admits = |group: &Group| group.fence().is_reached_by(question.last().as_ref());
+        if let Some(group) = self.replica((id, requests), question.group, admits) {
             let raft = group.raft().clone();
             requests.spawn(id, async move {
+                let request = match raft.with_raft_state(|state| *state.vote_ref()).await {
+                    Ok(own) => question.request(own),
+                    Err(error) => return failed(&error),
+                };
                 let answered = match verb {
                     Verb::Vote => raft.vote(request).await,
                     _ => raft.pre_vote(request).await,

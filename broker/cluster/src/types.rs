@@ -25,7 +25,9 @@ impl RaftTypeConfig for TypeConfig {
     /// what a record keeps.
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Self::D, u64, Self::Node>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Member>;
+    type Payload = openraft::EntryPayload<Self::D, Membership>;
     type Entry = openraft::Entry<Committed, Self::Payload>;
     type AsyncRuntime = crate::platform::Runtime;
     type Responder<T>

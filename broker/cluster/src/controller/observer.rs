@@ -306,7 +306,7 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
             members.extend(membership.voter_ids());
             members.extend(
                 membership
-                    .learner_ids()
+                    .non_write_voter_ids()
                     .filter(|_| route.id() != GroupId::CATALOG),
             );
         }

@@ -9,8 +9,8 @@ use std::io;
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_store::log::{LogEntry, LogId};
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -251,22 +251,25 @@ pub(crate) enum AppendReply {
     HigherVote(VoteForm),
 }
 
-impl From<&StreamAppendResult<TypeConfig>> for AppendReply {
-    fn from(result: &StreamAppendResult<TypeConfig>) -> Self {
+impl From<&AppendResult<TypeConfig>> for AppendReply {
+    fn from(result: &AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(matches) => Self::Matches(matches.as_ref().map(at)),
-            Err(StreamAppendError::Conflict(conflict)) => Self::Conflict(at(conflict)),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id, .. }) => Self::Conflict(at(log_id)),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<AppendReply> for StreamAppendResult<TypeConfig> {
+impl From<AppendReply> for AppendResult<TypeConfig> {
     fn from(reply: AppendReply) -> Self {
         match reply {
             AppendReply::Matches(matches) => Ok(matches.map(position)),
-            AppendReply::Conflict(conflict) => Err(StreamAppendError::Conflict(position(conflict))),
-            AppendReply::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            AppendReply::Conflict(conflict) => Err(AppendError::Conflict {
+                log_id: position(conflict),
+                hint: None,
+            }),
+            AppendReply::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -286,13 +289,24 @@ impl VoteForward {
             group,
             vote: (&request.vote).into(),
             last: request.last_log_id.as_ref().map(at),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 
-    pub(crate) fn request(self) -> VoteRequest<TypeConfig> {
-        let mut request = VoteRequest::new(self.vote.into(), self.last.map(position));
-        request.leadership_transfer = self.transfer;
+    /// The end of the candidate's log.
+    pub(crate) fn last(&self) -> Option<Position> {
+        self.last.map(position)
+    }
+
+    /// The request for a replica whose vote is `own`.
+    ///
+    /// A transfer overrides only the lease of the leader that ordered it. The message does not name
+    /// that leader, but a term has only one, and its successor campaigns in the next term.
+    pub(crate) fn request(self, own: Vote) -> VoteRequest<TypeConfig> {
+        let is_next_term = self.vote.term.checked_sub(1) == Some(own.leader_id().term);
+        let is_authorized = self.transfer && own.is_committed() && is_next_term;
+        let mut request = VoteRequest::new(self.vote.into(), self.last());
+        request.leadership_transfer_from = is_authorized.then_some(own);
         request
     }
 }
@@ -403,6 +417,22 @@ mod tests {
     fn every_verb_has_its_number() {
         for (number, verb) in (0..).zip(Verb::ALL) {
             assert_eq!((verb as u8, Verb::of(number)), (number, Some(verb)));
+        }
+    }
+
+    #[test]
+    fn a_transfer_overrides_only_the_leader_of_the_term_before() {
+        let (earlier, leader) = (Vote::new_committed(3, 3), Vote::new_committed(4, 1));
+        let received = |from, own| {
+            let mut request = VoteRequest::new(Vote::new(5, 2), None);
+            request.leadership_transfer_from = from;
+            let request = VoteForward::new(1, &request).request(own);
+            request.leadership_transfer_from
+        };
+        assert_eq!(received(Some(leader), leader), Some(leader));
+        assert_eq!(received(None, leader), None);
+        for other in [earlier, Vote::new(4, 3), Vote::new_committed(5, 3)] {
+            assert_eq!(received(Some(leader), other), None, "{other}");
         }
     }
 

@@ -23,8 +23,8 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -101,7 +101,7 @@ impl Network {
 }
 
 type Error = RPCError<TypeConfig>;
-type Appended = StreamAppendResult<TypeConfig>;
+type Appended = AppendResult<TypeConfig>;
 
 impl Peer {
     fn unreachable(&self) -> Error {
@@ -344,15 +344,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
-        let last = request.entries.last().map(|entry| entry.log_id);
-        let last = last.or(request.prev_log_id);
-        Ok(match self.append(request, &option).await? {
-            Ok(matches) if matches == last => AppendEntriesResponse::Success,
-            Ok(matches) => AppendEntriesResponse::PartialSuccess(matches),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+    ) -> Result<Appended, Error> {
+        self.append(request, &option).await
     }
 
     fn stream_append<'s, S>(

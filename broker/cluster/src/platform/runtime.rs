@@ -5,11 +5,21 @@ use std::time::Duration;
 
 use openraft::OptionalSend;
 use openraft::rt::{AsyncRuntime, Instant as _};
-use openraft_rt_tokio::TokioRuntime;
+use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 
 /// How often a group checks its timers. All groups do so together, so that they share a wake-up,
 /// and their heartbeats to one peer share a write.
 const TICK: Duration = Duration::from_millis(100);
+
+/// The time from `deadline` to the next tick. Simulated nodes have no common ticks.
+fn delay_to_tick(deadline: TokioInstant) -> Duration {
+    let left = deadline.saturating_duration_since(TokioInstant::now());
+    if cfg!(simulation) || left.is_zero() {
+        return Duration::ZERO;
+    }
+    let deadline = tokio::time::Instant::now() + left;
+    millrace_transport::tick_after(deadline, TICK) - deadline
+}
 
 /// Tokio's, with common ticks. In the simulation, randomness comes from the seed.
 pub(crate) struct Runtime(TokioRuntime);
@@ -50,17 +60,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        let left = deadline.saturating_duration_since(Self::Instant::now());
-        // The simulation has no common beat, and would add a whole tick to the deadline.
-        let left = if cfg!(simulation) {
-            left.saturating_sub(TICK)
-        } else {
-            left
-        };
-        tokio::time::sleep_until(millrace_transport::tick_after(
-            tokio::time::Instant::now() + left,
-            TICK,
-        ))
+        TokioRuntime::sleep_until(deadline)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
@@ -70,11 +70,12 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::timeout(duration, future)
     }
 
+    /// openraft waits for heartbeats and elections with this.
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
+        TokioRuntime::timeout_at(deadline + delay_to_tick(deadline), future)
     }
 
     fn is_panic(error: &Self::JoinError) -> bool {

@@ -1,16 +1,13 @@
 //! Nodes that are cut off, or are no members any more.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use futures::FutureExt as _;
-
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{ClusterAdmin as _, QueueConfig, ReplicatedLog as _, Unavailable};
-use openraft::ChangeMembers;
+use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::client::{change_members, send_text};
@@ -18,6 +15,7 @@ use super::life::queue;
 use super::nodes::try_send;
 use super::rig::{PATIENCE, Rig, pause, undisturbed};
 use crate::group::Group;
+use crate::types::Membership;
 use crate::{Cluster, members};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -170,12 +168,17 @@ async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
     rig.stop().await;
 }
 
-/// Does the first of two steps that take a vote away: whoever asked for it is gone before the
-/// second. False if the group is not led here, or the step was refused or overtaken.
+/// Does the first of the two steps with which a leader of an earlier release takes a vote away.
+/// False if the group is not led here, or the step was refused or overtaken.
 async fn half_remove(group: &Group, node: u64) -> bool {
-    let change = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
-    let mut change = pin!(group.raft().change_membership(change, false));
-    if (&mut change).now_or_never().is_some() {
+    let Ok((nodes, voters)) = members::settled(group) else {
+        return false;
+    };
+    let rest = &voters - &BTreeSet::from([node]);
+    let joint = Membership::new(vec![voters, rest], nodes).unwrap();
+    let raft = group.raft();
+    let appended = raft.append_membership(joint, EntryPayload::Blank, []);
+    if appended.await.is_err() {
         return false;
     }
     let start = Instant::now();
