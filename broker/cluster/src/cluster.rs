@@ -172,9 +172,8 @@ impl Cluster {
         tasks.spawn(catalog::forget(Arc::clone(node.meta()), move || {
             own.data_routes()
         }));
-        let is_new = self.membership.own.cluster_now().is_none();
-        tasks.spawn(Arc::clone(&self.controller).run(is_new));
-        tasks.spawn(version::run(Arc::clone(node), is_new));
+        tasks.spawn(Arc::clone(&self.controller).run(node.is_new()));
+        tasks.spawn(version::run(Arc::clone(node), node.is_new()));
         tasks.spawn(removed::run(Arc::clone(node)));
     }
 

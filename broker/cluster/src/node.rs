@@ -57,6 +57,8 @@ pub(crate) struct Node {
     moved: Arc<Moved>,
     spiller: spill::Shared,
     started_at: Timestamp,
+    /// Whether the node started without a cluster.
+    is_new: bool,
 }
 
 /// The payloads that the rows of all groups refer to.
@@ -110,6 +112,7 @@ impl Node {
         let meta = Arc::new(meta.await?);
         routes[0].set_replica(Some(Arc::clone(&meta)));
         let node = Self {
+            is_new: peers.membership.own.cluster_now().is_none(),
             options,
             log,
             tables,
@@ -189,10 +192,11 @@ impl Node {
 
     /// Why this node is not ready to serve; `groups` are its groups as they stand.
     pub(crate) fn reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
-        match self.membership().waits_for() {
-            Some(reason) => vec![reason],
-            None => groups.iter().filter_map(|it| self.objection(it)).collect(),
+        if let Some(reason) = self.membership().waits_for() {
+            return vec![reason];
         }
+        let objections = groups.iter().filter_map(|it| self.objection(it));
+        objections.chain(self.awaits_balancing()).collect()
     }
 
     /// Why nothing of `group` can be served through this node.

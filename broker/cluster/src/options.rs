@@ -40,6 +40,8 @@ pub struct ClusterOptions {
     /// How many data groups the cluster is created with; 1 when none is given, and at most
     /// [`millrace_model::limit::DATA_GROUPS_MAX`]. The layout can add more.
     pub data_groups: Option<u32>,
+    /// Whether a new cluster balances from its start, even with `data_groups` or a single node.
+    pub balance: bool,
     /// How many groups this node has the cores to lead. Unless this is 0 or `data_groups` is set, a
     /// new cluster balances itself, and has as many groups as its nodes can lead.
     pub groups_led: u32,
@@ -92,6 +94,7 @@ impl ClusterOptions {
             peer_listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 7441)),
             encryption: Encryption::default(),
             data_groups: None,
+            balance: false,
             groups_led: 0,
             snapshot_bytes: 128 << 20,
             format_version_max: FormatVersion::MAX,

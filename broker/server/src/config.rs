@@ -27,7 +27,7 @@ use ipnet::IpNet;
 use millrace_cli::failure::Usage;
 use millrace_compat::Settings;
 use millrace_gateway::{GatewayConfig, HeaderEncoding};
-use millrace_model::{FormatVersion, limit};
+use millrace_model::{Feature, FormatVersion, limit};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use address::ListenAddress;
@@ -92,6 +92,8 @@ pub(crate) struct Config {
     /// How many data groups the cluster is created with; 1 when none is given. It counts at the
     /// first start.
     pub(crate) groups: Option<u32>,
+    /// Whether a new cluster balances from its start. It counts at the first start.
+    pub(crate) balance: bool,
     /// Threads that serve requests; when none is given, one for each core but one.
     pub(crate) threads: Option<usize>,
     /// How senders write the values of `ce-` headers.
@@ -216,6 +218,7 @@ impl Default for Config {
             zone: None,
             format_version_max: None,
             groups: None,
+            balance: false,
             threads: None,
             ce_headers: CeHeaders::Percent,
             idle_timeout_seconds: GatewayConfig::default().idle_max.as_secs(),
@@ -313,6 +316,13 @@ impl Config {
         {
             return Err(Usage::new(format!(
                 "format_version_max: this broker supports formats {oldest} to {newest}"
+            )));
+        }
+        let format = self.format_version_max.map_or(newest, FormatVersion);
+        if self.balance && !format.has(Feature::Layout) {
+            return Err(Usage::new(format!(
+                "balance: balancing needs format {}: remove balance or format_version_max",
+                Feature::Layout.since()
             )));
         }
         if self.listen == self.peer_listen && !self.listen.is_any_port() {

@@ -65,6 +65,23 @@ impl Node {
         self.catalog.load().layout.balancing.is_some()
     }
 
+    /// Whether the node started without a cluster.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Why a node that founds a cluster with `balance` is not ready yet.
+    pub(super) fn awaits_balancing(&self) -> Option<String> {
+        let waits = self.options.balance
+            && self.is_new
+            && !self.is_balanced()
+            && !self.membership().own.founders().is_empty();
+        waits.then(|| {
+            "balancing is not on yet: all initial members need --balance, and format 2 or newer"
+                .to_owned()
+        })
+    }
+
     /// Waits until balancing is on.
     pub(crate) async fn balanced(&self) {
         let mut layouts = self.meta.view().layout.subscribe();

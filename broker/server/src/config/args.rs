@@ -295,10 +295,17 @@ pub(crate) struct ServeArgs {
     /// Fixed number of data groups in a new cluster, 1 to 32 [default: one per two cores]
     ///
     /// Without it, balancing is on and groups are added as nodes join. With it, every node holds
-    /// every group until `millrace cluster balance`. It is used only at the first start, and must
-    /// be the same on all initial members.
+    /// every group until `millrace cluster balance`, unless --balance is set. It is used only at
+    /// the first start, and must be the same on all initial members.
     #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) groups: Option<u32>,
+
+    /// Start a new cluster with balancing on, even with --groups or a single node
+    ///
+    /// The node is ready once balancing is on. It is used only at the first start; set it on all
+    /// initial members. For an existing cluster, use `millrace cluster balance`.
+    #[arg(long, switch(), setting(), help_heading = CLUSTER)]
+    pub(crate) balance: Option<bool>,
 
     /// Highest format version for data and peer messages [default: the newest supported]
     ///

@@ -152,6 +152,7 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
     options.usage = process::usage;
     options.members = config.cluster.addresses().clone();
     options.data_groups = config.groups;
+    options.balance = config.balance;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     options.groups_led = u32::try_from(cores / 2).unwrap_or(1).max(1);
     options.join = config.join.as_ref().map(ToString::to_string);
