@@ -321,6 +321,8 @@ fn a_program_that_starts_a_broker_gets_one_line() {
     let data = broker.data().to_str().expect("text");
     let first = other.first().expect("a log");
     assert!(first.contains(data), "the log names the data first: {log}");
+    let warns = log.contains("this build is not optimized");
+    assert_eq!(warns, cfg!(debug_assertions), "{log}");
     for line in other {
         let object: Result<serde_json::Value, _> = serde_json::from_str(line);
         assert!(object.is_ok(), "{line}");

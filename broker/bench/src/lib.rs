@@ -47,6 +47,10 @@ use args::Scenario;
 use report::Report;
 use target::Target;
 
+/// The warning of a binary that was built with cargo's `dev` profile.
+pub const UNOPTIMIZED: &str = "this build is not optimized, and is many times slower than a \
+    release: build with --release for real use and for measurements";
+
 /// Runs a scenario and prints its report. Each connection is an open file, so the caller has raised
 /// the limit of open files.
 ///
@@ -62,6 +66,9 @@ pub fn run(args: BenchArgs) -> Result<()> {
 }
 
 async fn run_scenario(args: BenchArgs) -> Result<()> {
+    if cfg!(debug_assertions) {
+        eprintln!("warning: {UNOPTIMIZED}");
+    }
     let out = Output::new(args.output);
     let report = measure_scenario(&args).await?;
     report.print(out)?;

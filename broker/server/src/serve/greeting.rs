@@ -22,12 +22,16 @@ pub(super) fn greet(config: &Config, listens: SocketAddr) -> io::Result<()> {
         return Ok(());
     }
     let data = std::path::absolute(&config.data)?;
-    if !is_person {
+    if is_person {
+        let program = std::env::args().next().unwrap_or_default();
+        print(&first_steps(config, listens, &data, &program))?;
+    } else {
         tracing::info!(data = %data.display(), version = env!("CARGO_PKG_VERSION"), "starting");
-        return Ok(());
     }
-    let program = std::env::args().next().unwrap_or_default();
-    print(&first_steps(config, listens, &data, &program))
+    if cfg!(debug_assertions) {
+        tracing::warn!("{}", millrace_bench::UNOPTIMIZED);
+    }
+    Ok(())
 }
 
 /// Prints the line for which programs wait: the broker serves now.
