@@ -19,6 +19,7 @@ fn a_first_start_that_is_killed_at_any_change_of_the_disk_is_made_good_by_the_ne
     let mut killed = 0;
     for change in (first..).step_by(step as usize) {
         let mut broker = Broker::idle(&["--listen", "127.0.0.1:0"]);
+        broker.skip_plugin_cache();
         broker.run_in(killed_at(change));
         broker.spawn();
         if broker.try_listen().is_ok() {

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use millrace_tests::{Cluster, LoopDisk, Setting, millrace};
+use millrace_tests::{Cluster, Groups, LoopDisk, Setting, millrace};
 use serde_json::{Value, json};
 
 use crate::trial::Trial;
@@ -41,7 +41,7 @@ fn replicas(plan: &Value, node: u64) -> usize {
         .count()
 }
 
-/// From three nodes with one group to six with six, and down to the three new nodes.
+/// From three nodes to six with six groups, and down to the three new nodes.
 fn grow_and_shrink(mut trial: Trial) {
     run(
         &trial.cluster,
@@ -95,7 +95,12 @@ fn three_nodes_grow_to_six_and_shrink_back() {
 fn a_cluster_of_the_release_grows_and_shrinks_after_its_upgrade() {
     let _alone = alone();
     let binary = Some(std::env::var_os("RELEASED_BIN").unwrap().into());
-    let cluster = Cluster::start_on(3, Setting { binary, ..zoned() });
+    let setting = Setting {
+        binary,
+        groups: Groups::Automatic,
+        ..zoned()
+    };
+    let cluster = Cluster::start_on(3, setting);
     let mut trial = Trial::begin("growth after an upgrade", cluster, seed());
     for node in 1..=3 {
         trial.goes_on(100);
@@ -110,7 +115,11 @@ fn a_cluster_of_the_release_grows_and_shrinks_after_its_upgrade() {
 #[test]
 fn a_dead_node_is_replaced_and_a_second_loss_is_survived() {
     let _alone = alone();
-    let mut trial = Trial::begin("dead nodes replaced", Cluster::start(5), seed());
+    let mut trial = Trial::begin(
+        "dead nodes replaced",
+        Cluster::start_with(5, Groups::Fixed(1)),
+        seed(),
+    );
     run(
         &trial.cluster,
         1,

@@ -20,6 +20,7 @@ mod flipped;
 mod flood;
 mod full;
 mod growth;
+mod isolation;
 mod kill;
 mod letters;
 mod links;
@@ -35,6 +36,7 @@ mod repair;
 mod rolling;
 mod runbook;
 mod schedules;
+mod scores;
 mod slow;
 mod stopped;
 mod storm;
@@ -54,6 +56,7 @@ const DATA_GROUP: u64 = 1;
 /// Held by the one test that runs a load.
 fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
+    millrace_tests::Cluster::use_disk();
     // A test that failed has its own message; the others run on.
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }

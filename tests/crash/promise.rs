@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Load, Stall};
+use millrace_tests::{Load, Machine, Stall};
 
 /// The others serve within this time when a leader is gone.
 const FAIL_OVER: Duration = Duration::from_secs(3);
@@ -12,10 +12,16 @@ const FAIL_OVER_PATIENCE: Duration = Duration::from_secs(20);
 
 /// Asserts that something which began at `from` took no longer than promised.
 pub(crate) fn kept(load: &Load, what: &str, from: Instant, took: Duration, promised: Duration) {
+    kept_on(load.machine(), what, Stall { from, took }, promised);
+}
+
+/// The same without a load.
+pub(crate) fn kept_on(machine: &Machine, what: &str, stall: Stall, promised: Duration) {
+    let Stall { from, took } = stall;
     if took <= promised {
         return;
     }
-    let lost = load.machine().lost(from, from + took);
+    let lost = machine.lost(from, from + took);
     println!(
         "{what} took {took:.2?} where {promised:.2?} are promised; the machine lost {lost:.2?} meanwhile"
     );

@@ -1,21 +1,18 @@
-//! Three nodes of the last release, upgraded under load to the broker under test.
+//! Three nodes of a release, upgraded under load to the broker under test.
 //!
-//! `tests/run --long upgrade` builds that release and runs these tests.
+//! `tests/run --long upgrade` builds each release, and runs these tests with it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use millrace_model::FormatVersion;
 use millrace_tests::{Client, Cluster, Session, Setting, millrace, repository};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::trial::Trial;
 use crate::{alone, seed};
-
-/// The folder of the release's fixtures, and the format that it writes.
-const RELEASE: &str = "tests/release/0.1.0";
-const RELEASED_FORMAT: u64 = 1;
 
 /// With the catalog: the scripts need three data groups.
 const GROUPS: u64 = 4;
@@ -35,20 +32,19 @@ const GATE_DELAY: Duration = Duration::from_secs(5);
 fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade from the release");
-    upgrade.run_script(1, "lenient.txt");
     upgrade.restart(1, Version::New);
     // The old leader gets every kind of command from a new node, and then the other way round.
     upgrade.lead(2);
     upgrade.run_script(1, "populate.txt");
     upgrade.restart(2, Version::New);
     upgrade.lead(1);
-    upgrade.run_script(3, "used.txt");
+    upgrade.use_stored_data(3);
     upgrade.lead(3);
     upgrade.assert_gate_closed();
 
     upgrade.restart(3, Version::New);
     let newest = upgrade.status(3)["nodes"][2]["format_version_max"].clone();
-    assert!(newest.as_u64() > Some(RELEASED_FORMAT), "{newest}");
+    assert!(newest.as_u64() > Some(released_format()), "{newest}");
     upgrade.trial.cluster.wait("the gate to open", |_| {
         let is_raised = |node| upgrade.status(node)["format_version"] == newest;
         (1..=3).all(is_raised).then_some(())
@@ -63,7 +59,6 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
 fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade and back to the release");
-    upgrade.run_script(1, "lenient.txt");
     upgrade.restart(1, Version::Held);
     upgrade.restart(2, Version::Held);
     // The old node applies every kind of command that a new leader proposes.
@@ -77,7 +72,7 @@ fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
     for node in 1..=3 {
         upgrade.restart(node, Version::Released);
     }
-    upgrade.run_script(3, "used.txt");
+    upgrade.use_stored_data(3);
     upgrade.end();
 }
 
@@ -99,7 +94,7 @@ impl Upgrade {
     /// Starts three nodes of the release, and the load.
     fn begin(name: &'static str) -> Self {
         let files = TempDir::new().unwrap();
-        let archive = repository().join(RELEASE).join("fixtures.tar.xz");
+        let archive = release().join("fixtures.tar.xz");
         let mut tar = Command::new("tar");
         tar.arg("-xJf").arg(archive).current_dir(files.path());
         assert!(
@@ -128,10 +123,21 @@ impl Upgrade {
         let client = Client::new(&trial.cluster.url(1));
         client.put("/v1/topics/crash", &config).expect(200);
         trial.goes_on(DELIVERIES);
-        Self {
+        let mut upgrade = Self {
             trial,
             session,
             _files: files,
+        };
+        if is_lenient() {
+            upgrade.run_script(1, "lenient.txt");
+        }
+        upgrade
+    }
+
+    fn use_stored_data(&mut self, node: u64) {
+        self.run_script(node, "used.txt");
+        if is_lenient() {
+            self.run_script(node, "lenient-used.txt");
         }
     }
 
@@ -144,13 +150,21 @@ impl Upgrade {
     fn restart(&mut self, node: u64, version: Version) {
         let broker = self.trial.cluster.node(node);
         assert!(broker.stop().success(), "{}", broker.log());
+        self.start(node, version);
+    }
+
+    fn start(&mut self, node: u64, version: Version) {
+        let broker = self.trial.cluster.node(node);
         broker.use_binary(match version {
             Version::Released => released_binary(),
             Version::Held | Version::New => millrace(),
         });
-        if let Version::Held = version {
-            broker.set("MILLRACE_FORMAT_VERSION_MAX", &RELEASED_FORMAT.to_string());
-        }
+        let format = match version {
+            Version::Released | Version::Held => released_format(),
+            // While the release has the newest format, the rehearsal format stands for the next.
+            Version::New => u64::from(FormatVersion::MAX.0).max(released_format() + 1),
+        };
+        broker.set("MILLRACE_FORMAT_VERSION_MAX", &format.to_string());
         broker.restart();
         let served = self.trial.heals();
         println!("node {node} is {version:?}; all serve after {served:.2?}");
@@ -233,7 +247,7 @@ impl Upgrade {
         for node in 1..=3 {
             assert_eq!(
                 self.status(node)["format_version"],
-                json!(RELEASED_FORMAT),
+                json!(released_format()),
                 "node {node}"
             );
         }
@@ -244,16 +258,35 @@ impl Upgrade {
         let broker = self.trial.cluster.node(node);
         assert!(broker.stop().success(), "{}", broker.log());
         broker.use_binary(released_binary());
+        broker.set(
+            "MILLRACE_FORMAT_VERSION_MAX",
+            &released_format().to_string(),
+        );
         assert!(!broker.try_restart().expect_err("refused").success());
         assert!(
             broker.log().contains("start the newer broker"),
             "{}",
             broker.log()
         );
-        broker.use_binary(millrace());
-        broker.restart();
-        self.trial.heals();
+        self.start(node, Version::New);
     }
+}
+
+/// The folder of the release's fixtures.
+fn release() -> PathBuf {
+    let version = std::env::var("RELEASE_VERSION").expect("set by tests/run");
+    repository().join("tests/release").join(version)
+}
+
+fn released_format() -> u64 {
+    let manifest = std::fs::read(release().join("manifest.json")).unwrap();
+    let manifest: Value = serde_json::from_slice(&manifest).unwrap();
+    manifest["format_version"].as_u64().unwrap()
+}
+
+/// Whether the release accepts the configuration in `lenient.txt`.
+fn is_lenient() -> bool {
+    release().ends_with("0.1.0")
 }
 
 fn released_binary() -> PathBuf {

@@ -8,8 +8,9 @@ use millrace_tests::{Answer, Client, Cluster, Load, counter};
 use serde_json::json;
 
 use crate::table::Run;
+use crate::trial::one_leads_all;
 use crate::verdict::judge_cluster;
-use crate::{DATA_GROUP, alone, promise};
+use crate::{alone, promise};
 
 /// How long the leader stands still.
 const STOPPED: Duration = Duration::from_secs(5);
@@ -73,19 +74,6 @@ fn a_leader_that_stood_still_serves_nothing_stale() {
     println!(
         "leader stood still for 5 s: the others served after {took:.2?}; the revived one answered {answers:?} questions at first; {figures:?}"
     );
-}
-
-/// Makes one node lead all groups.
-fn one_leads_all(cluster: &Cluster) -> u64 {
-    cluster.wait("one node to lead all groups", |cluster| {
-        let leader = cluster.leader(DATA_GROUP)?;
-        if cluster.leader(0) == Some(leader) {
-            return Some(leader);
-        }
-        let body = json!({ "node": leader });
-        let _ = Client::new(&cluster.url(leader)).post("/v1/cluster/transfer", &body);
-        None
-    })
 }
 
 fn fill(client: &Client) {

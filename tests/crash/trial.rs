@@ -14,6 +14,21 @@ const HEALED: Duration = Duration::from_secs(10);
 /// How long it is waited for that at all: what is late is told with how late it was.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Makes the leader of the data group lead all groups. The controller respects that choice.
+pub(crate) fn one_leads_all(cluster: &Cluster) -> u64 {
+    cluster.wait("one node to lead all groups", |cluster| {
+        let leader = cluster.leader(DATA_GROUP)?;
+        let client = Client::patient(&cluster.url(leader), HEALED);
+        let body = json!({ "node": leader }).to_string();
+        let headers = [("content-type", "application/json")];
+        let path = "/v1/cluster/transfer";
+        let response = client.call("POST", path, &headers, Some(body.as_bytes()));
+        let groups = cluster.view(leader)?;
+        let leads_all = groups.iter().all(|it| it.leader == Some(leader));
+        (response.ok()?.status < 300 && leads_all).then_some(leader)
+    })
+}
+
 /// One run of one fault on one cluster.
 pub(crate) struct Trial {
     pub(crate) cluster: Cluster,
@@ -35,21 +50,9 @@ impl Trial {
         }
     }
 
-    /// The leader of the data group, made the leader of the catalog too.
+    /// The leader of the data group, made the leader of all groups.
     pub(crate) fn leader(&self) -> u64 {
-        self.cluster.wait("one node to lead all groups", |cluster| {
-            let leader = cluster.leader(DATA_GROUP)?;
-            if cluster.leader(0) == Some(leader) {
-                return Some(leader);
-            }
-            let client = Client::patient(&cluster.url(leader), HEALED);
-            let body = json!({ "node": leader }).to_string();
-            let headers = [("content-type", "application/json")];
-            let path = "/v1/cluster/transfer";
-            let _ = client.call("POST", path, &headers, Some(body.as_bytes()));
-            std::thread::sleep(Duration::from_millis(200));
-            None
-        })
+        one_leads_all(&self.cluster)
     }
 
     /// All nodes but these.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client};
 use serde_json::json;
 
-use crate::scene::{drain, publish, queue, shipped, subscribe, topic, upload_version};
+use crate::scene::{drain, padded, publish, queue, shipped, subscribe, topic, upload_version};
 
 /// More than may wait for the compiler as uploads.
 const VERSIONS: u8 = 11;
@@ -84,20 +84,6 @@ fn compiles_before_it_is_ready(broker: &mut Broker) {
     publish(&client, "t", &json!(1));
     assert_eq!(drain(&client, "q").len(), usize::from(VERSIONS));
     assert_eq!(compilations(&client), u64::from(VERSIONS));
-}
-
-/// The router, made so large by a section that nobody reads.
-fn padded(bytes: usize) -> Vec<u8> {
-    let mut component = shipped("content-router");
-    // The section has a number, its length in four groups of seven bits, and zeros.
-    let length = bytes - component.len() - 5;
-    component.push(0);
-    component.extend((0..4).map(|group| {
-        let bits = (length >> (7 * group) & 0x7f) as u8;
-        if group < 3 { bits | 0x80 } else { bits }
-    }));
-    component.resize(bytes, 0);
-    component
 }
 
 #[test]

@@ -207,13 +207,12 @@ fn an_event_that_its_topic_drops_at_once_keeps_no_subscription_busy() {
     assert_eq!(data(&take(&client, 1)), [1]);
     // The subscription waits for the next event, which is gone when it looks.
     publish(&client, "t", &json!("x".repeat(10_000)));
+    let before = processor_seconds(&client);
+    std::thread::sleep(Duration::from_secs(1));
+    let used = processor_seconds(&client) - before;
+    assert!(used < 0.25, "{used} s of a second");
     eventually("the event is missed", SOON, || {
         cursor(&client)["missed"] == 1
-    });
-    eventually("an idle second", SOON, || {
-        let before = processor_seconds(&client);
-        std::thread::sleep(Duration::from_secs(1));
-        processor_seconds(&client) - before < 0.25
     });
     let here = cursor(&client);
     assert_eq!([&here["missed"], &here["lag"]], [1, 0], "{here}");

@@ -1,7 +1,7 @@
 //! What strangers and users can send before they are known, or to become more than they are, changed
 //! at random: the broker answers each input as the contract says, and never with a bug.
 //!
-//! `FUZZ_SECONDS=300` makes each test run for five minutes; `tests/run --long` does.
+//! `FUZZ_SECONDS=300` makes each test run for five minutes; `tests/run --long fuzz` does.
 
 mod inputs;
 

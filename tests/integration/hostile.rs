@@ -1,29 +1,23 @@
 //! A plugin that misbehaves while events wait: each event is parked alone, with the reason, and
 //! nobody else waits.
 
-use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, repository};
+use millrace_tests::{Answer, Broker, Client};
 use serde_json::json;
 
 use crate::backtests::{french, orders};
-use crate::scene::{drain, eventually, publish, queue, shipped, subscribe, topic, upload};
+use crate::scene::{
+    drain, eventually, moody_text, publish, queue, shipped, subscribe, topic, upload,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A router plugin that does what the first letter of an event's type says: see its text.
 pub(crate) fn moody() -> Vec<u8> {
     wat::parse_str(moody_text()).expect("right text")
-}
-
-/// Its source.
-pub(crate) fn moody_text() -> String {
-    let folder = repository().join("plugins/host/tests/host/fixtures");
-    let read = |name: &str| fs::read_to_string(folder.join(name)).expect("a fixture");
-    read("shell.wat").replace("{{core module}}", &read("moody.wat"))
 }
 
 /// A topic `stuck` whose subscription `s` has the plugin.
@@ -60,7 +54,7 @@ fn each_misbehaviour_parks_its_event_alone_with_the_reason() {
         ("a", None),
         ("trap", Some("plugin_trap")),
         ("loop", Some("plugin_timeout")),
-        ("b", None),
+        ("e", None),
         ("grow", Some("plugin_out_of_memory")),
         ("huge", Some("plugin_output_too_large")),
         ("wrong", Some("plugin_contract")),
@@ -81,7 +75,7 @@ fn each_misbehaviour_parks_its_event_alone_with_the_reason() {
             "{kind}: {answer}"
         );
     }
-    assert_eq!(drain(&client, "q"), [json!("a"), json!("b"), json!("c")]);
+    assert_eq!(drain(&client, "q"), [json!("a"), json!("e"), json!("c")]);
     let parked = client
         .get("/v1/topics/stuck/subscriptions/s/parked")
         .with(200)

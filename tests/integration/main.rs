@@ -79,7 +79,6 @@ mod redrives;
 mod released;
 mod rights;
 mod saved_files;
-mod scene;
 mod schedules;
 mod secrets;
 mod series;
@@ -100,3 +99,5 @@ mod used_queues;
 mod users;
 mod webhooks;
 mod whole;
+
+use millrace_tests::scene;

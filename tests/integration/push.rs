@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Write as _};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_tests::{Broker, Client, Endpoint, Posted};
 use serde_json::{Value, json};
@@ -301,27 +301,6 @@ fn an_answer_of_ten_gigabytes_is_not_read() {
 fn refusing(word: &'static str, status: u16) -> Endpoint {
     let is_bad = move |posted: &Posted| posted.body.contains(word);
     Endpoint::start(move |posted| (if is_bad(posted) { status } else { 200 }, String::new()))
-}
-
-#[test]
-fn messages_that_are_refused_do_not_hold_up_the_others() {
-    // A stall of the machine can delay one attempt. A pause of the endpoint would delay all.
-    let is_prompt = |_| {
-        let (broker, endpoint) = (broker(), refusing("wrong", 400));
-        let client = broker.client();
-        pushed(&client, "hook", &endpoint, json!({}), json!({}));
-        (0..20).for_each(|_| drop(send(&client, "hook", &json!("wrong"))));
-        eventually("the bad ones were tried", SOON, || {
-            endpoint.posted().len() >= 20
-        });
-        send(&client, "hook", &json!("good"));
-        let sent = Instant::now();
-        eventually("the good one is posted", SOON, || {
-            endpoint.posted().iter().any(|it| it.body.contains("good"))
-        });
-        sent.elapsed() < Duration::from_secs(3)
-    };
-    assert!((0..3).any(is_prompt), "the good one is held up");
 }
 
 #[test]

@@ -24,6 +24,31 @@ fn releases() -> Vec<PathBuf> {
     folders
 }
 
+/// The folder of a release's second fixture, which has what format 2 added.
+const BALANCED: &str = "balanced";
+
+/// The folder of each fixture of each release.
+fn fixtures() -> Vec<PathBuf> {
+    let both = |release: PathBuf| [release.join(BALANCED), release];
+    let folders = releases().into_iter().flat_map(both);
+    folders.filter(|it| it.is_dir()).collect()
+}
+
+#[test]
+fn the_version_of_the_binary_is_above_every_release() {
+    let numbers = |version: &str| -> Vec<u32> {
+        let parts = version.split(['.', '-']).take(3);
+        parts.map(|it| it.parse().unwrap()).collect()
+    };
+    for release in releases() {
+        let released = release.file_name().unwrap().to_string_lossy();
+        assert!(
+            numbers(env!("CARGO_PKG_VERSION")) > numbers(&released),
+            "raise the version in Cargo.toml above {released}"
+        );
+    }
+}
+
 #[track_caller]
 fn read(folder: &Path, name: &str) -> String {
     let path = folder.join(name);

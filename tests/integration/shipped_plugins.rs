@@ -92,7 +92,7 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
 
 #[test]
 fn shipped_plugins_are_listed_and_downloaded_without_being_compiled_or_stored() {
-    let broker = Broker::start();
+    let broker = Broker::start_with(Broker::skip_plugin_cache);
     let client = broker.client();
     let page = client.get("/v1/plugins").with(200).json();
     let all = page["shipped"].as_array().unwrap();

@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn an_identity_is_made_once_and_is_of_one_node_and_one_cluster() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = millrace_tests::fast_temp_dir().expect("a directory");
         let mut file = open(&dir, 2).expect("new");
         let incarnation = file.get().incarnation;
         file.opened(true).expect("first start");
@@ -392,7 +392,7 @@ mod tests {
 
     #[test]
     fn the_number_of_data_groups_is_open_until_there_is_a_cluster() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = millrace_tests::fast_temp_dir().expect("a directory");
         let groups = |asked| {
             let file =
                 IdentityFile::open(dir.path(), 1, FormatVersion::MAX, asked).expect("opened");
@@ -408,7 +408,7 @@ mod tests {
 
     #[test]
     fn damage_a_newer_form_and_data_without_an_identity_are_refused() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = millrace_tests::fast_temp_dir().expect("a directory");
         open(&dir, 1).expect("new");
         let path = dir.path().join(FILE);
         let text = fs::read_to_string(&path).expect("there");
@@ -428,7 +428,7 @@ mod tests {
 
     #[test]
     fn a_version_is_written_down_for_good_and_an_older_broker_touches_nothing() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = millrace_tests::fast_temp_dir().expect("a directory");
         let mut file = open(&dir, 1).expect("new");
         assert_eq!(file.recorded(), FormatVersion(1));
         file.record(FormatVersion(2)).expect("written");

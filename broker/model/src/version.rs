@@ -125,6 +125,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
+            // Release 0.2.0 closed this list: a new feature needs format 3.
             Self::CheckedTransactions
             | Self::BoundedOverflow
             | Self::ExclusiveKeys

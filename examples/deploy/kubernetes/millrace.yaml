@@ -69,7 +69,7 @@ spec:
             matchLabels: {app: millrace}
       containers:
         - name: millrace
-          image: millrace:0.1.0
+          image: millrace:0.2.0
           env:
             - name: MILLRACE_NODE
               valueFrom:

@@ -1,13 +1,12 @@
 //! Deployments and backtests of a topic's admission plugin.
 
-use std::fs;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, repository};
+use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
 use crate::first_minute::{ended, refused, said};
-use crate::scene::{eventually, topic, upload_version};
+use crate::scene::{eventually, gate_text, topic, upload_version};
 
 const TOPIC: &str = "/v1/topics/t";
 
@@ -18,13 +17,8 @@ fn at(path: &str) -> String {
     format!("{TOPIC}/admission/{path}")
 }
 
-/// The fixture `gate`, which refuses the events whose type starts with `letter`. It traps on `t`,
-/// and replaces the data for `c`.
 fn component(letter: char) -> Vec<u8> {
-    let path = repository().join("plugins/host/tests/host/fixtures/gate.wat");
-    let text = fs::read_to_string(path).expect("a fixture");
-    let letter = format!("(i32.const {})", u32::from(letter));
-    wat::parse_str(text.replace("(i32.const 114)", &letter)).expect("a component")
+    wat::parse_str(gate_text(letter)).expect("a component")
 }
 
 /// Creates the topic `t`. Version 1 of `gate` refuses refunds, and version 2 refuses orders.
@@ -188,7 +182,7 @@ fn a_first_plugin_runs_as_a_shadow_and_as_a_canary() {
     assert_eq!(changed.json()["code"], 0, "{}", changed.text());
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("config.json");
-    fs::write(&file, said(&broker, &["config", "export"])).expect("a file");
+    std::fs::write(&file, said(&broker, &["config", "export"])).expect("a file");
     said(&broker, &["config", "apply", file.to_str().expect("text")]);
     assert_eq!(publish(&client, "order", 2), 200);
     assert_eq!(score(&client, id, 5)["failed"], failed);
@@ -337,31 +331,4 @@ fn format_1_keeps_no_history_and_its_plugin_can_be_restored_later() {
     assert_eq!(publish(&client, "refund", 1), 200);
     assert_eq!(end(&client, "rollback").with(200).json()["to"], gate("1"));
     assert_eq!(publish(&client, "refund", 1), 422);
-}
-
-#[test]
-fn the_guard_sums_the_scores_of_all_nodes() {
-    let cluster = Cluster::start(3);
-    let client = cluster.client(1);
-    prepare(&client);
-    // A node skips the comparison of an event if it has not compiled the plugin in time.
-    for node in [2, 3] {
-        let (client, wasm) = (cluster.client(node), [("content-type", "application/wasm")]);
-        let checked = client.send("POST", "/v1/plugins/check", &wasm, &component('o'));
-        checked.expect(200);
-    }
-    let shadow = json!({"plugin": gate("2"), "mode": "shadow", "guard": {"min_events": 6}});
-    let id = deploy(&client, &shadow).with(201).json()["id"].take();
-    for node in [1, 2, 3, 1, 2, 3] {
-        let client = cluster.client(node);
-        // A read brings the node's catalog up to date.
-        client.get(TOPIC).expect(200);
-        assert_eq!(publish(&client, "order", 1), 200);
-    }
-    let id = id.as_u64().expect("a number");
-    let ended = deployment(&cluster.client(2), id, |it| it["state"] != "running");
-    assert_eq!(ended["state"], "rolled_back", "{ended}");
-    // A publish that is repeated after an election is compared again.
-    let failed = ended["score"]["failed"]["to"].as_u64();
-    assert!(failed >= Some(6), "{ended}");
 }

@@ -38,6 +38,7 @@ fn assert_private(path: &Path) {
 #[test]
 fn data_backups_and_restored_data_are_private() {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    broker.skip_plugin_cache();
     broker.run_in(USUAL_UMASK.map(str::to_owned).into());
     broker.restart();
     queue(&broker.client(), "q");

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use millrace_tests::{Broker, Client, Cluster, Setting};
+use millrace_tests::{Broker, Client, Cluster, Groups};
 use serde_json::json;
 
 use super::{BALANCING, PATIENCE, consume, get, numbered, post_all, ready, relocate, three_groups};
@@ -23,14 +23,7 @@ fn group(client: &Client, resource: &str) -> u64 {
 
 #[test]
 fn a_new_cluster_gets_groups_as_nodes_join() {
-    let default = |node| (node, vec![("MILLRACE_GROUPS".to_owned(), String::new())]);
-    let mut cluster = Cluster::start_on(
-        3,
-        Setting {
-            environment: (1..=4).map(default).collect(),
-            ..Setting::default()
-        },
-    );
+    let mut cluster = Cluster::start_with(3, Groups::Automatic);
     let each = (thread::available_parallelism().unwrap().get() / 2).max(1);
     for nodes in [3, 4] {
         if nodes == 4 {

@@ -104,8 +104,8 @@ pub(super) fn check_import_from(source: &Broker, plugin: &[u8]) {
     let redriven = to.post("/v1/queues/dead/redrive", &json!({})).with(200);
     assert_eq!(redriven.json()["moved"], 2);
     drain(&to, "out");
-    publish_kinds(&to, &["trap", "b"]).expect(200);
-    assert_eq!(drain(&to, "out"), ["trap", "b", "b"]);
+    publish_kinds(&to, &["trap", "e"]).expect(200);
+    assert_eq!(drain(&to, "out"), ["trap", "e", "e"]);
     assert_eq!(listed(&to, PARKED).len(), 2);
 }
 

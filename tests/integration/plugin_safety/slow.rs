@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{PATIENCE, SUBSCRIPTION, at, deploy, get, publish_batch, wait_for_cursor};
 use crate::accounts::SHOP;
 use crate::first_minute::said;
-use crate::hostile::moody_text;
+use crate::scene::moody_text;
 use crate::scene::{counter, eventually, queue, shipped, subscribe, topic, upload_version};
 
 /// The letters on which the fixture `moody` loops and fails, and the one of the type `order`.

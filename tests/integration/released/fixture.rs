@@ -3,15 +3,15 @@
 //! Every broker here starts at a fixed time of day, so that leases, keys and retention periods are
 //! as old at each run of the tests.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use millrace_tests::{Broker, Session, faketime, millrace};
+use millrace_tests::{Broker, Groups, Session, faketime, millrace};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Holds `data`, `backup` and `components`.
+/// Holds `data`, `backup` and `components`, and `remote` if the scripts need a second broker.
 pub(super) const ARCHIVE: &str = "fixtures.tar.xz";
 
 /// When `populate.txt` runs.
@@ -20,6 +20,8 @@ pub(super) const POPULATED: &str = "@2016-01-01 00:00:00";
 pub(super) const OPENED: &str = "@2016-01-01 01:00:00";
 /// When `later.txt` runs.
 pub(super) const LATER: &str = "@2016-01-01 03:00:00";
+
+const FREE: &str = "127.0.0.1:0";
 
 /// A temporary folder with the contents of [`ARCHIVE`].
 pub(super) struct Fixture {
@@ -73,21 +75,34 @@ impl Fixture {
 
     /// Starts a broker on `data` at the time `clock`, with more flags.
     pub(super) fn open(&self, clock: &str, flags: &[&str]) -> (Broker, Session) {
-        let free = "127.0.0.1:0";
-        let mut broker =
-            Broker::idle(&[&["--listen", free, "--peer-listen", free], flags].concat());
-        broker.keep_data_in(self.path("data"));
+        let broker = self.start("data", clock, &[&["--listen", FREE], flags].concat());
+        let mut session = Session::new(broker.url(), &self.path("components"));
+        session.clock = faketime::environment(clock);
+        (broker, session)
+    }
+
+    /// Starts the second broker, if the fixture has one. Other tests wait for its address.
+    pub(super) fn open_remote(&self, clock: &str) -> Option<(Broker, File)> {
+        self.path("remote").exists().then(|| {
+            let lock = File::create(std::env::temp_dir().join("millrace-remote.lock")).unwrap();
+            lock.lock().unwrap();
+            let flags = ["--listen", Session::REMOTE];
+            (self.start("remote", clock, &flags), lock)
+        })
+    }
+
+    fn start(&self, data: &str, clock: &str, flags: &[&str]) -> Broker {
+        let mut broker = Broker::idle(&[&["--peer-listen", FREE], flags].concat());
+        broker.keep_data_in(self.path(data));
+        broker.use_groups(Groups::Fixed(1));
         let tokens = self.path("tokens");
         broker.set("MILLRACE_OPERATOR_TOKENS", tokens.to_str().unwrap());
-        broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
-        let clock = faketime::environment(clock);
-        for (variable, value) in &clock {
+        broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.0/8");
+        for (variable, value) in &faketime::environment(clock) {
             broker.set(variable, value);
         }
         broker.restart();
-        let mut session = Session::new(broker.url(), &self.path("components"));
-        session.clock = clock;
-        (broker, session)
+        broker
     }
 }
 

@@ -84,7 +84,7 @@ fn a_removed_metric_or_label_and_another_type_are_found() {
 
 /// Writes the snapshot of the broker under test, whose sources are in `source`.
 pub(super) fn record(source: &Path, release: &Path) {
-    let broker = Broker::start();
+    let broker = Broker::start_with_one_group();
     let document = broker.client().get("/openapi.json").with(200).json();
     fs::write(release.join("openapi.json"), format!("{document}\n")).unwrap();
     fs::copy(

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::fixture::{ARCHIVE, Fixture, LATER, OPENED, POPULATED, output};
 use super::stored::cluster_status;
-use super::{interface, read};
+use super::{BALANCED, interface, read};
 
 #[test]
 #[ignore = "run by tests/release/record"]
@@ -22,23 +22,33 @@ fn record_a_release() {
         release.join("scripts"),
         release.join(variable("RELEASE_VERSION")),
     );
-    fs::create_dir_all(&release).unwrap();
+    record_fixture(&source, &scripts.join(BALANCED), &release.join(BALANCED));
+    record_fixture(&source, &scripts, &release);
+    interface::record(&source, &release);
+}
 
-    let (original, populated) = populate(&source, &scripts);
-    pack(&original, &release, &["data", "components"]);
+fn record_fixture(source: &Path, scripts: &Path, release: &Path) {
+    fs::create_dir_all(release).unwrap();
+    let (original, populated) = populate(source, scripts);
+    pack(&original, release);
     // Opening changes a data directory, so the rest happens on copies.
-    let audit = Fixture::unpack(&release).check();
-    let copy = Fixture::unpack(&release);
+    let audit = Fixture::unpack(release).check();
+    let copy = Fixture::unpack(release);
     let record = |session: &mut Session, name| {
-        let script = populated.substitute(&read(&scripts, name));
+        if !scripts.join(name).exists() {
+            return;
+        }
+        let script = populated.substitute(&read(scripts, name));
         let (_, steps) = script.split_once('\n').expect("a first line");
-        let title = format!("# Recorded from ../scripts/{name} by tests/release/record.\n");
+        let title = format!("# Recorded from the script {name} by tests/release/record.\n");
         fs::write(release.join(name), title + &session.run(steps)).unwrap();
     };
+    let _remote = copy.open_remote(OPENED);
     let (mut broker, mut session) = copy.open(OPENED, &[]);
     let manifest =
         json!({"format_version": cluster_status(&broker)["format_version"], "audit": audit});
     fs::write(release.join("manifest.json"), format!("{manifest:#}\n")).unwrap();
+    record(&mut session, "layout.txt");
     record(&mut session, "stored.txt");
     let backup = original.path("backup");
     let to = backup.to_str().unwrap();
@@ -57,8 +67,7 @@ fn record_a_release() {
     let (_broker, mut session) = copy.open(LATER, &[]);
     record(&mut session, "later.txt");
 
-    pack(&original, &release, &["data", "backup", "components"]);
-    interface::record(&source, &release);
+    pack(&original, release);
 }
 
 /// Fills a new data directory, and kills its broker.
@@ -70,28 +79,38 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
             .arg(source.join("components"))
             .arg(fixture.path("")),
     );
+    if scripts.ends_with(BALANCED) {
+        fs::create_dir(fixture.path("remote")).unwrap();
+    }
+    let remote = fixture.open_remote(POPULATED);
     let (mut broker, mut session) = fixture.open(POPULATED, &["--groups", "3"]);
-    session.run(&read(scripts, "lenient.txt"));
     session.run(&read(scripts, "populate.txt"));
     broker.kill();
+    drop(remote);
     let has_last = |part| !files_with(&fixture, &["only-in-the-log".into()], &[part]).is_empty();
     assert!(has_last("data/log"));
     assert!(!has_last("data/tables"), "nothing to replay: record again");
     // Segments and journals are preallocated.
     let mut sparse = Command::new("find");
-    sparse.arg(fixture.path("data")).args(["-size", "+1M"]);
+    sparse.arg(fixture.path("")).args(["-size", "+1M"]);
     output(sparse.args(["-exec", "fallocate", "--dig-holes", "{}", ";"]));
     // A cache of machine code for this processor.
-    fs::remove_dir_all(fixture.path("data/compiled")).unwrap();
+    for cache in ["data/compiled", "remote/compiled"].map(|it| fixture.path(it)) {
+        if cache.exists() {
+            fs::remove_dir_all(cache).unwrap();
+        }
+    }
     (fixture, session)
 }
 
 /// Writes the archive, which must hold no path of this machine.
-fn pack(fixture: &Fixture, release: &Path, folders: &[&str]) {
+fn pack(fixture: &Fixture, release: &Path) {
+    let mut folders = vec!["data", "remote", "backup", "components"];
+    folders.retain(|it| fixture.path(it).exists());
     let home = PathBuf::from(std::env::var("HOME").unwrap());
     let paths =
         [repository(), &std::env::temp_dir(), &home].map(|path| path.join("").into_os_string());
-    assert_eq!(files_with(fixture, &paths, folders), "", "local paths");
+    assert_eq!(files_with(fixture, &paths, &folders), "", "local paths");
     let mut tar = Command::new("tar");
     tar.args([
         "--sparse",

@@ -7,38 +7,46 @@ use millrace_tests::{Broker, Session, differences};
 use serde_json::{Value, json};
 
 use super::fixture::{Fixture, LATER, OPENED};
-use super::{read, releases};
+use super::{fixtures, read};
 
 #[test]
 #[ignore = "needs curl, faketime, openssl and xz; run by tests/run released"]
 fn the_log_of_a_release_replays_to_the_same_rows() {
-    for release in releases() {
+    for release in fixtures() {
         let audit = Fixture::unpack(&release).check();
         let found = differences(&manifest(&release)["audit"], &audit);
         assert!(found.is_empty(), "{release:?}: {found:#?}");
     }
 }
 
-/// One test, so that the plugins are compiled once.
 #[test]
 #[ignore = "needs curl, faketime, openssl and xz; run by tests/run released"]
 fn the_data_and_the_backup_of_a_release_work_at_its_format_and_at_the_newest() {
-    for release in releases() {
-        let mut previous: Option<Fixture> = None;
-        for is_restored in [false, true] {
-            for format in [Format::Held, Format::Raised] {
-                println!("{release:?}: {format:?}, from the backup: {is_restored}");
-                let fixture = Fixture::unpack(&release);
-                if is_restored {
-                    fixture.restore();
-                }
-                if let Some(previous) = &previous {
-                    let cache = "data/compiled";
-                    fs::rename(previous.path(cache), fixture.path(cache)).unwrap();
-                }
-                verify(&release, &fixture, format);
-                previous = Some(fixture);
+    std::thread::scope(|scope| {
+        for release in fixtures() {
+            let thread = std::thread::Builder::new().name(release.display().to_string());
+            let thread = thread.spawn_scoped(scope, move || verify_in_every_way(&release));
+            thread.unwrap();
+        }
+    });
+}
+
+/// One after the other, so that the plugins are compiled once.
+fn verify_in_every_way(release: &Path) {
+    let mut previous: Option<Fixture> = None;
+    for is_restored in [false, true] {
+        for format in [Format::Held, Format::Raised] {
+            println!("{release:?}: {format:?}, from the backup: {is_restored}");
+            let fixture = Fixture::unpack(release);
+            if is_restored {
+                fixture.restore();
             }
+            if let Some(previous) = &previous {
+                let cache = "data/compiled";
+                fs::rename(previous.path(cache), fixture.path(cache)).unwrap();
+            }
+            verify(release, &fixture, format, is_restored);
+            previous = Some(fixture);
         }
     }
 }
@@ -67,12 +75,13 @@ fn manifest(release: &Path) -> Value {
 }
 
 /// Runs the scripts that the release has recorded, and audits what they leave.
-fn verify(release: &Path, fixture: &Fixture, format: Format) {
+fn verify(release: &Path, fixture: &Fixture, format: Format, is_restored: bool) {
     let released = manifest(release)["format_version"].to_string();
     let flags: &[&str] = match format {
         Format::Held => &["--format-version-max", &released],
         Format::Raised => &[],
     };
+    let _remote = fixture.open_remote(OPENED);
     let (mut broker, mut session) = fixture.open(OPENED, flags);
     // A node that is alone runs at the newest format that it may use.
     let status = cluster_status(&broker);
@@ -83,12 +92,20 @@ fn verify(release: &Path, fixture: &Fixture, format: Format) {
     if let Format::Held = format {
         assert_eq!(status["format_version"].to_string(), released);
     }
-    for script in ["stored.txt", "access.txt", "used.txt"] {
-        session.run(&read(release, script));
+    let run = |session: &mut Session, script: &str| {
+        if release.join(script).exists() {
+            session.run(&read(release, script));
+        }
+    };
+    if !is_restored {
+        run(&mut session, "layout.txt");
     }
+    session.run(&read(release, "stored.txt"));
+    run(&mut session, "access.txt");
+    session.run(&read(release, "used.txt"));
     broker.kill();
     let (mut broker, mut session) = fixture.open(LATER, flags);
-    session.run(&read(release, "later.txt"));
+    run(&mut session, "later.txt");
     assert!(broker.stop().success(), "{}", broker.log());
     fixture.check();
 }

@@ -119,7 +119,7 @@ fn a_transaction_and_its_topics_stay_in_one_group() {
 #[test]
 fn a_repeated_prepare_gets_the_same_transaction() {
     // The key is that of a send, so it needs no new format.
-    let mut broker = broker_with(&["--format-version-max", "1"]);
+    let mut broker = broker_with(&["--format-version-max", "1", "--groups", "1"]);
     let client = broker.client();
     furnish(&client, &json!({"transactions": {}}));
     let body =

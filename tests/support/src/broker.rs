@@ -11,11 +11,25 @@ use tempfile::TempDir;
 
 use crate::binary::millrace;
 use crate::client::Client;
+use crate::plugin_cache;
+use crate::shuffle::Shuffle;
 
-const GROUPS: &str = "MILLRACE_GROUPS";
+/// The data groups of a new broker. A test can also pass `--groups` or set `MILLRACE_GROUPS`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Groups {
+    /// Two groups with balancing, like a new cluster on any machine. Format 1 has no balancing.
+    #[default]
+    Balanced,
+    /// So many groups, each on every node, without balancing.
+    Fixed(u32),
+    /// What `serve` chooses for this machine.
+    Automatic,
+}
 
 /// Longest start, replay of the log included, before a test gives up.
 const START_SECONDS_MAX: u64 = 180;
+
+const FREE_PORTS: [&str; 4] = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
 
 /// What the broker prints when it serves.
 const LISTENING: &str = "listening on ";
@@ -31,6 +45,11 @@ pub struct Broker {
     /// Words before the command.
     before: Vec<String>,
     environment: BTreeMap<String, String>,
+    groups: Groups,
+    shares_plugins: bool,
+    /// Whether `SHUFFLE_SEED` applies to this broker.
+    may_shuffle: bool,
+    shuffle: Option<Shuffle>,
     /// What all processes printed.
     log: PathBuf,
     /// Where in it the present process began.
@@ -44,48 +63,49 @@ impl Broker {
     /// Starts a broker on an empty data directory and waits until it is ready.
     #[must_use]
     pub fn start() -> Self {
-        let folder = TempDir::new().expect("a temporary folder");
-        let data = folder.path().join("data");
-        Self::start_on(folder, data)
+        Self::start_with(|_| {})
+    }
+
+    /// As [`Broker::start`], after `prepare` has changed the broker.
+    #[must_use]
+    pub fn start_with(prepare: impl FnOnce(&mut Self)) -> Self {
+        let mut broker = Self::idle(&FREE_PORTS);
+        prepare(&mut broker);
+        broker.restart();
+        broker
+    }
+
+    /// As [`Broker::start`], with one data group and no balancing.
+    #[must_use]
+    pub fn start_with_one_group() -> Self {
+        Self::start_with(|broker| broker.use_groups(Groups::Fixed(1)))
     }
 
     /// Starts a broker on the data directory `data`.
     #[must_use]
     pub fn start_in(data: &Path) -> Self {
-        Self::start_on(
-            TempDir::new().expect("a temporary folder"),
-            data.to_path_buf(),
-        )
-    }
-
-    fn start_on(folder: TempDir, data: PathBuf) -> Self {
-        let flags = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-        let mut broker = Self::on(folder, data, &flags);
-        broker.restart();
-        broker
+        Self::start_with(|broker| broker.keep_data_in(data.to_path_buf()))
     }
 
     /// A broker with these flags beside `--data`, not started yet.
     #[must_use]
     pub fn idle(flags: &[&str]) -> Self {
-        Self::idle_in(&std::env::temp_dir(), flags)
+        Self::idle_in(TempDir::new().expect("a temporary folder"), flags)
     }
 
-    /// As [`Broker::idle`], with its files in a new folder below `parent`.
-    pub(crate) fn idle_in(parent: &Path, flags: &[&str]) -> Self {
-        let folder = TempDir::new_in(parent).expect("a temporary folder");
-        let data = folder.path().join("data");
-        Self::on(folder, data, flags)
-    }
-
-    fn on(folder: TempDir, data: PathBuf, flags: &[&str]) -> Self {
+    /// As [`Broker::idle`], with its files in `folder`.
+    pub(crate) fn idle_in(folder: TempDir, flags: &[&str]) -> Self {
         Self {
             process: None,
             binary: millrace(),
-            data,
+            data: folder.path().join("data"),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             before: Vec::new(),
             environment: BTreeMap::new(),
+            groups: Groups::default(),
+            shares_plugins: true,
+            may_shuffle: true,
+            shuffle: None,
             log: folder.path().join("log.txt"),
             log_from: 0,
             url: String::new(),
@@ -106,6 +126,25 @@ impl Broker {
     /// From the next start on, the data is there.
     pub fn keep_data_in(&mut self, data: PathBuf) {
         self.data = data;
+        self.shares_plugins = false;
+    }
+
+    /// Chooses the groups of the first start.
+    pub fn use_groups(&mut self, groups: Groups) {
+        self.groups = groups;
+    }
+
+    /// The broker creates its data directory and compiles every plugin itself. Call it before the
+    /// first start.
+    pub fn skip_plugin_cache(&mut self) {
+        self.shares_plugins = false;
+    }
+
+    /// The harness sends this broker no requests and moves nothing, for tests that count requests
+    /// or assert where resources are.
+    pub fn stop_shuffling(&mut self) {
+        self.may_shuffle = false;
+        self.shuffle = None;
     }
 
     /// From the next start on, this variable is set.
@@ -146,6 +185,10 @@ impl Broker {
         let log = log.expect("the log file can be made");
         self.log_from = log.metadata().expect("its size").len() as usize;
         let errors = log.try_clone().expect("a file handle can be doubled");
+        self.shuffle = None;
+        if self.shares_plugins && !self.data.exists() {
+            plugin_cache::prepare(&self.data);
+        }
         let process = self
             .command()
             .stdout(log)
@@ -161,14 +204,32 @@ impl Broker {
         words.push(self.data.clone().into());
         words.extend(self.flags.iter().map(OsString::from));
         let mut command = Command::new(&words[0]);
-        // The default depends on the cores of the machine. A test selects it with an empty value.
-        command.env(GROUPS, "1");
-        command.args(&words[1..]).envs(&self.environment);
-        if self.environment.get(GROUPS).is_some_and(String::is_empty) {
-            command.env_remove(GROUPS);
+        if !self.data.join("identity").exists() && self.setting("groups").is_none() {
+            command.envs(self.layout());
         }
+        command.args(&words[1..]).envs(&self.environment);
         command.stdin(Stdio::null());
         command
+    }
+
+    /// The variables that give a new broker its groups.
+    fn layout(&self) -> Vec<(&'static str, String)> {
+        let groups = |count: u32| ("MILLRACE_GROUPS", count.to_string());
+        match self.groups {
+            Groups::Balanced if self.setting("format-version-max") == Some("1") => vec![groups(2)],
+            Groups::Balanced => vec![groups(2), ("MILLRACE_BALANCE", "true".to_owned())],
+            Groups::Fixed(count) => vec![groups(count)],
+            Groups::Automatic => Vec::new(),
+        }
+    }
+
+    /// The value that the test has given a setting, as a flag or as a variable.
+    fn setting(&self, name: &str) -> Option<&str> {
+        let flag = format!("--{name}");
+        let pair = self.flags.windows(2).find(|pair| pair[0] == flag);
+        let variable = format!("MILLRACE_{}", name.to_uppercase().replace('-', "_"));
+        let value = pair.map(|it| &it[1]).or(self.environment.get(&variable));
+        value.map(String::as_str)
     }
 
     /// Waits until the spawned process listens; it may not be ready then.
@@ -211,7 +272,15 @@ impl Broker {
         self.wait("to be ready", |_| {
             let answer = client.call("GET", "/readyz", &[], None).ok()?;
             (answer.status == 200).then_some(())
-        })
+        })?;
+        if self.shares_plugins {
+            plugin_cache::supply(&self.data);
+        }
+        // A test that chooses its groups also chooses where its resources are.
+        if self.may_shuffle && self.groups == Groups::Balanced && self.setting("groups").is_none() {
+            self.shuffle = Shuffle::start(&self.url, self.setting("operator-tokens"));
+        }
+        Ok(())
     }
 
     fn wait<T>(
@@ -360,6 +429,9 @@ impl Drop for Broker {
         if let Some(mut process) = self.process.take() {
             let _ = process.kill();
             let _ = process.wait();
+        }
+        if self.shares_plugins {
+            plugin_cache::collect(&self.data);
         }
         let log = self.log_since(0);
         if std::thread::panicking() {

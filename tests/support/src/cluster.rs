@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::{Command, Output};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::binary::millrace;
-use crate::broker::Broker;
+use crate::broker::{Broker, Groups};
 use crate::certificates::Certificates;
 use crate::client::Client;
 use crate::hosts::Hosts;
+use crate::memory::fast_temp_dir;
 use crate::mount::LoopDisk;
 
 /// Longest wait for the nodes to agree, before a test gives up.
@@ -44,6 +47,8 @@ pub struct Cluster {
 /// What the nodes of a cluster run on, where it is not this machine as it is.
 #[derive(Debug, Default)]
 pub struct Setting {
+    /// The data groups of new nodes.
+    pub groups: Groups,
     /// A host of its own for each node.
     pub hosts: Option<Hosts>,
     /// What the nodes encrypt their connections with, if they do.
@@ -71,11 +76,30 @@ pub struct GroupView {
     pub members: BTreeMap<u64, (String, Option<u64>)>,
 }
 
+/// Whether the nodes of this process keep their files on disk.
+static ON_DISK: AtomicBool = AtomicBool::new(false);
+
 impl Cluster {
+    /// From now on, nodes keep their files on disk. Otherwise they use memory if they can, since a
+    /// slow sync causes an election.
+    pub fn use_disk() {
+        ON_DISK.store(true, Ordering::Relaxed);
+    }
+
     /// Starts `nodes` nodes on empty directories, and waits until all are ready.
     #[must_use]
     pub fn start(nodes: u64) -> Self {
         Self::start_on(nodes, Setting::default())
+    }
+
+    /// As [`Cluster::start`], with these groups.
+    #[must_use]
+    pub fn start_with(nodes: u64, groups: Groups) -> Self {
+        let setting = Setting {
+            groups,
+            ..Setting::default()
+        };
+        Self::start_on(nodes, setting)
     }
 
     /// As [`Cluster::start`], with a host for each node. They encrypt, as they must in a network.
@@ -83,6 +107,12 @@ impl Cluster {
     pub fn start_on_hosts(nodes: u64) -> Self {
         let hosts = Some(Hosts::make(nodes));
         let setting = Setting {
+            // Balancing would keep only three replicas.
+            groups: if nodes > 3 {
+                Groups::Fixed(2)
+            } else {
+                Groups::Balanced
+            },
             hosts,
             certificates: Some(Certificates::make()),
             ..Setting::default()
@@ -166,10 +196,13 @@ impl Cluster {
             "--allow-no-auth",
         ];
         let flags = [&flags, membership].concat();
-        // A slow sync causes an election, so `tests/run integration` names a folder in memory.
-        let parent =
-            std::env::var_os("CLUSTER_TMPDIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let mut broker = Broker::idle_in(&parent, &flags);
+        let folder = if ON_DISK.load(Ordering::Relaxed) {
+            TempDir::new()
+        } else {
+            fast_temp_dir()
+        };
+        let mut broker = Broker::idle_in(folder.expect("a temporary folder"), &flags);
+        broker.use_groups(self.setting.groups);
         if let Some(binary) = &self.setting.binary {
             broker.use_binary(binary.clone());
         }

@@ -18,11 +18,14 @@
 //! | `as=NAME` | keeps the response: `${NAME/POINTER}` inserts a value of it |
 //! | `token=TOKEN` | the token, in place of that of the operator |
 //! | `file=NAME` | uploads a component; with `GET`, the response is whether it equals the file |
+//! | `at=remote` | sends the request to the second broker |
+//! | `copies=N`, `times=N` | repeats the events of a batch; repeats the request |
 //! | `sqs=ACTION`, `key=ID:SECRET` | a request of SQS, signed by curl |
 //!
 //! An array that is posted to `…/messages` is a batch of events, whose `specversion`, `source` and
 //! `type` have defaults. `${endpoint}` is the URL of a listener of the session, and `GET endpoint`
-//! lists the requests that it has received. `${long}` is a word of 1,100 letters.
+//! lists the requests that it has received. `${long}` is a word of 1,100 letters, `${operator}` the
+//! operator's token, and `${remote}` the URL of the second broker.
 
 mod pattern;
 mod signature;
@@ -62,6 +65,9 @@ impl Session {
     /// The token that requests carry by default.
     pub const OPERATOR_TOKEN: &str = "operator-of-the-scripts-0123456789";
 
+    /// The address of the second broker. It is fixed, because stored links name it.
+    pub const REMOTE: &str = "127.251.0.2:7440";
+
     /// A session with the broker at `url`. `file=` names files in `components`.
     #[must_use]
     pub fn new(url: &str, components: &Path) -> Self {
@@ -70,7 +76,14 @@ impl Session {
             clock: Vec::new(),
             components: components.to_owned(),
             endpoint: Endpoint::answering(204),
-            saved: BTreeMap::from([("long".to_owned(), json!("a".repeat(1_100)))]),
+            saved: BTreeMap::from([
+                ("long".to_owned(), json!("a".repeat(1_100))),
+                ("operator".to_owned(), json!(Self::OPERATOR_TOKEN)),
+                (
+                    "remote".to_owned(),
+                    json!(format!("http://{}", Self::REMOTE)),
+                ),
+            ]),
         }
     }
 
@@ -118,6 +131,7 @@ impl Session {
         let expected = step.response.as_deref().map(expand);
         let expected = expected.as_deref().map(step::parse_response);
         let began = Instant::now();
+        let mut times = request.count("times");
         let body = loop {
             let (status, body) = self.send(&request);
             let found = match &expected {
@@ -126,7 +140,11 @@ impl Session {
                 _ => vec![format!("status {status}")],
             };
             if found.is_empty() {
-                break body;
+                times -= 1;
+                if times == 0 {
+                    break body;
+                }
+                continue;
             }
             // A request that got 503 had no effect.
             let is_repeatable = request.method == "GET" || status == 503;
@@ -167,7 +185,11 @@ impl Session {
         };
         headers.extend(content.as_ref().map(|(kind, _)| ("content-type", *kind)));
         let body = content.as_ref().map(|(_, bytes)| bytes.as_slice());
-        let response = Client::new(&self.url).call(&request.method, &request.path, &headers, body);
+        let url = match request.option("at") {
+            Some(name) => self.saved[name].as_str().expect("a URL"),
+            None => &self.url,
+        };
+        let response = Client::new(url).call(&request.method, &request.path, &headers, body);
         let response = response.unwrap_or_else(|error| panic!("{request:?}: {error}"));
         match file {
             Some(bytes) if request.method == "GET" => {

@@ -388,7 +388,7 @@ mod tests {
 
     #[test]
     fn what_fails_on_the_way_leaves_nothing() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = millrace_tests::fast_temp_dir().expect("a folder");
         let files = || fs::read_dir(folder.path()).expect("there").count();
         let mut writer = BackupWriter::create(folder.path()).expect("empty");
         writer.push(&first()).expect("a chunk");

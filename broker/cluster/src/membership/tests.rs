@@ -10,7 +10,7 @@ use super::handshake::Welcome;
 use super::*;
 
 fn membership(node: u64, list: &[(u64, &str)]) -> (tempfile::TempDir, MembershipView) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = millrace_tests::fast_temp_dir().expect("a directory");
     let mut options = ClusterOptions::new(dir.path(), node);
     let list = list.iter().map(|(node, at)| (*node, (*at).to_owned()));
     options.members = list.collect();

@@ -6,7 +6,6 @@ use std::time::Duration;
 use millrace_model::command::Receive;
 use millrace_model::ports::MemberChange;
 use millrace_model::{ClusterAdmin as _, GroupId, QueueConfig, QueueId, ReplicatedLog as _};
-use tempfile::TempDir;
 
 use super::client::{change_members, receive_some};
 use super::life::{events, queue, send};
@@ -100,7 +99,7 @@ async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_alone_needs_no_peers_and_stays_alone() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = ClusterOptions::new(dir.path(), 1);
     let cluster = Cluster::start(options.clone()).await.unwrap();
     assert_eq!(cluster.node.meta().leader(), Leader::Alone);

@@ -44,12 +44,12 @@ fn all_below(dir: &Path) -> Vec<std::path::PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_that_were_half_made_are_made_again() {
-    let pattern = TempDir::new().unwrap();
+    let pattern = millrace_tests::fast_temp_dir().unwrap();
     made(&pattern);
     let files = all_below(&pattern.path().join("tables"));
     assert!(files.len() > 4, "{files:?}");
     for file in files {
-        let dir = TempDir::new().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         made(&dir);
         let lacking = dir.path().join(file.strip_prefix(pattern.path()).unwrap());
         if lacking.is_dir() {
@@ -58,7 +58,7 @@ async fn tables_that_were_half_made_are_made_again() {
             fs::remove_file(&lacking).unwrap();
         }
         serves(&dir, &format!("without {}", file.display())).await;
-        let dir = TempDir::new().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         made(&dir);
         let empty = dir.path().join(file.strip_prefix(pattern.path()).unwrap());
         if empty.is_file() {
@@ -71,7 +71,7 @@ async fn tables_that_were_half_made_are_made_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_without_tables_is_no_loss_until_a_group_has_written_to_it() {
     for was_opened in [false, true] {
-        let dir = TempDir::new().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let mut identity = made(&dir);
         if was_opened {
             identity.opened(true).unwrap();
@@ -88,7 +88,7 @@ async fn a_log_without_tables_is_no_loss_until_a_group_has_written_to_it() {
 /// The file was put back from a copy that is older than all else.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_that_were_used_are_not_made_again_whatever_the_identity_says() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     drop(made(&dir));
     let identity = fs::read(dir.path().join("identity")).unwrap();
     serves(&dir, "a whole first start").await;

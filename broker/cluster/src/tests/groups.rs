@@ -17,7 +17,6 @@ use millrace_model::{
 };
 
 use openraft::async_runtime::WatchReceiver as _;
-use tempfile::TempDir;
 
 use super::client::{assert_refused, change_members, retry};
 use super::life::configure;
@@ -294,7 +293,7 @@ async fn a_node_of_another_number_of_groups_is_not_taken_in() {
     let mut rig = Rig::with_groups(1, 2).await;
     let first = rig.running[&1].clone();
     let address = free_address();
-    rig.dirs.insert(2, TempDir::new().unwrap());
+    rig.dirs.insert(2, millrace_tests::fast_temp_dir().unwrap());
     rig.members.insert(2, address.clone());
     rig.data_groups = None;
     rig.start(2).await;

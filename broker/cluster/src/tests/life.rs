@@ -105,7 +105,7 @@ pub(super) fn events(messages: &[Message]) -> Vec<&[u8]> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_is_there_after_a_restart_and_what_was_acked_is_not() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
     send(
@@ -138,7 +138,7 @@ async fn what_was_acknowledged_is_there_after_a_restart_and_what_was_acked_is_no
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_poll_wakes_at_the_first_message_and_costs_no_entry_while_it_waits() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = std::sync::Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
     let applied = || cluster.status().groups[1].applied;
@@ -159,7 +159,7 @@ async fn a_long_poll_wakes_at_the_first_message_and_costs_no_entry_while_it_wait
 /// Said to be a missing queue before: the client would have taken it for deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_answers_its_long_polls_with_nothing() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = std::sync::Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
     let waiting = {
@@ -175,7 +175,7 @@ async fn a_node_that_stops_answers_its_long_polls_with_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_ends_by_itself() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let config = QueueConfig {
         visibility_seconds: 3_600,
@@ -203,7 +203,7 @@ async fn a_lease_ends_by_itself() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_made_against_an_older_catalog_is_refused() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let (orders, topic) = (
         queue(&cluster, "orders", QueueConfig::default()).await,
@@ -267,7 +267,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_is_purged_and_its_segments_are_used_again() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut options = options(&dir);
     options.snapshot_bytes = 2 << 20;
     let cluster = Cluster::start(options).await.unwrap();
@@ -286,7 +286,7 @@ async fn the_log_is_purged_and_its_segments_are_used_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn few_entries_of_a_quiet_group_keep_no_segments() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut options = options(&dir);
     options.snapshot_bytes = 2 << 20;
     let cluster = Cluster::start(options).await.unwrap();
@@ -304,7 +304,7 @@ async fn few_entries_of_a_quiet_group_keep_no_segments() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_whose_agreement_has_ended_is_noticed() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let early = tokio::time::timeout(Duration::from_millis(1500), cluster.failed()).await;
     assert!(early.is_err(), "a node that is well has not failed");

@@ -10,7 +10,6 @@ use millrace_model::{
     ClusterAdmin as _, Command, GroupId, Outcome, Proposal, Query, QueueConfig, QueueId,
     ReplicatedLog as _, Unavailable,
 };
-use tempfile::TempDir;
 
 use super::client::{
     assert_refused, change_members, depth, receive_some, retry, send_once, send_text,
@@ -342,7 +341,7 @@ async fn a_node_is_added_catches_up_votes_and_is_removed() {
         send_text(rig.follower().await.as_ref(), orders, &number.to_string()).await;
     }
     let address = free_address();
-    rig.dirs.insert(4, TempDir::new().unwrap());
+    rig.dirs.insert(4, millrace_tests::fast_temp_dir().unwrap());
     let change = MemberChange::Add {
         node: 4,
         address: address.clone(),

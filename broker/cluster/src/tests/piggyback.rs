@@ -50,7 +50,7 @@ fn proposed(cluster: &Cluster) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receiver_that_waits_gets_what_comes_by_the_same_batch() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (cluster, orders) = node(&dir, 0).await;
     let receiver = sleeper(&cluster, orders, 10).await;
     let (batches, _) = proposed(&cluster);
@@ -66,7 +66,7 @@ async fn a_receiver_that_waits_gets_what_comes_by_the_same_batch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_as_many_go_along_as_there_is_something_for() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (cluster, orders) = node(&dir, 0).await;
     let first = sleeper(&cluster, orders, 2).await;
     let second = sleeper(&cluster, orders, 2).await;
@@ -92,7 +92,7 @@ async fn only_as_many_go_along_as_there_is_something_for() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receiver_that_went_along_in_vain_sleeps_on() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (cluster, later) = node(&dir, 1).await;
     let receiver = sleeper(&cluster, later, 10).await;
     let began = Instant::now();

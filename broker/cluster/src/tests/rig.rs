@@ -104,7 +104,8 @@ impl Rig {
             commit_timeout: None,
         };
         for node in 1..=nodes {
-            rig.dirs.insert(node, TempDir::new().unwrap());
+            rig.dirs
+                .insert(node, millrace_tests::fast_temp_dir().unwrap());
             rig.members.insert(node, free_address());
         }
         rig

@@ -13,7 +13,6 @@ use millrace_model::{
     Unavailable, limit,
 };
 use millrace_store::log::LogOptions;
-use tempfile::TempDir;
 
 use super::client::send_text;
 use super::life::{events, options, queue, receive, send};
@@ -48,7 +47,7 @@ fn the_log_has_room_for_the_largest_command_and_the_receives_that_go_along() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_that_the_log_has_no_room_for_is_refused_and_the_group_goes_on() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
     let large = to(orders, options(&dir).log.body_bytes_max());
@@ -90,7 +89,7 @@ async fn a_member_whose_log_has_no_room_for_an_entry_falls_behind_and_does_not_f
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_poll_that_could_get_nothing_proposes_nothing() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let config = QueueConfig {
         visibility_seconds: 3_600,
@@ -136,7 +135,7 @@ async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_that_nobody_took_are_given_back() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let config = QueueConfig {
         visibility_seconds: 3_600,

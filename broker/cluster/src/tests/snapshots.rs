@@ -102,7 +102,10 @@ async fn transfer(from: &Snapshot, to: &ApplyLane) -> Snapshot {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_same() {
-    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        TempDir::new().unwrap(),
+    );
     let cluster = Cluster::start(options(&from)).await.unwrap();
     // A lease that expired would change the digest.
     let config = QueueConfig {
@@ -159,7 +162,7 @@ async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forgotten_message_keeps_no_segment() {
-    let dir = TempDir::new().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = || {
         let mut options = options(&dir);
         options.snapshot_bytes = 1 << 20;

@@ -42,7 +42,7 @@ async fn a_node_that_lost_its_disk_is_not_let_in_again() {
         .await;
     nodes[2].stop().await.unwrap();
     let mut options = rig.options(3);
-    let empty = tempfile::TempDir::new().unwrap();
+    let empty = millrace_tests::fast_temp_dir().unwrap();
     options.dir = empty.path().to_path_buf();
     let lost = Cluster::start(options).await.unwrap();
     reasons(&lost, "its disk was replaced").await;

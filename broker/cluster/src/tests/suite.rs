@@ -27,7 +27,7 @@ type Guard = (
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Stores {
     async fn build(&self) -> Result<(Guard, LogStore, StateMachine), StorageError<TypeConfig>> {
-        let dir = TempDir::new().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let mut options = ClusterOptions::new(dir.path(), 0);
         options.log.segment_bytes = 1 << 20;
         let (log, tables) = node::open(&options, true).unwrap();

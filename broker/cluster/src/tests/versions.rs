@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{ClusterAdmin as _, Feature, FormatVersion, QueueConfig, ReplicatedLog as _};
-use tempfile::TempDir;
 
 use super::client::{assert_refused, change_members, receive_some, send_text};
 use super::life::{ack, events, queue};
@@ -109,7 +108,7 @@ async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
     rig.start_all().await;
     rig.raised().await;
     let address = free_address();
-    rig.dirs.insert(4, TempDir::new().unwrap());
+    rig.dirs.insert(4, millrace_tests::fast_temp_dir().unwrap());
     rig.members.insert(4, address.clone());
     rig.run_as([4], FIRST);
     let old = rig.start(4).await;
@@ -159,7 +158,7 @@ async fn what_is_written_down_is_needed_of_newcomers_before_it_is_raised() {
     // As if this node had begun to raise the version when the other one came back as an older
     // broker.
     rig.running[&1].membership.formats.record(NEWEST).unwrap();
-    rig.dirs.insert(3, TempDir::new().unwrap());
+    rig.dirs.insert(3, millrace_tests::fast_temp_dir().unwrap());
     rig.members.insert(3, third.clone());
     rig.run_as([3], FIRST);
     rig.start(3).await;

@@ -44,7 +44,10 @@ fn sender(dir: &std::path::Path) -> Node {
 
 #[test]
 fn rows_and_payloads_arrive_over_whatever_was_there() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let mut sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     // Entries of the same indexes with another content, of which some are outside the log.
@@ -82,7 +85,7 @@ fn rows_and_payloads_arrive_over_whatever_was_there() {
         None
     );
     // From the receiver it goes on to a third one.
-    let third = tempfile::tempdir().unwrap();
+    let third = millrace_tests::fast_temp_dir().unwrap();
     let mut third = Node::open(third.path());
     let staged = receive(&third, &chunks(&receiver)).unwrap();
     third.tables.install(staged).unwrap();
@@ -92,7 +95,10 @@ fn rows_and_payloads_arrive_over_whatever_was_there() {
 
 #[test]
 fn life_goes_on_behind_a_snapshot_and_what_the_log_held_before_means_nothing() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     // Their segments stay: the last entry is in the same one as the first behind the snapshot.
@@ -118,7 +124,10 @@ fn life_goes_on_behind_a_snapshot_and_what_the_log_held_before_means_nothing() {
 
 #[test]
 fn what_a_snapshot_needs_stays_until_it_is_read() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let mut sender = sender(from.path());
     let live = sender.live();
     let source = source(&sender);
@@ -141,7 +150,10 @@ fn what_a_snapshot_needs_stays_until_it_is_read() {
 
 #[test]
 fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     receiver.fill(3);
@@ -191,7 +203,10 @@ fn damaged_chunks_and_wrong_orders_are_refused_and_change_nothing() {
 
 #[test]
 fn chunks_that_are_sound_and_lie_are_refused() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     receiver.fill(3);
@@ -227,7 +242,10 @@ fn chunks_that_are_sound_and_lie_are_refused() {
 
 #[test]
 fn a_crash_while_it_arrives_leaves_the_old_state() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (from, to) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     let sender = sender(from.path());
     let mut receiver = Node::open(to.path());
     receiver.fill(3);

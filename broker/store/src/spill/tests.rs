@@ -218,7 +218,7 @@ impl Node {
 
 /// A copy of the folder, as a crash would leave it.
 pub(crate) fn copy(from: &Path) -> tempfile::TempDir {
-    let to = tempfile::tempdir().unwrap();
+    let to = millrace_tests::fast_temp_dir().unwrap();
     copy_all(from, to.path());
     to
 }

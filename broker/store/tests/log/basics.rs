@@ -8,7 +8,7 @@ use crate::support::*;
 
 #[test]
 fn a_new_log_is_empty_and_says_so() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     assert!(log.is_new());
@@ -25,7 +25,7 @@ fn a_new_log_is_empty_and_says_so() {
 
 #[test]
 fn entries_are_readable_at_once_and_come_back_after_a_restart() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let entries: Vec<_> = (1..=20)
         .map(|index| entry(index / 7 + 1, index, body(index, 100)))
         .collect();
@@ -56,7 +56,7 @@ fn entries_are_readable_at_once_and_come_back_after_a_restart() {
 
 #[test]
 fn vote_and_committed_come_back() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         let group = log.group(G);
@@ -75,7 +75,7 @@ fn vote_and_committed_come_back() {
 
 #[test]
 fn truncation_drops_the_end_and_the_log_goes_on_from_there() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         let group = log.group(G);
@@ -98,7 +98,7 @@ fn truncation_drops_the_end_and_the_log_goes_on_from_there() {
 
 #[test]
 fn truncated_entries_never_come_back_even_if_nothing_followed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         fill(&log.group(G), 1, 10, 50);
@@ -109,7 +109,7 @@ fn truncated_entries_never_come_back_even_if_nothing_followed() {
 
 #[test]
 fn a_purge_hides_entries_from_reads_but_not_from_payloads() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let check = |log: &Log| {
         let group = log.group(G);
         assert_eq!(
@@ -143,7 +143,7 @@ fn a_purge_hides_entries_from_reads_but_not_from_payloads() {
 
 #[test]
 fn a_purge_beyond_the_end_moves_the_end() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         let group = log.group(G);
@@ -173,7 +173,7 @@ fn a_purge_beyond_the_end_moves_the_end() {
 
 #[test]
 fn reads_keep_the_byte_budget_but_are_never_empty() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     fill(&group, 1, 10, 1000);
@@ -188,7 +188,7 @@ fn reads_keep_the_byte_budget_but_are_never_empty() {
 
 #[test]
 fn entries_out_of_order_or_too_large_are_refused_and_leave_nothing() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     fill(&group, 5, 6, 10);
@@ -218,7 +218,7 @@ fn entries_out_of_order_or_too_large_are_refused_and_leave_nothing() {
 
 #[test]
 fn a_body_of_every_size_comes_back_from_disk() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = LogOptions {
         cache_bytes: 0,
         ..options()
@@ -257,7 +257,7 @@ fn a_body_of_every_size_comes_back_from_disk() {
 #[test]
 fn payloads_come_in_the_order_asked_from_memory_and_from_disk() {
     for cache_bytes in [0, 1 << 20] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let log = Log::open(
             dir.path(),
             LogOptions {
@@ -295,7 +295,7 @@ fn payloads_come_in_the_order_asked_from_memory_and_from_disk() {
 
 #[test]
 fn the_cache_keeps_to_its_budget_and_to_the_newest() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(
         dir.path(),
         LogOptions {
@@ -314,7 +314,7 @@ fn the_cache_keeps_to_its_budget_and_to_the_newest() {
 
 #[test]
 fn waiting_for_durability_ends_when_it_is_there() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     let (done, told) = waiter();
@@ -336,7 +336,7 @@ fn waiting_for_durability_ends_when_it_is_there() {
 
 #[test]
 fn after_close_writes_are_refused_and_reads_go_on() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     fill(&group, 1, 2, 10);
@@ -357,7 +357,7 @@ fn after_close_writes_are_refused_and_reads_go_on() {
 
 #[test]
 fn one_process_at_a_time() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     assert!(matches!(
         Log::open(dir.path(), options()),
@@ -371,7 +371,7 @@ fn one_process_at_a_time() {
 
 #[test]
 fn groups_do_not_see_each_other() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         for index in 1..=10 {
@@ -398,7 +398,7 @@ fn groups_do_not_see_each_other() {
 
 #[test]
 fn options_that_make_no_sense_are_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let bad = [
         LogOptions {
             segment_bytes: 4096,
@@ -427,7 +427,7 @@ fn options_that_make_no_sense_are_refused() {
 
 #[test]
 fn a_log_is_read_with_another_segment_size_than_it_was_written_with() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).group(G), 1, 100, 3000);
     let larger = LogOptions {
         segment_bytes: 256 << 10,

@@ -25,7 +25,7 @@ fn assert_refused(dir: &Path, what: &str) {
 
 #[test]
 fn what_was_acknowledged_survives_the_end_of_the_process() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     vote(&group, b"vote");
@@ -47,7 +47,7 @@ fn what_was_acknowledged_survives_the_end_of_the_process() {
 /// prefix.
 #[test]
 fn a_torn_tail_is_cut_at_every_byte() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     append(&group, vec![entry(1, 1, body(1, 64))]);
@@ -111,7 +111,7 @@ fn word_at(dir: &Path, offset: usize) -> u32 {
 /// again.
 #[test]
 fn later_records_of_a_torn_batch_do_not_come_back_to_life() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     append(&group, vec![entry(1, 1, body(1, 64))]);
@@ -139,7 +139,7 @@ fn later_records_of_a_torn_batch_do_not_come_back_to_life() {
 
 #[test]
 fn a_flipped_bit_anywhere_before_the_tail_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     vote(&group, b"vote");
@@ -185,7 +185,7 @@ fn a_flipped_bit_anywhere_before_the_tail_is_refused() {
 
 #[test]
 fn damage_in_the_last_batch_is_told_from_a_torn_tail_once_the_writer_was_idle() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     append(&log.group(G), vec![entry(1, 1, body(1, 64))]);
     let before = after_the_seal(&log, dir.path());
@@ -206,7 +206,7 @@ fn damage_in_the_last_batch_is_told_from_a_torn_tail_once_the_writer_was_idle() 
 
 #[test]
 fn any_segment_that_is_lost_is_missed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 200, 1000);
     let count = segment_files(dir.path()).len();
@@ -223,7 +223,7 @@ fn any_segment_that_is_lost_is_missed() {
 
 #[test]
 fn a_log_that_was_lost_as_a_whole_is_not_a_new_one() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     vote(&log.group(G), b"vote");
     let crashed = copy(dir.path());
@@ -242,7 +242,7 @@ fn a_log_that_was_lost_as_a_whole_is_not_a_new_one() {
 
 #[test]
 fn a_log_shorter_than_the_watermark_is_refused_and_says_what_is_missing() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         fill(&log.group(G), 1, 5, 100);
@@ -266,7 +266,7 @@ fn a_log_shorter_than_the_watermark_is_refused_and_says_what_is_missing() {
 
 #[test]
 fn one_copy_of_the_watermark_may_be_torn() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).group(G), 1, 200, 1000);
     for slot in 0..2 {
         let crashed = copy(dir.path());
@@ -282,7 +282,7 @@ fn one_copy_of_the_watermark_may_be_torn() {
 
 #[test]
 fn files_of_a_newer_format_are_refused_and_not_taken_for_damage() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).group(G), 1, 5, 100);
     let newer = |dir: &Path| match refused(dir) {
         LogError::Newer(reason) => {
@@ -312,7 +312,10 @@ fn files_of_a_newer_format_are_refused_and_not_taken_for_damage() {
 
 #[test]
 fn a_segment_of_another_log_is_refused() {
-    let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (one, other) = (
+        millrace_tests::fast_temp_dir().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
     for dir in [&one, &other] {
         fill(&open(dir.path()).group(G), 1, 5, 100);
     }
@@ -327,7 +330,7 @@ fn a_segment_of_another_log_is_refused() {
 /// A crash between taking a file into use and completing its head.
 #[test]
 fn a_segment_that_was_only_begun_is_no_loss() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         fill(&log.group(G), 1, 100, 1000);
@@ -347,7 +350,7 @@ fn a_segment_that_was_only_begun_is_no_loss() {
 /// A crash between the end record of a full segment and the next one.
 #[test]
 fn a_full_segment_without_a_successor_goes_on() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 30, 1000);
     let early = copy(dir.path());
@@ -383,7 +386,7 @@ fn a_full_segment_without_a_successor_goes_on() {
 /// it afterwards cannot be taken for what was only begun.
 #[test]
 fn damage_in_a_segment_that_a_crash_left_unnamed_is_no_segment_that_was_only_begun() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 1, 1000);
     let early = copy(dir.path());
@@ -405,7 +408,7 @@ fn damage_in_a_segment_that_a_crash_left_unnamed_is_no_segment_that_was_only_beg
 
 #[test]
 fn bodies_that_imitate_records_are_only_bodies() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 3, 200);
     // A client publishes what it saw on somebody's disk.
@@ -419,7 +422,7 @@ fn bodies_that_imitate_records_are_only_bodies() {
 
 #[test]
 fn damage_is_found_when_read_at_run_time() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(
         dir.path(),
         LogOptions {

@@ -13,7 +13,7 @@ const IN_CHILD: &str = "MILLRACE_TEST_FAILING_DISK";
 /// fail is the process's.
 #[test]
 fn after_a_failed_write_nothing_is_written_and_everybody_is_told() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let ignoring_the_signal =
         "trap '' XFSZ; exec \"$0\" --ignored faults::in_a_process_whose_writes_fail --nocapture";
     let test = std::env::current_exe().unwrap();

@@ -59,7 +59,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let log = Some(Self::open(&dir));
         Self {
             dir,

@@ -41,7 +41,7 @@ fn settled(log: &Log) {
 
 #[test]
 fn a_segment_is_given_back_when_purged_flushed_and_not_referred_to() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let last = filled(&log);
     let before = segments(&log);
@@ -68,7 +68,7 @@ fn a_segment_is_given_back_when_purged_flushed_and_not_referred_to() {
 
 #[test]
 fn entries_that_are_not_purged_hold_their_segment() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(
         dir.path(),
         LogOptions {
@@ -98,7 +98,7 @@ fn entries_that_are_not_purged_hold_their_segment() {
 
 #[test]
 fn every_group_with_entries_in_a_segment_has_a_say() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     append(&log.group(GroupId(2)), vec![entry(1, 1, *b"here")]);
     let last = filled(&log);
@@ -115,7 +115,7 @@ fn every_group_with_entries_in_a_segment_has_a_say() {
 
 #[test]
 fn votes_and_purges_outlive_their_segments() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     {
         let log = open(dir.path());
         vote(&log.group(GroupId(7)), b"only once");
@@ -144,7 +144,7 @@ fn votes_and_purges_outlive_their_segments() {
 /// The truncation's own record is in a segment that is given back, the truncated entries are not.
 #[test]
 fn a_truncation_outlives_its_segment() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let other = log.group(GroupId(2));
     append(
@@ -174,7 +174,7 @@ fn a_truncation_outlives_its_segment() {
 
 #[test]
 fn what_was_in_a_reused_file_never_comes_back() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     let mut last = 0;
@@ -202,7 +202,7 @@ fn what_was_in_a_reused_file_never_comes_back() {
 fn a_reader_keeps_the_segment_that_it_reads() {
     // Readers race with the reuse of the segments they read: they get the bytes or a clean "gone",
     // never damage.
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(
         dir.path(),
         LogOptions {
@@ -250,7 +250,7 @@ fn whatever_state_of_the_tables_comes_back_finds_its_entries_and_payloads() {
         applied: u64,
         refs: std::collections::BTreeSet<u64>,
     }
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let group = log.group(G);
     let (mut tables, mut synced) = (Tables::default(), Tables::default());
@@ -300,7 +300,7 @@ fn whatever_state_of_the_tables_comes_back_finds_its_entries_and_payloads() {
 
 #[test]
 fn what_lies_before_the_last_bytes_may_go() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let last = filled(&log);
     let (group, all) = (log.group(G), segments(&log));
@@ -317,7 +317,7 @@ fn what_lies_before_the_last_bytes_may_go() {
 #[test]
 fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
     for expires in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let log = open(dir.path());
         let last = filled(&log);
         let all = segments(&log);
@@ -343,7 +343,7 @@ fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
 
 #[test]
 fn a_pin_keeps_segments_that_begin_after_it_until_it_is_narrowed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let mut pin = log.group(G).pin();
     let last = filled(&log);

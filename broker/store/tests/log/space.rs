@@ -29,7 +29,7 @@ fn fill_until_full(log: &Log) -> u64 {
 
 #[test]
 fn a_full_disk_is_told_before_it_hurts_and_small_writes_go_on() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(4)).unwrap();
     eventually("spares", || log.metrics().read().segments_free == 2);
     assert!(!log.space().full);
@@ -48,7 +48,7 @@ fn a_full_disk_is_told_before_it_hurts_and_small_writes_go_on() {
 
 #[test]
 fn writes_wait_on_a_disk_without_room_and_go_on_when_segments_are_given_back() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(3)).unwrap();
     let group = log.group(G);
     let mut told = Vec::new();
@@ -82,7 +82,7 @@ fn writes_wait_on_a_disk_without_room_and_go_on_when_segments_are_given_back() {
 
 #[test]
 fn a_full_log_recovers_when_consumers_free_segments() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(4)).unwrap();
     let group = log.group(G);
     let mut last = fill_until_full(&log);
@@ -99,7 +99,7 @@ fn a_full_log_recovers_when_consumers_free_segments() {
 /// All segments are full to the brim: the checkpoint that frees one still finds its place.
 #[test]
 fn segments_are_given_back_even_when_the_last_byte_is_taken() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(dir.path(), limited(3)).unwrap();
     let group = log.group(G);
     let mut index = 0;
@@ -127,7 +127,7 @@ fn segments_are_given_back_even_when_the_last_byte_is_taken() {
 
 #[test]
 fn room_on_the_disk_is_left_to_others() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let selfless = LogOptions {
         disk_reserve_bytes: u64::MAX / 2,
         ..options()
@@ -144,7 +144,7 @@ fn room_on_the_disk_is_left_to_others() {
 
 #[test]
 fn segments_kept_for_a_burst_go_when_nothing_happens() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let brisk = LogOptions {
         idle_after: std::time::Duration::from_millis(50),
         ..options()
@@ -193,7 +193,7 @@ fn sizes(dir: &std::path::Path) -> Vec<u64> {
 
 #[test]
 fn a_log_that_is_hardly_used_takes_little_room_and_one_that_is_used_has_all_its_spares() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     for index in 1..=2 {
         let log = Log::open(dir.path(), growing()).unwrap();
         fill(&log.group(G), index, index, 1000);
@@ -224,7 +224,7 @@ fn a_log_that_is_hardly_used_takes_little_room_and_one_that_is_used_has_all_its_
 #[test]
 fn a_large_entry_finds_room_in_a_log_that_is_hardly_used_on_a_disk_that_is_nearly_full() {
     for disk_reserve_bytes in [0, u64::MAX / 2] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let options = LogOptions {
             disk_reserve_bytes,
             ..growing()
@@ -242,7 +242,7 @@ fn a_large_entry_finds_room_in_a_log_that_is_hardly_used_on_a_disk_that_is_nearl
 #[test]
 #[ignore = "needs root; run by tests/run disks"]
 fn a_real_disk_that_is_full_ends_by_itself() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let _mounted = Tmpfs::mount(dir.path(), "1m");
     let ballast = dir.path().join("ballast");
     let log = Log::open(

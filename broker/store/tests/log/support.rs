@@ -97,7 +97,7 @@ pub(crate) fn live(segments: &[SegmentId]) -> BTreeSet<SegmentId> {
 
 /// The folder as a killed process would leave it: everything written, nothing closed.
 pub(crate) fn copy(from: &Path) -> tempfile::TempDir {
-    let to = tempfile::tempdir().unwrap();
+    let to = millrace_tests::fast_temp_dir().unwrap();
     for file in std::fs::read_dir(from).unwrap() {
         let file = file.unwrap();
         // The spare maker renames and removes files meanwhile; those are of no account.

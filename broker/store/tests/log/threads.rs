@@ -11,7 +11,7 @@ use crate::support::*;
 
 #[test]
 fn many_appends_share_a_sync() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     // The time of each sync. The writer waits while the test holds the lock, as for a slow disk.
     let seen = Arc::new(Mutex::new(Vec::new()));
     let observed = Arc::clone(&seen);
@@ -51,7 +51,7 @@ fn many_appends_share_a_sync() {
 
 #[test]
 fn callbacks_come_in_order_over_all_groups() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     let order = Arc::new(Mutex::new(Vec::new()));
     for index in 1..=100 {
@@ -72,7 +72,7 @@ fn callbacks_come_in_order_over_all_groups() {
 
 #[test]
 fn readers_see_whole_entries_while_they_are_written_truncated_and_evicted() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = LogOptions {
         cache_bytes: 20_000,
         segment_bytes: 256 << 10,
@@ -109,7 +109,7 @@ fn readers_see_whole_entries_while_they_are_written_truncated_and_evicted() {
 
 #[test]
 fn a_full_queue_holds_up_the_caller_and_loses_nothing() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Log::open(
         dir.path(),
         LogOptions {
@@ -132,7 +132,7 @@ fn a_full_queue_holds_up_the_caller_and_loses_nothing() {
 
 #[test]
 fn an_idle_log_does_nothing() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = open(dir.path());
     fill(&log.group(G), 1, 10, 100);
     // Spare segments are made in the background at first.

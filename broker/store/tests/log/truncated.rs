@@ -83,7 +83,7 @@ fn told(log: &Log) -> Vec<Told> {
 /// segment is not.
 #[test]
 fn a_truncated_entry_is_not_served_in_place_of_one_that_was_given_back() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = reopen(dir.path());
     let group = log.group(GROUPS[0]);
     extend(&group, 1, 9, 100);
@@ -176,7 +176,7 @@ proptest! {
     fn the_log_says_the_same_of_every_entry_after_a_restart(
         steps in prop::collection::vec(step(), 1..60)
     ) {
-        let mut dir = tempfile::tempdir().unwrap();
+        let mut dir = millrace_tests::fast_temp_dir().unwrap();
         let mut log = reopen(dir.path());
         for (term, step) in (1..).zip(steps) {
             run(&log, term, step);
@@ -196,7 +196,7 @@ proptest! {
 #[test]
 fn a_reset_group_stays_empty_and_pins_nothing() {
     for recycles_record in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let log = reopen(dir.path());
         let [other, group] = GROUPS.map(|id| log.group(id));
         extend(&other, 1, 1, 100);

@@ -66,9 +66,11 @@ async fn each_misbehaviour_has_its_code_and_parks_the_event_alone() {
         ("fail", "no_luck"),
         ("visit", "plugin_denied"),
     ] {
-        let plans = world.plan("orders", events(&["a", kind, "b"])).await;
-        assert_eq!(world.delivered(&plans[0]), [("q".to_owned(), 0)], "{kind}");
-        assert_eq!(world.delivered(&plans[2]), [("q".to_owned(), 0)], "{kind}");
+        let plans = world.plan("orders", events(&["a", kind, "e"])).await;
+        for good in [&plans[0], &plans[2]] {
+            let delivered = world.delivered(good);
+            assert_eq!(delivered, [("q".to_owned(), 0)], "{kind}: {good:?}");
+        }
         assert_eq!(parked(&plans[1]), code);
         assert_eq!(plans[1].parked[0].plugin.as_deref(), Some("moody@1"));
     }

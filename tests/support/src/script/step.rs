@@ -69,6 +69,12 @@ impl Request {
         options.find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
     }
 
+    /// The value of a numeric option, 1 by default.
+    pub(super) fn count(&self, name: &str) -> usize {
+        let parse = |text: &str| text.parse().expect("a number");
+        self.option(name).map_or(1, parse)
+    }
+
     pub(super) fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
         let pairs = self.options.iter().filter_map(|it| it.split_once(':'));
         pairs.filter(|(name, _)| !name.contains('='))
@@ -91,7 +97,9 @@ impl Request {
                 event.entry(name).or_insert(json!(value));
             }
         }
-        let batch = batch.to_string().into_bytes();
+        let events = batch.as_array().expect("an array");
+        let copies = std::iter::repeat_n(events, self.count("copies")).flatten();
+        let batch = Value::from_iter(copies.cloned()).to_string().into_bytes();
         Some(("application/cloudevents-batch+json", batch))
     }
 }

@@ -25,7 +25,7 @@ fn folder_bytes(dir: &Path) -> u64 {
 /// one of each segment is forgotten.
 #[test]
 fn disk_use_follows_what_lives() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = Node::open(dir.path());
     let mut spiller = node.spiller();
     let forgotten = |place: PayloadRef| place.index.is_multiple_of(12) && place.offset == 0;

@@ -8,7 +8,7 @@ const JOURNAL_MEBIBYTES: usize = 64;
 
 #[test]
 fn old_journals_are_removed_after_the_last_spilled_payload_is_acked() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = Node::open(dir.path());
     // The compaction of the payloads has to come before the last flush that the first journal waits
     // for. This keyspace stands in for a slow flush: its two writes cancel, and never reach a file.

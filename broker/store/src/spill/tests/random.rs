@@ -62,7 +62,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 32))]
     #[test]
     fn payloads_and_counts_agree_whatever_happens(steps in proptest::collection::vec(step(), 5..40)) {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let mut node = Node::open(dir.path());
         let mut spiller = node.spiller();
         for step in steps {
@@ -89,7 +89,7 @@ proptest! {
 
 #[test]
 fn moves_and_applying_do_not_disturb_each_other() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = Node::open(dir.path());
     let mut spiller = node.spiller();
     let done = AtomicBool::new(false);

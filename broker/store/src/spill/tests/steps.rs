@@ -11,7 +11,7 @@ fn sparse(dir: &Path) -> Node {
 
 #[test]
 fn sparse_segments_are_emptied_given_back_and_read_from_outside() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
     let before = node.segments();
     assert!(before > 8, "{before} segments");
@@ -40,7 +40,7 @@ fn sparse_segments_are_emptied_given_back_and_read_from_outside() {
 
 #[test]
 fn what_changes_during_a_move_is_counted() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
     let kept: Vec<_> = node.live().into_iter().take(4).collect();
     let ids: BTreeSet<_> = node
@@ -83,7 +83,7 @@ fn what_changes_during_a_move_is_counted() {
 
 #[test]
 fn a_crash_after_each_step_leaves_all_or_nothing() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
     let live = node.live();
     let ids: BTreeSet<_> = node
@@ -131,7 +131,7 @@ fn a_crash_after_each_step_leaves_all_or_nothing() {
 
 #[test]
 fn a_move_that_fails_leaves_nothing_and_the_next_one_succeeds() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
     let ids: BTreeSet<_> = node
         .log
@@ -176,7 +176,7 @@ fn a_move_that_fails_leaves_nothing_and_the_next_one_succeeds() {
 
 #[test]
 fn bytes_that_rot_outside_the_log_are_a_fault_and_never_served() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
     while node.spiller().round().unwrap() > 0 {}
     eventually("segments are given back", || {

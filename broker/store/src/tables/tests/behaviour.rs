@@ -16,7 +16,7 @@ fn wait_until(what: &str, done: impl Fn() -> bool) {
 
 #[test]
 fn a_flush_survives_and_what_follows_it_does_not() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     assert!(store.is_new());
     assert_eq!((tables.applied(), tables.flushed()), (0, 0));
@@ -42,7 +42,7 @@ fn a_flush_survives_and_what_follows_it_does_not() {
 
 #[test]
 fn what_is_not_committed_is_never_stored() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     tables.put(b"a", b"1".to_vec());
     tables.commit(1);
@@ -56,7 +56,7 @@ fn what_is_not_committed_is_never_stored() {
 
 #[test]
 fn rows_of_a_short_life_are_never_written() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     for n in 0..1_000_u64 {
         let key = [b"m", &n.to_be_bytes()[..]].concat();
@@ -80,7 +80,7 @@ fn rows_of_a_short_life_are_never_written() {
 
 #[test]
 fn a_row_inserted_over_a_removal_stays_removed_when_it_goes() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.insert(b"a", b"old".to_vec());
     tables.commit(1);
@@ -97,7 +97,7 @@ fn a_row_inserted_over_a_removal_stays_removed_when_it_goes() {
 
 #[test]
 fn scans_merge_memory_with_what_is_stored() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     let key = |n: u8| vec![b'm', n];
     (0..20).for_each(|n| tables.insert(&key(n), vec![0]));
@@ -123,7 +123,7 @@ fn scans_merge_memory_with_what_is_stored() {
 
 #[test]
 fn system_rows_are_invisible_to_machines() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.set_system("vote", vec![1]);
     tables.retain(place(150), 2);
@@ -141,13 +141,13 @@ fn system_rows_are_invisible_to_machines() {
 #[test]
 #[should_panic(expected = "is reserved")]
 fn machines_do_not_write_system_rows() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     open(dir.path(), lazy()).1.put(b"\0x", vec![]);
 }
 
 #[test]
 fn age_alone_flushes_and_syncs_and_then_nothing_runs() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Arc::new(Hundreds::default());
     let options = TableOptions {
         flush_age: Duration::from_millis(50),
@@ -170,7 +170,7 @@ fn age_alone_flushes_and_syncs_and_then_nothing_runs() {
 
 #[test]
 fn an_open_batch_delays_a_flush_by_age_and_does_not_prevent_it() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let age = Duration::from_millis(30);
     let (store, mut tables) = open(
         dir.path(),
@@ -190,7 +190,7 @@ fn an_open_batch_delays_a_flush_by_age_and_does_not_prevent_it() {
 
 #[test]
 fn full_memory_makes_the_owner_wait_for_the_flusher() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = TableOptions {
         flush_bytes: 20_000,
         flush_bytes_max: 40_000,
@@ -209,7 +209,7 @@ fn full_memory_makes_the_owner_wait_for_the_flusher() {
 
 #[test]
 fn references_are_counted_by_segment_and_survive() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let log = Arc::new(Hundreds::default());
     let options = || TableOptions {
         segments: log.clone(),
@@ -253,7 +253,7 @@ fn references_are_counted_by_segment_and_survive() {
 
 #[test]
 fn a_request_syncs_soon_and_log_bytes_are_one() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = TableOptions {
         sync_log_bytes: 1_000,
         ..lazy()
@@ -272,7 +272,7 @@ fn a_request_syncs_soon_and_log_bytes_are_one() {
 
 #[test]
 fn groups_are_apart_and_have_one_owner() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut one) = open(dir.path(), lazy());
     let mut two = store.group(GroupId(2)).unwrap();
     one.put(b"a", vec![1]);
@@ -294,7 +294,7 @@ fn groups_are_apart_and_have_one_owner() {
 
 #[test]
 fn a_snapshot_is_one_commit_and_restores_elsewhere() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     (0..100_u8).for_each(|n| tables.insert(&[b'm', n], vec![n; 50]));
     tables.set_system("members", vec![9]);
@@ -308,7 +308,7 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
     assert_eq!((snapshot.applied(), rows.len()), (150, 101));
     assert!(rows.is_sorted());
 
-    let elsewhere = tempfile::tempdir().unwrap();
+    let elsewhere = millrace_tests::fast_temp_dir().unwrap();
     let (other_store, mut other) = open(elsewhere.path(), lazy());
     other.put(b"junk", vec![1]);
     other.retain(place(20), 1);
@@ -368,7 +368,7 @@ fn a_snapshot_is_one_commit_and_restores_elsewhere() {
 
 #[test]
 fn a_snapshot_that_is_not_in_order_is_refused_and_changes_nothing() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     tables.put(b"a", vec![1]);
     tables.commit(5);
@@ -401,7 +401,7 @@ fn a_snapshot_that_is_not_in_order_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_snapshot_cut_off_by_a_crash_is_forgotten() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     tables.put(b"a", vec![1]);
     tables.commit(5);
@@ -420,7 +420,7 @@ fn a_snapshot_cut_off_by_a_crash_is_forgotten() {
 
 #[test]
 fn drained_tables_give_their_room_back() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     let key = |n: u32| [b"m", &n.to_be_bytes()[..]].concat();
     (0..120_000).for_each(|n| tables.put(&key(n), vec![7; 40]));
@@ -467,7 +467,7 @@ fn threads() -> Vec<(String, i64)> {
 #[cfg(target_os = "linux")]
 fn what_writes_tables_runs_behind_others() {
     let own = rustix::process::nice(0).unwrap();
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let _open = open(dir.path(), lazy());
     for name in ["tables", "fjall:worker"] {
         // Those of other tests may just be starting.

@@ -36,7 +36,7 @@ fn fill(tables: &mut GroupTables, rows: u64, from: u64) {
 
 #[test]
 fn damaged_rows_are_a_fault_that_stays() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     fill(&mut tables, 5_000, 0);
     tables.flush().unwrap();
@@ -63,7 +63,7 @@ fn damaged_rows_are_a_fault_that_stays() {
 
 #[test]
 fn a_disk_that_refuses_writes_is_a_fault_for_the_owner() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = TableOptions {
         memtable_bytes: 64 << 10,
         ..lazy()
@@ -104,7 +104,7 @@ fn a_disk_that_refuses_writes_is_a_fault_for_the_owner() {
 /// Found by seed 2537 of the simulation: the flusher took a whole core, and never rested.
 #[test]
 fn the_flusher_rests_when_rows_of_a_failed_group_are_due() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     fill(&mut tables, 1, 0);
     let cell = Arc::clone(&store.inner.desk.lock().cells[0]);
@@ -136,7 +136,7 @@ fn copy(from: &Path, to: &Path) {
 /// later blocks behind them.
 #[test]
 fn a_journal_cut_anywhere_comes_back_at_a_commit() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let mut states = BTreeMap::from([(0, Vec::new())]);
     for round in 1..8_u64 {
@@ -165,7 +165,7 @@ fn a_journal_cut_anywhere_comes_back_at_a_commit() {
             (journal.len(), &[]),
             (journal.len(), &journal[after..end]),
         ] {
-            let damaged = tempfile::tempdir().unwrap();
+            let damaged = millrace_tests::fast_temp_dir().unwrap();
             copy(&dir.path().join("tables"), &damaged.path().join("tables"));
             let file = fs::File::create(damaged.path().join("tables/0.jnl")).unwrap();
             file.write_all_at(&journal[..cut], 0).unwrap();
@@ -183,7 +183,7 @@ fn a_journal_cut_anywhere_comes_back_at_a_commit() {
 
 #[test]
 fn damage_of_a_synced_journal_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     tables.put(b"m", vec![1; 9_000]);
     tables.commit(1);
@@ -206,7 +206,7 @@ struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     fn mount(size: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let mut mount = Command::new("mount");
         mount
             .args(["-t", "tmpfs", "-o", size, "tmpfs"])
@@ -306,7 +306,7 @@ fn the_reserve_fills_up_again_though_nothing_is_written() {
 #[test]
 fn a_reference_to_no_segment_or_below_zero_is_a_fault() {
     for (retained, released) in [(2_000_000, 0), (150, 2)] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let (_store, mut tables) = open(dir.path(), lazy());
         tables.retain(place(retained), 1);
         tables.release(place(150), released);
@@ -318,7 +318,7 @@ fn a_reference_to_no_segment_or_below_zero_is_a_fault() {
 
 #[test]
 fn references_within_one_batch_may_come_in_any_order() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.release(place(150), 1);
     tables.retain(place(150), 2);
@@ -329,7 +329,7 @@ fn references_within_one_batch_may_come_in_any_order() {
 
 #[test]
 fn tables_without_a_position_are_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, tables) = open(dir.path(), lazy());
     drop(tables);
     let keyspace = store
@@ -345,7 +345,7 @@ fn tables_without_a_position_are_refused() {
 #[test]
 fn tables_of_a_newer_format_are_refused() {
     use crate::tables::rows::{self, Part};
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, tables) = open(dir.path(), lazy());
     drop(tables);
     let keyspace = store.inner.keyspace(Part::Rows, GROUP, 0).unwrap();
@@ -361,7 +361,7 @@ fn tables_of_a_newer_format_are_refused() {
 
 #[test]
 fn removed_tables_are_new_and_stand_at_zero() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     fill(&mut tables, 10, 0);
     tables.flush().unwrap();

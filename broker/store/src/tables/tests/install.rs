@@ -75,7 +75,7 @@ fn assert_installed(dir: &Path, store: TableStore, tables: GroupTables, applied:
 /// them when it was dropped.
 #[test]
 fn none_begins_while_another_waits_for_the_flusher_to_be_installed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, other, mut tables) = open_two(dir.path());
     let handle = tables.handle();
     let (_, cell) = handle.upgrade().unwrap();
@@ -122,7 +122,7 @@ fn install(tables: &mut GroupTables, applied: u64) {
 /// Begins and drops snapshots without a pause while others are installed.
 #[test]
 fn those_that_begin_at_any_moment_of_an_installation_take_nothing_from_it() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let handle = tables.handle();
     std::thread::scope(|scope| {
@@ -139,7 +139,7 @@ fn those_that_begin_at_any_moment_of_an_installation_take_nothing_from_it() {
 /// Rows that wait for room on the disk would be replaced anyway.
 #[test]
 fn an_installation_does_not_wait_for_rows_that_the_disk_has_no_room_for() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, other, mut tables) = open_two(dir.path());
     let handle = tables.handle();
     let (_, cell) = handle.upgrade().unwrap();
@@ -157,7 +157,7 @@ fn an_installation_does_not_wait_for_rows_that_the_disk_has_no_room_for() {
 /// A snapshot that was given up and could not be deleted.
 #[test]
 fn rows_that_another_one_left_behind_are_never_mixed_in() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let handle = tables.handle();
     let left = store.inner.keyspace(Part::Rows, GROUP, 1).unwrap();

@@ -20,7 +20,7 @@ fn stored(tables: &GroupTables) -> (usize, usize) {
 
 #[test]
 fn a_page_goes_with_its_last_row() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     fill(&mut tables, 10..200);
     tables.commit(1);
@@ -41,7 +41,7 @@ fn a_page_goes_with_its_last_row() {
 #[test]
 #[should_panic(expected = "neither of a sequence nor of something else")]
 fn a_key_of_a_sequence_has_its_length() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = millrace_tests::fast_temp_dir().unwrap();
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.put(b"e", vec![1]);
 }

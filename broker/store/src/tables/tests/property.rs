@@ -81,7 +81,7 @@ fn restless() -> TableOptions {
 
 impl World {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = millrace_tests::fast_temp_dir().unwrap();
         let open = Some(open(dir.path(), restless()));
         let (now, commits) = (Model::default(), vec![Model::default()]);
         Self {

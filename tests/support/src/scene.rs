@@ -2,18 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Client, repository};
 use serde_json::{Value, json};
+
+use crate::{Answer, Client, repository};
 
 /// Creates a queue with the defaults.
 #[track_caller]
-pub(crate) fn queue(client: &Client, name: &str) {
+pub fn queue(client: &Client, name: &str) {
     queue_with(client, name, &json!({}));
 }
 
 /// Creates a queue.
 #[track_caller]
-pub(crate) fn queue_with(client: &Client, name: &str, config: &Value) {
+pub fn queue_with(client: &Client, name: &str, config: &Value) {
     client
         .put(&format!("/v1/queues/{name}"), config)
         .expect(201);
@@ -21,7 +22,7 @@ pub(crate) fn queue_with(client: &Client, name: &str, config: &Value) {
 
 /// Creates a topic with the defaults.
 #[track_caller]
-pub(crate) fn topic(client: &Client, name: &str) {
+pub fn topic(client: &Client, name: &str) {
     client
         .put(&format!("/v1/topics/{name}"), &json!({}))
         .expect(201);
@@ -29,34 +30,34 @@ pub(crate) fn topic(client: &Client, name: &str) {
 
 /// Creates a subscription.
 #[track_caller]
-pub(crate) fn subscribe(client: &Client, topic: &str, name: &str, config: &Value) {
+pub fn subscribe(client: &Client, topic: &str, name: &str, config: &Value) {
     let path = format!("/v1/topics/{topic}/subscriptions/{name}");
     client.put(&path, config).expect(201);
 }
 
 /// Publishes a plain JSON body; the broker makes an event of it.
 #[track_caller]
-pub(crate) fn publish(client: &Client, topic: &str, data: &Value) -> Value {
+pub fn publish(client: &Client, topic: &str, data: &Value) -> Value {
     let answer = client.post(&format!("/v1/topics/{topic}/messages"), data);
     answer.with(200).json()["messages"][0].clone()
 }
 
 /// Sends a plain JSON body straight to a queue.
 #[track_caller]
-pub(crate) fn send(client: &Client, queue: &str, data: &Value) -> Value {
+pub fn send(client: &Client, queue: &str, data: &Value) -> Value {
     let answer = client.post(&format!("/v1/queues/{queue}/messages"), data);
     answer.with(200).json()["messages"][0].clone()
 }
 
 /// Receives what is there, at once.
 #[track_caller]
-pub(crate) fn receive(client: &Client, queue: &str, max: u32) -> Vec<Value> {
+pub fn receive(client: &Client, queue: &str, max: u32) -> Vec<Value> {
     receive_with(client, queue, &json!({ "max": max }))
 }
 
 /// Receives.
 #[track_caller]
-pub(crate) fn receive_with(client: &Client, queue: &str, request: &Value) -> Vec<Value> {
+pub fn receive_with(client: &Client, queue: &str, request: &Value) -> Vec<Value> {
     let answer = client.post(&format!("/v1/queues/{queue}/receive"), request);
     let answer = answer.with(200).json();
     answer["messages"].as_array().expect("a list").clone()
@@ -64,7 +65,7 @@ pub(crate) fn receive_with(client: &Client, queue: &str, request: &Value) -> Vec
 
 /// Receives everything that is there and acks it; gives the data of the events.
 #[track_caller]
-pub(crate) fn drain(client: &Client, queue: &str) -> Vec<Value> {
+pub fn drain(client: &Client, queue: &str) -> Vec<Value> {
     let messages = receive(client, queue, 1000);
     if !messages.is_empty() {
         let answer = settle(client, queue, "ack", &messages, json!({}))
@@ -80,7 +81,7 @@ pub(crate) fn drain(client: &Client, queue: &str) -> Vec<Value> {
 
 /// ack, nack or extend of received messages, with more fields.
 #[track_caller]
-pub(crate) fn settle(
+pub fn settle(
     client: &Client,
     queue: &str,
     verb: &str,
@@ -94,7 +95,7 @@ pub(crate) fn settle(
 
 /// A counter of a queue.
 #[track_caller]
-pub(crate) fn counter(client: &Client, queue: &str, name: &str) -> u64 {
+pub fn counter(client: &Client, queue: &str, name: &str) -> u64 {
     let shown = client.get(&format!("/v1/queues/{queue}")).with(200).json();
     let value = shown["counters"].get(name).or_else(|| shown.get(name));
     value
@@ -104,7 +105,7 @@ pub(crate) fn counter(client: &Client, queue: &str, name: &str) -> u64 {
 
 /// Runs `steps` with a number of seconds for a lease or a delay, and returns their result if they
 /// ended within that time. After a stall of the machine they run again with a longer one.
-pub(crate) fn outrun<T>(mut steps: impl FnMut(u64) -> T) -> T {
+pub fn outrun<T>(mut steps: impl FnMut(u64) -> T) -> T {
     for seconds in [1, 4, 16] {
         let began = Instant::now();
         let result = steps(seconds);
@@ -118,7 +119,7 @@ pub(crate) fn outrun<T>(mut steps: impl FnMut(u64) -> T) -> T {
 
 /// Waits until something holds.
 #[track_caller]
-pub(crate) fn eventually(what: &str, most: Duration, mut holds: impl FnMut() -> bool) {
+pub fn eventually(what: &str, most: Duration, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
         assert!(began.elapsed() < most, "not within {most:?}: {what}");
@@ -127,25 +128,20 @@ pub(crate) fn eventually(what: &str, most: Duration, mut holds: impl FnMut() -> 
 }
 
 /// A plugin that ships with the broker, as `plugins/build` made it.
-pub(crate) fn shipped(name: &str) -> Vec<u8> {
+pub fn shipped(name: &str) -> Vec<u8> {
     let path = repository().join(format!("plugins/guests/dist/{name}.wasm"));
     std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Uploads a component as NAME 1.0.0.
 #[track_caller]
-pub(crate) fn upload(client: &Client, name: &str, component: &[u8]) -> Answer {
+pub fn upload(client: &Client, name: &str, component: &[u8]) -> Answer {
     upload_version(client, name, "1.0.0", component)
 }
 
 /// Uploads a component.
 #[track_caller]
-pub(crate) fn upload_version(
-    client: &Client,
-    name: &str,
-    version: &str,
-    component: &[u8],
-) -> Answer {
+pub fn upload_version(client: &Client, name: &str, version: &str, component: &[u8]) -> Answer {
     let path = format!("/v1/plugins/{name}/versions/{version}");
     client.send(
         "PUT",
@@ -153,4 +149,36 @@ pub(crate) fn upload_version(
         &[("content-type", "application/wasm")],
         component,
     )
+}
+
+/// The text of a file in `plugins/host/tests/host/fixtures`.
+fn fixture(name: &str) -> String {
+    let folder = repository().join("plugins/host/tests/host/fixtures");
+    std::fs::read_to_string(folder.join(name)).expect("a fixture")
+}
+
+/// The source of a router plugin that does what the first letter of an event's type says.
+pub fn moody_text() -> String {
+    fixture("shell.wat").replace("{{core module}}", &fixture("moody.wat"))
+}
+
+/// The source of an admission plugin that refuses the events whose type starts with `letter`. It
+/// traps on `t`, and replaces the data for `c`.
+pub fn gate_text(letter: char) -> String {
+    let letter = format!("(i32.const {})", u32::from(letter));
+    fixture("gate.wat").replace("(i32.const 114)", &letter)
+}
+
+/// The router, made so large by a section that nobody reads.
+pub fn padded(bytes: usize) -> Vec<u8> {
+    let mut component = shipped("content-router");
+    // The section has a number, its length in four groups of seven bits, and zeros.
+    let length = bytes - component.len() - 5;
+    component.push(0);
+    component.extend((0..4).map(|group| {
+        let bits = (length >> (7 * group) & 0x7f) as u8;
+        if group < 3 { bits | 0x80 } else { bits }
+    }));
+    component.resize(bytes, 0);
+    component
 }
