@@ -1,4 +1,4 @@
-# The checks that need neither root nor other toolchains. `.ci/run` has the complete set.
+# The checks that need neither root nor other toolchains. nightly.yml runs all tests.
 name: CI
 
 on:
@@ -14,8 +14,6 @@ concurrency:
   cancel-in-progress: true
 
 env:
-  CARGO_INCREMENTAL: "0"
-  CARGO_PROFILE_DEV_DEBUG: "false"
   # The `rust-version` of Cargo.toml. A newer clippy has more lints.
   RUSTUP_TOOLCHAIN: "1.95"
 
@@ -55,5 +53,5 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
-      - run: cargo install cargo-deny --version 0.20.2 --locked --debug
+      - run: cargo install cargo-deny --version 0.19.0 --locked --debug
       - run: cargo deny check bans licenses sources

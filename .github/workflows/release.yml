@@ -1,4 +1,4 @@
-# Attaches the tarball and the Debian package to the release of a tag such as v0.1.0.
+# Attaches the tarball and the Debian package to the release of a tag such as v0.2.0.
 name: Release
 
 on:
@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: cargo build --locked --profile dist
+      - run: cargo build --locked --profile dist -p millrace
       - name: Compare the tag with the version
         run: test "$(target/dist/millrace --version)" = "millrace ${GITHUB_REF_NAME#v}"
       - run: examples/deploy/package target/dist/millrace packages

@@ -1,0 +1,53 @@
+# Every step of tests/steps, in its default and its long form, as parallel jobs.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  shares:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      all: ${{ steps.list.outputs.all }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "all=$(tests/rotation | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  test:
+    needs: shares
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        share: ${{ fromJSON(needs.shares.outputs.all) }}
+    container:
+      image: rust:1.95-bookworm
+      # The crash tests mount disks and create network namespaces.
+      options: --privileged --init --shm-size 6g
+    env:
+      TESTS_STRICT: "1"
+      SHARE: ${{ matrix.share }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        if: contains(matrix.share, 'terraform')
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: nightly
+      - run: xargs tests/run <<<"$SHARE"
+        shell: bash
