@@ -27,7 +27,7 @@ fn the_guard_sums_the_scores_of_all_nodes() {
     cluster.wait_until_placed(1);
     let plugin = json!({"name": "gate", "version": "2", "config": {}});
     let shadow = json!({"plugin": plugin, "mode": "shadow", "guard": {"min_events": 6}});
-    client.post(DEPLOYMENTS, &shadow).expect(201);
+    let id = client.post(DEPLOYMENTS, &shadow).with(201).json()["id"].take();
     let event = json!({"specversion": "1.0", "id": "1", "source": "/s", "type": "order"});
     let headers = [("content-type", "application/cloudevents+json")];
     for node in [1, 2, 3, 1, 2, 3] {
@@ -38,7 +38,7 @@ fn the_guard_sums_the_scores_of_all_nodes() {
         response.expect(200);
     }
     let ended = cluster.wait("the guard to decide", |cluster| {
-        let path = format!("{DEPLOYMENTS}/latest");
+        let path = format!("{DEPLOYMENTS}/{id}");
         let deployment = cluster.client(2).get(&path).with(200).json();
         (deployment["state"] != "running").then_some(deployment)
     });
