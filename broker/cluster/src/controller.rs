@@ -182,6 +182,9 @@ impl Controller {
 
     /// Takes steps whenever this node leads group 0. Never ends.
     pub(crate) async fn run(self: Arc<Self>, is_new: bool) {
+        if self.node.options().balance {
+            self.request_balancing().await;
+        }
         self.await_balancing(is_new).await;
         loop {
             let mut is_busy = false;

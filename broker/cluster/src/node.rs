@@ -6,6 +6,7 @@ mod storage;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -59,6 +60,8 @@ pub(crate) struct Node {
     started_at: Timestamp,
     /// Whether the node started without a cluster.
     is_new: bool,
+    /// Whether the setting `balance` has not taken effect yet.
+    pub(crate) awaits_balancing: AtomicBool,
 }
 
 /// The payloads that the rows of all groups refer to.
@@ -112,6 +115,7 @@ impl Node {
         let meta = Arc::new(meta.await?);
         routes[0].set_replica(Some(Arc::clone(&meta)));
         let node = Self {
+            awaits_balancing: AtomicBool::new(options.balance),
             is_new: peers.membership.own.cluster_now().is_none(),
             options,
             log,
@@ -196,7 +200,7 @@ impl Node {
             return vec![reason];
         }
         let objections = groups.iter().filter_map(|it| self.objection(it));
-        objections.chain(self.awaits_balancing()).collect()
+        objections.chain(self.balancing_objection()).collect()
     }
 
     /// Why nothing of `group` can be served through this node.

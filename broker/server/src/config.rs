@@ -92,7 +92,7 @@ pub(crate) struct Config {
     /// How many data groups the cluster is created with; 1 when none is given. It counts at the
     /// first start.
     pub(crate) groups: Option<u32>,
-    /// Whether a new cluster balances from its start. It counts at the first start.
+    /// Whether this node turns balancing on.
     pub(crate) balance: bool,
     /// Threads that serve requests; when none is given, one for each core but one.
     pub(crate) threads: Option<usize>,

@@ -45,6 +45,44 @@ fn a_new_cluster_gets_groups_as_nodes_join() {
 }
 
 #[test]
+fn every_node_with_balance_is_balanced_when_it_is_ready() {
+    let mut cluster = Cluster::start_with(0, Groups::Balanced);
+    // The last node to start founds the cluster.
+    for node in [1, 2] {
+        cluster.spawn_new(node, &[1, 2, 3]);
+        cluster.node(node).try_listen().unwrap();
+    }
+    cluster.use_groups(Groups::Fixed(2));
+    cluster.spawn_new(3, &[1, 2, 3]);
+    for node in [1, 2] {
+        cluster.node(node).get_ready();
+        let plan = get(&cluster.client(node), "cluster/plan");
+        assert_eq!(plan["balancing"]["groups"], 2, "{plan}");
+    }
+}
+
+#[test]
+fn balance_applies_to_existing_data_once_and_needs_format_2() {
+    let mut broker = Broker::start_with(|it| it.use_groups(Groups::Fixed(2)));
+    let groups = |it: &Broker| get(&it.client(), "cluster/plan")["balancing"]["groups"].take();
+    assert!(groups(&broker).is_null());
+    broker.kill();
+    broker.set("MILLRACE_GROUPS", "2");
+    broker.set("MILLRACE_BALANCE", "true");
+    broker.restart();
+    assert_eq!(groups(&broker), 2);
+    let more = json!({"groups": 3});
+    broker.client().post(BALANCING, &more).expect(200);
+    broker.kill();
+    broker.restart();
+    assert_eq!(groups(&broker), 3, "the operator's later choice stays");
+    broker.kill();
+    broker.set("MILLRACE_FORMAT_VERSION_MAX", "1");
+    assert!(broker.try_restart().is_err());
+    assert!(broker.log().contains("balancing needs format 2"));
+}
+
+#[test]
 fn separated_resources_come_together_when_a_feature_needs_it() {
     let broker = balanced();
     let client = broker.client();

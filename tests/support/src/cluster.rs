@@ -139,6 +139,11 @@ impl Cluster {
         cluster
     }
 
+    /// Chooses the groups of the nodes that start from now on.
+    pub fn use_groups(&mut self, groups: Groups) {
+        self.setting.groups = groups;
+    }
+
     /// Starts a node on an empty directory, with a list of these first members. Waits for nothing.
     pub fn spawn_new(&mut self, node: u64, list: &[u64]) {
         let list: Vec<String> = list.iter().map(|node| self.member(*node)).collect();
@@ -156,6 +161,7 @@ impl Cluster {
         let address = format!("{}:{}", self.host(member), PEER_PORTS + member);
         let mut broker = self.prepare(node, &["--join", &address]);
         broker.use_binary(millrace());
+        broker.use_groups(Groups::Automatic);
         broker
     }
 

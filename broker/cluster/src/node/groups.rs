@@ -1,9 +1,10 @@
 //! Finds the groups of the cluster, and their replicas on this node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use millrace_model::ports::GroupStatus;
-use millrace_model::{GroupId, Unavailable};
+use millrace_model::{Feature, GroupId, Unavailable};
 
 use super::Node;
 use crate::group::Group;
@@ -70,16 +71,17 @@ impl Node {
         self.is_new
     }
 
-    /// Why a node that founds a cluster with `balance` is not ready yet.
-    pub(super) fn awaits_balancing(&self) -> Option<String> {
-        let waits = self.options.balance
-            && self.is_new
-            && !self.is_balanced()
-            && !self.membership().own.founders().is_empty();
-        waits.then(|| {
-            "balancing is not on yet: all initial members need --balance, and format 2 or newer"
-                .to_owned()
-        })
+    /// Why a node with the setting `balance` is not ready yet. During an upgrade from format 1 it
+    /// is ready, or the next node would never be upgraded.
+    pub(super) fn balancing_objection(&self) -> Option<String> {
+        if !self.awaits_balancing.load(Ordering::Relaxed) {
+            return None;
+        }
+        if self.catalog().has(Feature::Layout) {
+            return Some("--balance: balancing is not on yet".to_owned());
+        }
+        let reason = "--balance: balancing needs format 2, which not all nodes support yet";
+        self.is_new.then(|| reason.to_owned())
     }
 
     /// Waits until balancing is on.

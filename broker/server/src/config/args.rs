@@ -300,10 +300,10 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) groups: Option<u32>,
 
-    /// Start a new cluster with balancing on, even with --groups or a single node
+    /// Turn balancing on if it is off, as `millrace cluster balance` does
     ///
-    /// The node is ready once balancing is on. It is used only at the first start; set it on all
-    /// initial members. For an existing cluster, use `millrace cluster balance`.
+    /// It applies to the whole cluster, keeps the number of --groups, and cannot be undone. The
+    /// node is ready once balancing is on; an upgraded cluster first waits for format 2.
     #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) balance: Option<bool>,
 
