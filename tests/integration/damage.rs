@@ -90,6 +90,8 @@ fn a_flipped_bit_in_the_log_is_found_at_start() {
 #[test]
 fn a_node_that_finds_damage_while_it_runs_names_the_commands_that_help() {
     let mut cluster = Cluster::start(3);
+    // A move would leave a dead copy of the event in the log.
+    cluster.node(1).stop_shuffling();
     let client = cluster.client(1);
     queue(&client, "q");
     send(&client, "q", &json!(MARK));

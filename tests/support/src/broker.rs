@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::binary::millrace;
 use crate::client::Client;
-use crate::plugin_cache;
-use crate::shuffle::Shuffle;
+use crate::intercept::Installed;
+use crate::{plugin_cache, shuffle};
 
 /// The data groups of a new broker. A test can also pass `--groups` or set `MILLRACE_GROUPS`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct Broker {
     shares_plugins: bool,
     /// Whether `SHUFFLE_SEED` applies to this broker.
     may_shuffle: bool,
-    shuffle: Option<Shuffle>,
+    shuffle: Option<Installed>,
     /// What all processes printed.
     log: PathBuf,
     /// Where in it the present process began.
@@ -278,7 +278,7 @@ impl Broker {
         }
         // A test that chooses its groups also chooses where its resources are.
         if self.may_shuffle && self.groups == Groups::Balanced && self.setting("groups").is_none() {
-            self.shuffle = Shuffle::start(&self.url, self.setting("operator-tokens"));
+            self.shuffle = shuffle::start(&self.url, self.setting("operator-tokens"));
         }
         Ok(())
     }

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use ureq::http::{HeaderMap, Request};
 
+use crate::intercept;
+
 /// Longest answer, a long poll included.
 const ANSWER_SECONDS_MAX: u64 = 60;
 
@@ -63,13 +65,31 @@ impl Client {
     ) -> Result<Answer, ureq::Error> {
         let began = Instant::now();
         loop {
-            let answer = self.call_once(method, path, headers, body)?;
+            let send = || self.call_once(method, path, headers, body);
+            let answer = self.intercepted(method, path, send)?;
             let has_no_leader = answer.status == 503 && answer.text().contains("\"no_quorum\"");
             if !has_no_leader || began.elapsed() >= self.retries_for {
                 return Ok(answer);
             }
             std::thread::sleep(Duration::from_millis(50));
         }
+    }
+
+    fn intercepted(
+        &self,
+        method: &str,
+        path: &str,
+        send: impl Fn() -> Result<Answer, ureq::Error>,
+    ) -> Result<Answer, ureq::Error> {
+        let interceptor = intercept::find(&self.url);
+        let locked = interceptor.as_ref().and_then(|it| it.try_lock().ok());
+        let acting = locked.and_then(|mut it| it.before(method, path).then_some(it));
+        let response = send();
+        let refusal = response.as_ref().ok().filter(|it| it.status >= 400);
+        if acting.is_some_and(|mut it| it.after(path, refusal.map(Answer::text).as_deref())) {
+            return send();
+        }
+        response
     }
 
     fn call_once(

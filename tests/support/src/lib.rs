@@ -19,6 +19,7 @@ mod endpoint;
 pub mod faketime;
 mod history;
 mod hosts;
+mod intercept;
 mod line;
 mod load;
 mod machine;

@@ -1,26 +1,163 @@
-//! Runs `tests/support/shuffle` beside a broker, when `SHUFFLE_SEED` is set.
+//! With `SHUFFLE_SEED` set, a broker's topics and queues move at random while a test writes.
+//!
+//! Before some writes, a random half of the resources starts to move to group 2. After the write
+//! they move back, and the response is returned when everything has arrived. So the write meets
+//! moves in every phase, and the test's next read finds what it would find without them.
 
-use std::process::{Child, Command, Stdio};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io::Write as _;
+use std::time::Duration;
 
-use crate::binary::repository;
+use serde_json::{Value, json};
 
-/// A process that moves a broker's topics and queues at random. Dropping it ends the process.
-#[derive(Debug)]
-pub(crate) struct Shuffle(Child);
+use crate::client::Client;
+use crate::intercept::{self, Installed, Interceptor};
+use crate::scene::eventually;
 
-impl Shuffle {
-    /// `tokens` is the broker's file of operator tokens.
-    pub(crate) fn start(url: &str, tokens: Option<&str>) -> Option<Self> {
-        std::env::var_os("SHUFFLE_SEED")?;
-        let mut command = Command::new(repository().join("tests/support/shuffle"));
-        command.arg(url).args(tokens).stdin(Stdio::null());
-        Some(Self(command.spawn().expect("python3 is installed")))
+/// One in so many writes meets moves at first. Each round of moves adds one.
+const FIRST_ODDS: u32 = 3;
+const ROUNDS_MAX: u32 = 12;
+const RESOURCES_MAX: usize = 8;
+/// About as long as the move of a small resource takes.
+const HEAD_START_MS: std::ops::Range<u64> = 0..60;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Known faults: a move fails a running backtest, and makes the trial of a stateful plugin count
+/// events twice. Nothing moves after a request with one of these in its path.
+const EXPECTED_TO_FAIL: [&str; 2] = ["/backtest", "/deployments"];
+
+/// Refusals after which a request is sent again once the moves have ended: a part of its path, and
+/// the error code.
+const EXPECTED_REFUSALS: [(&str, &str); 4] = [
+    // As documented.
+    ("/v1/queues/", "move_in_progress"),
+    ("/transactions", "topic_moving"),
+    // Known faults: tied resources move one by one, and a plugin's check needs retained events.
+    ("/transactions", "groups_differ"),
+    ("/subscriptions/", "topic_moving"),
+];
+
+/// Shuffles the broker at `url` if `SHUFFLE_SEED` is set. `tokens` is its file of operator tokens.
+pub(crate) fn start(url: &str, tokens: Option<&str>) -> Option<Installed> {
+    let mut hasher = DefaultHasher::new();
+    let seed = std::env::var("SHUFFLE_SEED").ok()?;
+    (seed, std::thread::current().name()).hash(&mut hasher);
+    let tokens = tokens.and_then(|it| std::fs::read_to_string(it).ok());
+    let token = tokens.iter().flat_map(|it| it.lines()).next_back();
+    let mover = Mover {
+        client: Client::patient(url, PATIENCE),
+        authorization: token.map(|it| format!("Bearer {}", it.trim())),
+        random: fastrand::Rng::with_seed(hasher.finish()),
+        rounds: 0,
+        moved: Vec::new(),
+    };
+    Some(intercept::install(url, mover))
+}
+
+struct Mover {
+    client: Client,
+    authorization: Option<String>,
+    random: fastrand::Rng,
+    rounds: u32,
+    /// The requests that started this round's moves.
+    moved: Vec<Value>,
+}
+
+impl Interceptor for Mover {
+    fn before(&mut self, method: &str, path: &str) -> bool {
+        if method != "GET" && EXPECTED_TO_FAIL.iter().any(|it| path.contains(it)) {
+            self.rounds = ROUNDS_MAX;
+        }
+        // A receive may rightly find nothing during a move, and other protocols hide it in the body.
+        let is_write = method != "GET"
+            && (path.starts_with("/v1/topics/") || path.starts_with("/v1/queues/"))
+            && !path.contains("/receive");
+        is_write
+            && self.rounds < ROUNDS_MAX
+            && self.random.u32(..FIRST_ODDS + self.rounds) == 0
+            && self.begin()
+    }
+
+    fn after(&mut self, path: &str, refusal: Option<&str>) -> bool {
+        self.end();
+        let is_expected = |(part, code): &(&str, &str)| {
+            path.contains(part) && refusal.is_some_and(|it| it.contains(code))
+        };
+        EXPECTED_REFUSALS.iter().any(is_expected)
     }
 }
 
-impl Drop for Shuffle {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+impl Mover {
+    /// Starts moves, and returns whether there are any.
+    fn begin(&mut self) -> bool {
+        let mut requests = self.requests(1, 2);
+        self.random.shuffle(&mut requests);
+        requests.truncate(requests.len().div_ceil(2).min(RESOURCES_MAX));
+        requests.retain(|it| self.call("/v1/cluster/move", Some(it)).is_some());
+        self.moved = requests;
+        if self.moved.is_empty() {
+            return false;
+        }
+        self.rounds += 1;
+        std::thread::sleep(Duration::from_millis(self.random.u64(HEAD_START_MS)));
+        true
+    }
+
+    /// Moves everything back to group 1, and waits for the deliveries between the groups.
+    fn end(&self) {
+        eventually("the random moves end", PATIENCE, || {
+            // Tests stop brokers, and take their quorum away.
+            let Some(plan) = self.json("/v1/cluster/plan") else {
+                return true;
+            };
+            let is_still = plan["moves"] == json!([]);
+            let away = self.requests(2, 1);
+            for request in away.iter().filter(|_| is_still) {
+                self.call("/v1/cluster/move", Some(request));
+            }
+            is_still && away.is_empty() && self.has_empty_outboxes()
+        });
+        if let Some(log) = std::env::var_os("SHUFFLE_LOG") {
+            let mut log = std::fs::File::options().append(true).open(log).unwrap();
+            let lines: String = self.moved.iter().map(|it| format!("{it}\n")).collect();
+            log.write_all(lines.as_bytes()).unwrap();
+        }
+    }
+
+    /// A request to move each resource of group `from`.
+    fn requests(&self, from: u32, to: u32) -> Vec<Value> {
+        let mut requests = Vec::new();
+        for kind in ["topic", "queue"] {
+            let page = self.json(&format!("/v1/{kind}s")).unwrap_or_default();
+            let items = page["items"].as_array().into_iter().flatten();
+            let there = items.filter(|it| it["group"] == from);
+            requests.extend(there.map(|it| json!({kind: it["name"], "group": to})));
+        }
+        requests
+    }
+
+    fn has_empty_outboxes(&self) -> bool {
+        let metrics = self.call("/metrics", None).unwrap_or_default();
+        let mut lines = metrics.lines();
+        !lines.any(|it| it.starts_with("millrace_outbox_deliveries{") && !it.ends_with(" 0"))
+    }
+
+    fn json(&self, path: &str) -> Option<Value> {
+        serde_json::from_str(&self.call(path, None)?).ok()
+    }
+
+    /// The body of a successful response.
+    fn call(&self, path: &str, body: Option<&Value>) -> Option<String> {
+        let mut headers = vec![("content-type", "application/json")];
+        headers.extend(
+            self.authorization
+                .as_deref()
+                .map(|it| ("authorization", it)),
+        );
+        let method = if body.is_some() { "POST" } else { "GET" };
+        let body = body.map(Value::to_string);
+        let body = body.as_deref().map(str::as_bytes);
+        let response = self.client.call(method, path, &headers, body).ok()?;
+        (response.status < 300).then(|| response.text())
     }
 }

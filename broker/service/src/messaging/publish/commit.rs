@@ -102,7 +102,10 @@ impl Publishing<'_> {
             let group = route.topic.group;
             let context = self.messaging.context;
             let answered = match route.topic.arriving_from() {
-                Some(from) => Box::pin(self.commit_arriving((from, group), proposal)).await?,
+                Some(from) => {
+                    let commit = self.commit_arriving((from, group), proposal);
+                    Box::pin(commit.instrument(spans::commit(group))).await?
+                }
                 None if self.origin.is_some() => Box::pin(self.propose(group, proposal)).await?,
                 None => {
                     context
