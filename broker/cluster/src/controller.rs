@@ -117,7 +117,8 @@ impl Controller {
             Control::Plan(None) => {
                 return Ok(PlacementReply::Plan(Ok(self.report(&layout, state).await)));
             }
-            Control::Plan(Some(change)) => {
+            Control::Plan(Some(mut change)) => {
+                self.fix_groups(&mut change, &layout);
                 edit::change(&mut layout, &state, change, self.node.meta().now())
             }
             Control::Evict(node) => edit::evict(&mut layout, &state, node),

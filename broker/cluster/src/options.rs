@@ -40,7 +40,7 @@ pub struct ClusterOptions {
     /// How many data groups the cluster is created with; 1 when none is given, and at most
     /// [`millrace_model::limit::DATA_GROUPS_MAX`]. The layout can add more.
     pub data_groups: Option<u32>,
-    /// Whether this node turns balancing on, with `data_groups` groups if that is set.
+    /// Whether this node turns balancing on. With `data_groups`, the number stays fixed.
     pub balance: bool,
     /// How many groups this node has the cores to lead. Unless this is 0 or `data_groups` is set, a
     /// new cluster balances itself, and has as many groups as its nodes can lead.

@@ -57,7 +57,7 @@ fn every_node_with_balance_is_balanced_when_it_is_ready() {
     for node in [1, 2] {
         cluster.node(node).get_ready();
         let plan = get(&cluster.client(node), "cluster/plan");
-        assert_eq!(plan["balancing"]["groups"], 2, "{plan}");
+        assert!(plan["balancing"].is_object(), "{plan}");
     }
 }
 
@@ -67,7 +67,8 @@ fn balance_applies_to_existing_data_once_and_needs_format_2() {
     let groups = |it: &Broker| get(&it.client(), "cluster/plan")["balancing"]["groups"].take();
     assert!(groups(&broker).is_null());
     broker.kill();
-    broker.set("MILLRACE_GROUPS", "2");
+    // The stored number counts.
+    broker.set("MILLRACE_GROUPS", "1");
     broker.set("MILLRACE_BALANCE", "true");
     broker.restart();
     assert_eq!(groups(&broker), 2);
@@ -80,6 +81,25 @@ fn balance_applies_to_existing_data_once_and_needs_format_2() {
     broker.set("MILLRACE_FORMAT_VERSION_MAX", "1");
     assert!(broker.try_restart().is_err());
     assert!(broker.log().contains("balancing needs format 2"));
+}
+
+#[test]
+fn a_removed_node_cannot_turn_balancing_on() {
+    let mut cluster = Cluster::start_with(3, Groups::Fixed(1));
+    assert!(cluster.node(3).stop().success());
+    cluster.wait("the removal", |it| {
+        let removal = it.command(1, &["remove", "3"]);
+        removal.status.success().then_some(())
+    });
+    cluster.node(3).set("MILLRACE_BALANCE", "true");
+    cluster.node(3).spawn();
+    cluster.node(3).try_listen().unwrap();
+    eventually("the node to learn of it", PATIENCE, || {
+        let response = cluster.client(3).get("/readyz");
+        response.text().contains("was removed")
+    });
+    thread::sleep(std::time::Duration::from_secs(1));
+    assert!(get(&cluster.client(1), "cluster/plan")["balancing"].is_null());
 }
 
 #[test]

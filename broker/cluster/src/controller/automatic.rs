@@ -17,18 +17,16 @@ const STARTING_INTERVAL: Duration = Duration::from_millis(20);
 impl Controller {
     /// Asks the leader to turn balancing on unless it is on, and returns when it is.
     pub(super) async fn request_balancing(&self) {
-        let (node, options) = (&self.node, self.node.options());
-        // A joining node has its number of groups from the cluster, not from its operator.
-        let change = LayoutChange::Balance(BalancingUpdate {
-            groups: options.data_groups.filter(|_| options.join.is_none()),
-            ..BalancingUpdate::default()
-        });
+        let node = &self.node;
+        let own = node.options().node;
+        // This update changes nothing where balancing is on, so it cannot undo an operator's.
+        let change = LayoutChange::Balance(BalancingUpdate::default());
         while !node.is_balanced() {
-            // A stale catalog must not make this node overwrite an operator's later settings.
-            let is_off = node.catalog().has(Feature::Layout)
-                && self.plan(None).await.is_ok_and(|it| it.balancing.is_none());
-            let failed = is_off && self.plan(Some(change)).await.is_err();
-            let pause = if failed || !node.is_new() {
+            let is_member = node.catalog().has(Feature::Layout)
+                && (self.plan(None).await)
+                    .is_ok_and(|plan| plan.nodes.iter().any(|it| it.node == own));
+            let failed = !is_member || self.plan(Some(change)).await.is_err();
+            let pause = if failed && node.catalog().has(Feature::Layout) || !node.is_new() {
                 BUSY_INTERVAL
             } else {
                 STARTING_INTERVAL
@@ -36,6 +34,21 @@ impl Controller {
             let _ = timeout(pause, node.balanced()).await;
         }
         node.awaits_balancing.store(false, Ordering::Relaxed);
+    }
+
+    /// A leader with `balance` and `data_groups` fixes the present number of groups when it turns
+    /// balancing on. A joining node has `data_groups` from the cluster, not from its operator.
+    pub(super) fn fix_groups(&self, change: &mut LayoutChange, layout: &Layout) {
+        let options = self.node.options();
+        if let LayoutChange::Balance(update) = change
+            && layout.balancing.is_none()
+            && options.balance
+            && options.data_groups.is_some()
+            && options.join.is_none()
+        {
+            let present = self.node.data_routes().len() as u32;
+            update.groups.get_or_insert(present);
+        }
     }
 
     /// Returns when balancing is on. `is_new` says that this node started without a cluster.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use millrace_model::ports::GroupStatus;
-use millrace_model::{Feature, GroupId, Unavailable};
+use millrace_model::{Feature, GroupId, Revision, Unavailable};
 
 use super::Node;
 use crate::group::Group;
@@ -81,7 +81,8 @@ impl Node {
             return Some("--balance: balancing is not on yet".to_owned());
         }
         let reason = "--balance: balancing needs format 2, which not all nodes support yet";
-        self.is_new.then(|| reason.to_owned())
+        let is_forming = self.is_new && self.catalog().revision == Revision(0);
+        is_forming.then(|| reason.to_owned())
     }
 
     /// Waits until balancing is on.

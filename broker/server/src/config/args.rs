@@ -302,8 +302,9 @@ pub(crate) struct ServeArgs {
 
     /// Turn balancing on if it is off, as `millrace cluster balance` does
     ///
-    /// It applies to the whole cluster, keeps the number of --groups, and cannot be undone. The
-    /// node is ready once balancing is on; an upgraded cluster first waits for format 2.
+    /// It applies to the whole cluster, and cannot be undone. If all nodes have it and --groups,
+    /// the number of groups stays fixed. The node is ready once balancing is on, except during an
+    /// upgrade from format 1.
     #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) balance: Option<bool>,
 
