@@ -6,7 +6,8 @@ use millrace_model::command::{CatalogCommand, Change, Expect};
 use millrace_model::deployment::Cause;
 use millrace_model::queue::DeadLetter;
 use millrace_model::{
-    Command, Fault, GroupId, Name, Outcome, QueueConfig, QueueId, TopicConfig, TopicId, limit,
+    Command, Fault, GroupId, Name, Outcome, QueueConfig, QueueId, Revision, TopicConfig, TopicId,
+    limit,
 };
 
 use super::{Salvage, unexpected};
@@ -16,20 +17,54 @@ use crate::scan::each_tagged;
 
 const META: GroupId = GroupId::CATALOG;
 
+/// Finds a resource that left a group and came back. The group's old copy then looks current.
+#[derive(Default)]
+struct MissedMoves {
+    queues_left: BTreeSet<QueueId>,
+    topics_left: BTreeSet<TopicId>,
+    has_return: bool,
+}
+
+impl MissedMoves {
+    fn note(&mut self, group: GroupId, change: &Change) {
+        match change {
+            Change::QueueLeaves { id, .. } => _ = self.queues_left.insert(*id),
+            Change::QueueAwaited { id, .. } => self.has_return |= self.queues_left.contains(id),
+            Change::TopicLeaves { id, to, .. } if *to != group => _ = self.topics_left.insert(*id),
+            Change::TopicLeaves { id, .. } => self.has_return |= self.topics_left.contains(id),
+            _ => {}
+        }
+    }
+}
+
 impl Salvage<'_> {
     /// Applies the missed changes that cannot be derived from the final catalog. The others are
     /// skipped, since the end of a move may delete the only surviving copy.
     pub(super) fn adopt_state_changes(&mut self) -> Result<(), Fault> {
+        let newest = self.groups.values().copied().max().unwrap_or_default();
         for (group, mut revision) in self.groups.clone() {
+            let mut moves = MissedMoves::default();
             while revision < self.machine(META).revision() {
                 let mut news = self.machine(META).news(revision, group)?;
                 revision = news.revision;
+                news.changes.iter().for_each(|it| moves.note(group, it));
                 news.changes.retain(changes_plugin_state);
                 self.step(group, |it| {
                     news.changes
                         .into_iter()
                         .try_for_each(|change| it.change(change))
                 })?;
+            }
+            // A lost group is reported as a whole.
+            if self.groups[&group] > Revision(0) && (moves.has_return || revision < newest) {
+                self.report(
+                    "moves_missed",
+                    1,
+                    format!(
+                        "Group {group} has missed changes that may have moved its queues and \
+                         topics. They then lack what they received in other groups."
+                    ),
+                );
             }
         }
         Ok(())

@@ -59,9 +59,9 @@ impl Cut {
         Self(all.groups.values().chain([&all.meta]).map(replay).collect())
     }
 
-    /// The events that any row refers to, once dead rows are swept.
-    fn events(&mut self, at: Timestamp, ignored: &[u8]) -> BTreeSet<String> {
-        let mut found = BTreeSet::new();
+    /// The events that any row refers to, once dead rows are swept, with the ids of their holders.
+    fn events(&mut self, at: Timestamp, ignored: &[u8]) -> BTreeMap<String, BTreeSet<Vec<u8>>> {
+        let mut found = BTreeMap::<_, BTreeSet<_>>::new();
         for group in self.0.values_mut() {
             while group.machine.next_due().is_some_and(|due| due <= at) {
                 group.run(at, Command::Tick);
@@ -70,7 +70,11 @@ impl Cut {
                 if ignored.contains(&key[0]) {
                     continue;
                 }
-                references(key, value, &mut |it| _ = found.insert(group.text(it))).unwrap();
+                references(key, value, &mut |it| {
+                    let holders = found.entry(group.text(it)).or_default();
+                    holders.insert(key[1..5].to_vec());
+                })
+                .unwrap();
             }
         }
         found
@@ -157,14 +161,23 @@ pub(crate) fn check_cuts(all: &Groups) {
                 || found.iter().all(|it| ![
                     "move_incomplete",
                     "deliveries_ahead",
-                    "configuration_missing"
+                    "configuration_missing",
+                    "moves_missed",
                 ]
                 .contains(&it.code)),
             "{found:?}"
         );
         let at = cut.machine(GroupId::CATALOG).at();
-        let lost = &(&never_removed & &Cut::new(all, length).events(at, &ignored))
-            - &cut.events(at, &ignored);
+        let saved = cut.events(at, &ignored);
+        // An event that went on to another queue is lost with that queue's newest copy.
+        let has_old_copy = found
+            .iter()
+            .any(|it| ["moves_missed", "relocated"].contains(&it.code));
+        let mut lost = Cut::new(all, length).events(at, &ignored);
+        lost.retain(|event, holders| {
+            let is_owed = |last: &BTreeSet<_>| !(has_old_copy && last.is_disjoint(holders));
+            !saved.contains_key(event) && never_removed.get(event).is_some_and(is_owed)
+        });
         assert!(
             lost.is_empty() || is_reported,
             "round {round}: {lost:?} {found:?}"
