@@ -132,7 +132,9 @@ impl MembershipView {
             ));
         }
         if self.own.cluster_now().is_some() {
-            return None;
+            // Without the members, it can neither forward a request nor learn of its removal.
+            let lacks_members = self.members.get().is_empty();
+            return lacks_members.then(|| "this node has not received the members yet".to_owned());
         }
         if let Some(objection) = self.objections.last() {
             return Some(objection);

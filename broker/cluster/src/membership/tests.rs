@@ -66,6 +66,9 @@ fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
     assert!(lost.admit(&hello).is_err(), "known with other data");
     two.admit(&hello).expect("taken in");
     assert_eq!(two.own.cluster_now(), Some(cluster));
+    let lacks = two.waits_for().expect("not ready without the members");
+    assert!(lacks.contains("members"), "{lacks}");
+    assert_eq!(one.waits_for(), None);
     new.join(ClusterId::of(&BTreeMap::new()), BTreeMap::new())
         .expect("another");
     let said = reason(one.admit(&new.hello(1, None, Purpose::Control)));

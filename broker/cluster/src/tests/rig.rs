@@ -173,7 +173,7 @@ impl Rig {
         (rig, gates)
     }
 
-    /// Waits until all that run know the same leader of every group.
+    /// Waits until all that run know the members, and the same leader of every group.
     pub(super) async fn settle(&self) {
         self.wait("a leader of every group", || {
             let groups = |node: &Arc<Cluster>| {
@@ -184,7 +184,9 @@ impl Rig {
             let runs = |leader: &Option<u64>| {
                 leader.is_some_and(|leader| self.running.contains_key(&leader))
             };
-            all.iter().all(|one| *one == all[0] && one.iter().all(runs))
+            let knows_members = |node: &Arc<Cluster>| !node.membership.members.get().is_empty();
+            self.running.values().all(knows_members)
+                && all.iter().all(|one| *one == all[0] && one.iter().all(runs))
         })
         .await;
     }
