@@ -5,7 +5,7 @@
 //! nobody is there to take them. The failures may also be due to a few bad messages, so retries
 //! lengthen only the pause of other retries: an untried message gets its turn soon.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -48,6 +48,26 @@ pub(crate) enum Blame {
     Endpoint,
 }
 
+/// The end of the pause that an endpoint asked for. It outlasts the task that a move restarts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AskedPause(Arc<Mutex<Option<Instant>>>);
+
+impl AskedPause {
+    /// Whether it has not ended yet, or a task may still extend it.
+    pub(crate) fn is_needed(&self) -> bool {
+        Arc::strong_count(&self.0) > 1 || self.until().is_some_and(|it| it > Instant::now())
+    }
+
+    fn until(&self) -> Option<Instant> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn extend(&self, pause: Duration) {
+        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *until = (*until).max(Some(Instant::now() + pause));
+    }
+}
+
 /// The recent failures of an endpoint, and its current pause.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
@@ -64,12 +84,18 @@ struct State {
     first_failures: u32,
     succeeded_at: Option<Instant>,
     resumes_at: Option<Instant>,
+    asked: AskedPause,
     retries_resume_at: Option<Instant>,
 }
 
 impl State {
+    fn paused_until(&self) -> Option<Instant> {
+        self.resumes_at.max(self.asked.until())
+    }
+
     fn rests(&self) -> bool {
-        self.resumes_at.is_some_and(|until| until > Instant::now())
+        self.paused_until()
+            .is_some_and(|until| until > Instant::now())
     }
 
     fn rest(&mut self, pause: Duration) {
@@ -79,6 +105,12 @@ impl State {
 }
 
 impl Health {
+    pub(crate) fn new(asked: AskedPause) -> Self {
+        let health = Self::default();
+        health.lock().asked = asked;
+        health
+    }
+
     /// Notes a successful request. Returns whether the endpoint counted as away before.
     pub(crate) fn succeeded(&self) -> bool {
         let mut state = self.lock();
@@ -113,6 +145,9 @@ impl Health {
             };
             pause
         });
+        if let Some(asked) = asked {
+            state.asked.extend(asked);
+        }
         if let Some(pause) = pause.max(asked) {
             state.rest(pause);
             self.pauses.notify_waiters();
@@ -151,7 +186,7 @@ impl Health {
             let until = {
                 let state = self.lock();
                 let retries = state.retries_resume_at.filter(|_| for_retries);
-                state.resumes_at.max(retries)
+                state.paused_until().max(retries)
             };
             match until.filter(|until| *until > Instant::now()) {
                 Some(until) => tokio::time::sleep_until(until).await,

@@ -1,7 +1,7 @@
 //! Runs one task for each push queue whose group this node leads.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
@@ -11,6 +11,7 @@ use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
 use prometheus_client::registry::Registry;
 
 use crate::handshake;
+use crate::health::AskedPause;
 use crate::metrics::Metrics;
 use crate::outgoing::Outgoing;
 use crate::post::Poster;
@@ -47,7 +48,10 @@ impl Pusher {
     /// Pushes until the service stops.
     pub fn run(self, supervisor: &Supervisor) {
         let gauge = self.0.metrics.queues.clone();
+        let pauses = Mutex::new(BTreeMap::<_, AskedPause>::new());
         let wanted = move |leadership: &Leadership| {
+            let mut pauses = pauses.lock().unwrap_or_else(PoisonError::into_inner);
+            pauses.retain(|_, it| it.is_needed());
             let wanted: BTreeMap<_, _> = leadership
                 .tended_queues()
                 .filter(|it| {
@@ -57,7 +61,11 @@ impl Pusher {
                         .as_ref()
                         .is_some_and(|it| !it.paused)
                 })
-                .map(|it| ((it.id, it.settings.version, it.group), Arc::clone(it)))
+                .map(|it| {
+                    let asked = pauses.entry((it.id, it.settings.version)).or_default();
+                    let key = (it.id, it.settings.version, it.group);
+                    (key, (Arc::clone(it), asked.clone()))
+                })
                 .collect();
             gauge.set(i64::try_from(wanted.len()).unwrap_or(i64::MAX));
             wanted
@@ -67,9 +75,9 @@ impl Pusher {
     }
 }
 
-async fn push(shared: Arc<Shared>, queue: Arc<Queue>, task: Task) {
+async fn push(shared: Arc<Shared>, (queue, asked): (Arc<Queue>, AskedPause), task: Task) {
     let id = queue.id;
-    match Pushed::new(&shared, queue) {
+    match Pushed::new(&shared, queue, asked) {
         Some(pushed) => pushed.run(&task).await,
         None => tracing::error!(queue = %id, "cannot push: the URL or `ca` is invalid"),
     }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::form::{BATCH_MAX, parcels};
 use crate::handshake;
-use crate::health::{Attempt, Blame, Health};
+use crate::health::{AskedPause, Attempt, Blame, Health};
 use crate::metrics::Metrics;
 use crate::post::Poster;
 use crate::rotation::{Pick, Rotation};
@@ -73,7 +73,7 @@ pub(crate) struct Pushed {
 
 impl Pushed {
     /// The queue with its endpoint; `None` when it has none.
-    pub(crate) fn new(shared: &Arc<Shared>, queue: Arc<Queue>) -> Option<Self> {
+    pub(crate) fn new(shared: &Arc<Shared>, queue: Arc<Queue>, asked: AskedPause) -> Option<Self> {
         let push = *queue.settings.config.push.clone()?;
         Some(Self {
             shared: Arc::clone(shared),
@@ -88,7 +88,7 @@ impl Pushed {
             pace: tokio::sync::Mutex::new(Pace::new(None)),
             push,
             queue,
-            health: Health::default(),
+            health: Health::new(asked),
             accepted: carried::Collector::default(),
         })
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{
     TIMEOUT, broker_at, event, event_ids, events, has_bad, put_hook, send_all, stored, text,
 };
-use crate::scene::{counter, eventually, queue, queue_with, receive};
+use crate::scene::{counter, eventually, move_to, queue, queue_with, receive};
 
 const BUSY: &str = "retry-after: 1\r\n";
 
@@ -125,6 +125,26 @@ fn messages_behind_a_refused_one_keep_their_attempts() {
 }
 
 #[test]
+fn a_move_does_not_end_the_pause_that_an_endpoint_asked_for() {
+    let endpoint = Endpoint::start(|_| (429, "retry-after: 3600\r\n".to_owned()));
+    let broker = broker_at(2);
+    let client = broker.client();
+    put_hook(&client, "hook", &endpoint, json!({}));
+    send_all(&client, "hook", &events("first", 1));
+    eventually("the pause", TIMEOUT, || {
+        counter(&client, "hook", "delayed") == 1
+    });
+    move_to(&client, ("queue", "hook"), 2);
+    send_all(&client, "hook", &events("second", 1));
+    // A later task of the same node has posted by then.
+    let witness = Endpoint::start(|_| (200, String::new()));
+    put_hook(&client, "witness", &witness, json!({}));
+    send_all(&client, "witness", &events("third", 1));
+    eventually("a push", TIMEOUT, || stored(&client, "witness") == 0);
+    assert_eq!(endpoint.posted().len(), 1);
+}
+
+#[test]
 fn single_requests_after_a_refused_batch_obey_retry_after() {
     let count = AtomicU32::new(0);
     let endpoint = Endpoint::start(move |_| match count.fetch_add(1, Ordering::SeqCst) {
@@ -132,9 +152,7 @@ fn single_requests_after_a_refused_batch_obey_retry_after() {
         1 => (429, BUSY.to_owned()),
         _ => (200, String::new()),
     });
-    let mut broker = broker_at(2);
-    // Known fault: a queue's move ends the pause that its endpoint asked for.
-    broker.stop_shuffling();
+    let broker = broker_at(2);
     let client = broker.client();
     put_hook(
         &client,

@@ -182,3 +182,14 @@ pub fn padded(bytes: usize) -> Vec<u8> {
     component.resize(bytes, 0);
     component
 }
+
+/// Moves a `topic` or `queue` to a data group, and waits until it has arrived.
+#[track_caller]
+pub fn move_to(client: &Client, (kind, name): (&str, &str), group: u32) {
+    let request = json!({kind: name, "group": group});
+    eventually("the end of the move", Duration::from_secs(120), || {
+        let response = client.post("/v1/cluster/move", &request);
+        assert!([200, 202, 409].contains(&response.status), "{response:?}");
+        response.json()["is_moving"] == false
+    });
+}
