@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{PATIENCE, deploy, get, publish_batch, score_of};
 use crate::hostile::moody;
 use crate::scene::{
-    eventually, queue_with, receive, settle, shipped, subscribe, topic, upload_version,
+    eventually, move_to, queue_with, receive, settle, shipped, subscribe, topic, upload_version,
 };
 
 /// A subscription into a queue with space for five messages, and a deployment of the same counter
@@ -32,6 +32,10 @@ fn consume(client: &Client, attribute: &str) -> Vec<u64> {
     eventually("a full queue", PATIENCE, || {
         get(client, "cursor")["obstacle"]["code"] == "queue_full"
     });
+    consume_all(client, attribute)
+}
+
+fn consume_all(client: &Client, attribute: &str) -> Vec<u64> {
     let mut numbers = Vec::new();
     eventually("the last event", PATIENCE, || {
         let is_done = get(client, "cursor")["lag"] == 0;
@@ -73,6 +77,23 @@ fn a_tried_version_keeps_its_own_count_over_a_full_queue() {
     publish_batch(&client, "order", 1..=15);
     assert_eq!(consume(&client, "count"), Vec::from_iter(1..=15));
     assert_eq!(get(&client, "state")["items"][0]["value"], "15");
+    let score = score_of(&client, 15);
+    assert_eq!([&score["events"], &score["drifted"]], [15, 0]);
+}
+
+#[test]
+fn a_trial_scores_each_event_once_although_its_topic_moves() {
+    let configs = (&json!({"by": "source"}), &json!({"by": "type"}));
+    let broker = deployed(configs, json!({"guard": {}}));
+    let client = broker.client();
+    publish_batch(&client, "order", 1..=15);
+    eventually("a full queue", PATIENCE, || {
+        get(&client, "cursor")["obstacle"]["code"] == "queue_full"
+    });
+    for group in [2, 1, 2, 1] {
+        move_to(&client, ("topic", "t"), group);
+    }
+    assert_eq!(consume_all(&client, "count"), Vec::from_iter(1..=15));
     let score = score_of(&client, 15);
     assert_eq!([&score["events"], &score["drifted"]], [15, 0]);
 }

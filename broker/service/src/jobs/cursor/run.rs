@@ -254,11 +254,7 @@ fn rest(obstacle: Option<&Obstacle>) -> Option<Duration> {
 /// another deployment nor lost in the middle of one.
 fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Target> {
     let mut wanted = BTreeMap::new();
-    let routes = leadership
-        .catalog
-        .topics
-        .values()
-        .filter(|it| it.topic.arriving_from().is_none());
+    let routes = leadership.catalog.topics.values();
     for route in routes.filter(|route| leadership.groups.contains(&route.topic.group)) {
         for follower in route.followers() {
             let (config, version) = (&follower.settings.config, follower.settings.version);
@@ -277,7 +273,7 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
     let context = jobs.part().context.isolated(READ_BYTES);
     let jobs = jobs.part().with(&context);
     let mut known = Known::default();
-    let (mut pause, mut failures) = (PAUSE, 0);
+    let (mut pause, mut failures, mut group) = (PAUSE, 0, None);
     loop {
         let catalog = jobs.context.log().catalog();
         let route = catalog.topics.get(&topic);
@@ -285,7 +281,18 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
             let subscription = route.subscriptions.get(&name)?;
             (subscription.settings.version == version).then_some((&catalog, route, subscription))
         });
-        let Some(place) = found else { return };
+        let Some(place @ (_, route, _)) = found else {
+            return;
+        };
+        if group.replace(route.topic.group) != Some(route.topic.group) {
+            (known.cursor, known.relayed) = (None, None);
+        }
+        // The task outlasts a move, or a trial would score its blocked events again.
+        if route.topic.arriving_from().is_some() {
+            drop(catalog);
+            tokio::time::sleep(PAUSE).await;
+            continue;
+        }
         let taken = task.catch_panic(jobs.take_on(place, &turns, &mut known));
         let taken = taken.await;
         failures = if taken.is_err() { failures + 1 } else { 0 };
