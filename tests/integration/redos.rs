@@ -13,8 +13,8 @@ use crate::backtests::{french, orders, rules};
 use crate::first_minute::said;
 use crate::hostile::moody;
 use crate::scene::{
-    counter, drain, eventually, publish, queue, receive, settle, shipped, subscribe, topic, upload,
-    upload_version,
+    counter, drain, eventually, move_to, publish, queue, receive, settle, shipped, subscribe,
+    topic, upload, upload_version,
 };
 
 const REDO: &str = "/v1/topics/orders/subscriptions/route/redo";
@@ -123,6 +123,26 @@ fn a_redo_finds_messages_in_partitions_after_its_topic_has_moved() {
     assert_eq!(corrected(&redo(&client, &[], false), "eu"), [9, 0, 0]);
     assert_eq!(counter(&client, "eu", "ready"), 0);
     assert_eq!(redo(&client, &[], false)["changed"], 0);
+}
+
+#[test]
+fn a_redo_takes_no_message_for_consumed_while_its_queue_moves() {
+    let broker = Broker::start();
+    let client = broker.client();
+    orders(&client);
+    let headers = [("content-type", "application/cloudevents-batch+json")];
+    for _ in 0..3 {
+        let (path, batch) = ("/v1/topics/orders/messages", french(1_000));
+        let response = client.send("POST", path, &headers, batch.as_bytes());
+        response.expect(200);
+    }
+    client.post(REDO, &asked(&[], false)).expect(202);
+    for group in [2, 1, 2, 1, 2, 1] {
+        move_to(&client, ("queue", "eu"), group);
+    }
+    let task = ended(&client);
+    assert_eq!(corrected(&task, "eu"), [3_003, 0, 0], "{task}");
+    assert_eq!(counter(&client, "eu", "ready"), 0);
 }
 
 #[test]

@@ -15,7 +15,9 @@ use millrace_model::decision::Made;
 use millrace_model::delivered::{Difference, Message};
 use millrace_model::output::{self, Original, UNTOUCHED};
 use millrace_model::query::{EntryState, KeptEvent, Peeked, States};
-use millrace_model::{Event, Feature, GroupId, Name, QueueId, Timestamp, limit, partition};
+use millrace_model::{
+    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, limit, partition,
+};
 
 use self::index::Indexes;
 use crate::limits::memory::{answer_bytes, cut};
@@ -230,6 +232,7 @@ impl Rollout<'_> {
         Ok(states)
     }
 
+    /// A page of a queue. Refused during its move: entries in transit would count as consumed.
     async fn entries(
         self,
         queue: &Queue,
@@ -242,9 +245,16 @@ impl Rollout<'_> {
             after: Some(after),
             limit,
         };
-        self.messaging()
+        let catalog = self.context.log().catalog();
+        let known = catalog.queue(queue.id).map_or(queue, |it| it);
+        let (group, entries) = self
+            .messaging()
             .entries(queue.name.as_str(), queue.partitioning.index, request)
-            .await
+            .await?;
+        if known.moving.is_some() || known.group != group {
+            return Err(Refusal::QueueMoving(queue.name.to_string().into()).into());
+        }
+        Ok((group, entries))
     }
 
     /// Reads the first few of these entries, and removes them from the list. Returns the sequence

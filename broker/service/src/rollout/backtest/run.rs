@@ -104,6 +104,11 @@ impl Rollout<'_> {
             let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
             match compared {
                 Ok(more) => (found, attempt) = (more, 0),
+                Err(ServiceError::Refused(Refusal::QueueMoving(_))) => {
+                    drop(pause);
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
                 Err(denied) if attempt < ATTEMPTS_MAX && may_pass(&denied) => {
                     drop(pause);
                     attempt += 1;
