@@ -6,6 +6,11 @@ use serde_json::{Value, json};
 use crate::first_minute::said;
 use crate::scene::{drain, publish, queue, shipped, subscribe, topic, upload};
 
+/// Known fault: `explain` does not follow an event into another group.
+fn unmoved() -> Broker {
+    Broker::start_with(Broker::stop_shuffling)
+}
+
 /// What each subscription decided about an event of the topic `t`.
 #[track_caller]
 fn explained(client: &Client, sequence: u64) -> Vec<Value> {
@@ -21,7 +26,7 @@ fn redacting(rules: &Value) -> Value {
 
 #[test]
 fn an_event_tells_what_each_subscription_decided_and_where_that_brought_it() {
-    let broker = Broker::start_with(Broker::stop_shuffling);
+    let broker = unmoved();
     let client = broker.client();
     ["t", "audit"].iter().for_each(|name| topic(&client, name));
     ["q", "vip", "log"]
@@ -77,7 +82,7 @@ fn an_event_tells_what_each_subscription_decided_and_where_that_brought_it() {
 
 #[test]
 fn an_event_that_nobody_took_tells_why() {
-    let broker = Broker::start_with(Broker::stop_shuffling);
+    let broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");
@@ -93,7 +98,7 @@ fn an_event_that_nobody_took_tells_why() {
 
 #[test]
 fn a_redriven_event_tells_what_was_decided_in_the_end() {
-    let broker = Broker::start_with(Broker::stop_shuffling);
+    let broker = unmoved();
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");
@@ -123,7 +128,7 @@ fn a_redriven_event_tells_what_was_decided_in_the_end() {
 
 #[test]
 fn a_redrive_behind_a_chain_of_topics_names_its_subscription() {
-    let broker = Broker::start_with(Broker::stop_shuffling);
+    let broker = unmoved();
     let client = broker.client();
     ["t", "next"].iter().for_each(|name| topic(&client, name));
     queue(&client, "q");
@@ -144,7 +149,7 @@ fn a_redrive_behind_a_chain_of_topics_names_its_subscription() {
 
 #[test]
 fn the_command_finds_an_event_by_its_number_and_by_its_id() {
-    let broker = Broker::start_with(Broker::stop_shuffling);
+    let broker = unmoved();
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");

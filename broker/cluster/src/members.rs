@@ -377,9 +377,9 @@ pub(crate) async fn transfer(
 }
 
 /// Proposes a change of the members. A change of voters can take two steps, so it runs in its own
-/// task and outlives the caller. It can fail between the steps while this node stays the leader, after a
-/// transfer that nobody took up. `finish` then completes it, because a half-done change would block
-/// all others until the next election.
+/// task and outlives the caller. It can fail between the steps while this node stays the leader,
+/// after a transfer that nobody took up. `finish` then completes it, because a half-done change
+/// would block all others until the next election.
 pub(crate) async fn propose(
     group: &Arc<Group>,
     change: ChangeMembers<u64, Member>,

@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::intercept::{self, Installed, Interceptor};
 use crate::scene::eventually;
 
-/// One in so many writes meets moves at first. Each round of moves adds one.
+/// At first, one write in this many starts moves. The number grows by one with each round.
 const FIRST_ODDS: u32 = 3;
 const ROUNDS_MAX: u32 = 12;
 const RESOURCES_MAX: usize = 8;
@@ -22,8 +22,8 @@ const RESOURCES_MAX: usize = 8;
 const HEAD_START_MS: std::ops::Range<u64> = 0..60;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Known faults: a move fails a running backtest, and makes the trial of a stateful plugin count
-/// events twice. Nothing moves after a request with one of these in its path.
+/// Known faults: a topic's move fails backtests and deployments. So nothing moves after a request
+/// with one of these in its path.
 const EXPECTED_TO_FAIL: [&str; 2] = ["/backtest", "/deployments"];
 
 /// Refusals after which a request is sent again once the moves have ended: a part of its path, and
@@ -68,7 +68,8 @@ impl Interceptor for Mover {
         if method != "GET" && EXPECTED_TO_FAIL.iter().any(|it| path.contains(it)) {
             self.rounds = ROUNDS_MAX;
         }
-        // A receive may rightly find nothing during a move, and other protocols hide it in the body.
+        // A receive may find nothing during a move, so it starts none. Requests of other protocols
+        // start none either, because their paths do not show whether they are receives.
         let is_write = method != "GET"
             && (path.starts_with("/v1/topics/") || path.starts_with("/v1/queues/"))
             && !path.contains("/receive");

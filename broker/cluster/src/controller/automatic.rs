@@ -22,14 +22,16 @@ impl Controller {
         // This update changes nothing where balancing is on, so it cannot undo an operator's.
         let change = LayoutChange::Balance(BalancingUpdate::default());
         while !node.is_balanced() {
-            let is_member = node.catalog().has(Feature::Layout)
+            let has_layout = node.catalog().has(Feature::Layout);
+            let is_member = has_layout
                 && (self.plan(None).await)
                     .is_ok_and(|plan| plan.nodes.iter().any(|it| it.node == own));
             let failed = !is_member || self.plan(Some(change)).await.is_err();
-            let pause = if failed && node.catalog().has(Feature::Layout) || !node.is_new() {
-                BUSY_INTERVAL
-            } else {
+            let is_refused = has_layout && failed;
+            let pause = if node.is_new() && !is_refused {
                 STARTING_INTERVAL
+            } else {
+                BUSY_INTERVAL
             };
             let _ = timeout(pause, node.balanced()).await;
         }
