@@ -127,22 +127,26 @@ fn a_redo_finds_messages_in_partitions_after_its_topic_has_moved() {
 
 #[test]
 fn a_redo_takes_no_message_for_consumed_while_its_queue_moves() {
+    const BACKLOG: u64 = 40_000;
     let broker = Broker::start();
     let client = broker.client();
     orders(&client);
     let headers = [("content-type", "application/cloudevents-batch+json")];
-    for _ in 0..3 {
-        let (path, batch) = ("/v1/topics/orders/messages", french(1_000));
-        let response = client.send("POST", path, &headers, batch.as_bytes());
+    let post = |path, count| {
+        let response = client.send("POST", path, &headers, french(count).as_bytes());
         response.expect(200);
-    }
-    client.post(REDO, &asked(&[], false)).expect(202);
-    for group in [2, 1, 2, 1, 2, 1] {
-        move_to(&client, ("queue", "eu"), group);
-    }
-    let task = ended(&client);
-    assert_eq!(corrected(&task, "eu"), [3_003, 0, 0], "{task}");
-    assert_eq!(counter(&client, "eu", "ready"), 0);
+    };
+    // The wrong messages are behind a backlog, and so arrive last.
+    (0..BACKLOG / 1_000).for_each(|_| post("/v1/queues/eu/messages", 1_000));
+    post("/v1/topics/orders/messages", 100);
+    // The plugin is compiled before the move.
+    redo(&client, &[], true);
+    let request = json!({"queue": "eu", "group": 2});
+    assert_eq!(client.post("/v1/cluster/move", &request).status / 100, 2);
+    let task = redo(&client, &[], false);
+    assert_eq!(corrected(&task, "eu"), [103, 0, 0], "{task}");
+    move_to(&client, ("queue", "eu"), 2);
+    assert_eq!(counter(&client, "eu", "ready"), BACKLOG);
 }
 
 #[test]

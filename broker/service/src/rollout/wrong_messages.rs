@@ -232,7 +232,7 @@ impl Rollout<'_> {
         Ok(states)
     }
 
-    /// A page of a queue. Refused during its move: entries in transit would count as consumed.
+    /// A page of a queue. Refused while it is copied: entries in transit would count as consumed.
     async fn entries(
         self,
         queue: &Queue,
@@ -251,7 +251,7 @@ impl Rollout<'_> {
             .messaging()
             .entries(queue.name.as_str(), queue.partitioning.index, request)
             .await?;
-        if known.moving.is_some() || known.group != group {
+        if known.moving.is_some_and(|it| it.leaves) || known.group != group {
             return Err(Refusal::QueueMoving(queue.name.to_string().into()).into());
         }
         Ok((group, entries))

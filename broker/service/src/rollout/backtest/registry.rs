@@ -69,7 +69,17 @@ impl Backtests {
         };
         task.processed = processed;
         task.report.clone_from(report);
+        task.obstacle = None;
         true
+    }
+
+    /// Notes why a running backtest waits, until its next progress.
+    pub(crate) fn note_wait(&self, id: u64, obstacle: Obstacle) {
+        let mut tasks = self.lock();
+        let mut running = tasks.iter_mut().filter(|task| task.is_running());
+        if let Some(task) = running.find(|task| task.id == id) {
+            task.obstacle = Some(obstacle);
+        }
     }
 
     /// Ends a backtest, unless it was cancelled. `obstacle` is why it has failed.

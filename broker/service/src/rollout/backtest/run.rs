@@ -104,8 +104,14 @@ impl Rollout<'_> {
             let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
             match compared {
                 Ok(more) => (found, attempt) = (more, 0),
-                Err(ServiceError::Refused(Refusal::QueueMoving(_))) => {
+                Err(denied @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
                     drop(pause);
+                    let obstacle = Obstacle {
+                        code: denied.code().to_owned(),
+                        detail: denied.to_string(),
+                        plugin: None,
+                    };
+                    self.state.backtests.note_wait(task.id, obstacle);
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }

@@ -108,7 +108,17 @@ impl Rollout<'_> {
         if step.next == task.next && step.obstacle == task.obstacle {
             return Ok(false);
         }
-        let away = self.retract(here, &mut step).await?;
+        let away = match self.retract(here, &mut step).await {
+            Err(denied @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
+                step = Step::new(here);
+                step.obstacle = Some(obstacle(&denied));
+                if step.obstacle == task.obstacle {
+                    return Ok(false);
+                }
+                Vec::new()
+            }
+            away => away?,
+        };
         let has_located = step.wrong.all.iter().any(|it| it.waits_at.is_some());
         let (settled, away) = (step.settled.clone(), recalled.with(away));
         let redo = step.finish(here, away.clone());
@@ -164,17 +174,7 @@ impl Rollout<'_> {
     /// Plans the next events of a redo, as many as one step may have.
     async fn plan_redo(self, here: Here<'_>, size: &mut StepSize) -> Result<Step, ServiceError> {
         let task = here.task;
-        let mut step = Step {
-            next: task.next,
-            events: Vec::new(),
-            payloads: Vec::new(),
-            bytes: 0,
-            since: here.route.since,
-            wrong: WrongMessages::default(),
-            retracted: Vec::new(),
-            settled: Vec::new(),
-            obstacle: None,
-        };
+        let mut step = Step::new(here);
         let is_full = self
             .messaging()
             .storage_obstacle(&here.route.topic.name, true);
@@ -300,6 +300,20 @@ impl Rollout<'_> {
 }
 
 impl Step {
+    fn new(here: Here<'_>) -> Self {
+        Self {
+            next: here.task.next,
+            events: Vec::new(),
+            payloads: Vec::new(),
+            bytes: 0,
+            since: here.route.since,
+            wrong: WrongMessages::default(),
+            retracted: Vec::new(),
+            settled: Vec::new(),
+            obstacle: None,
+        }
+    }
+
     /// Whether there is more to plan, and room for it.
     fn goes_on(&self, task: &RedoTask) -> bool {
         // An event that found no room, or no plugin to take it, is tried with few others.
