@@ -55,6 +55,8 @@ struct Salvage<'a> {
     survivors: &'a mut dyn Survivors,
     /// The data groups, with the revision that each had adopted.
     groups: BTreeMap<GroupId, Revision>,
+    /// The revision of the surviving catalog, before its repair.
+    known: Revision,
     found: Vec<Discrepancy>,
 }
 
@@ -72,6 +74,7 @@ pub fn reconcile(
         .map(|it| (*it, survivors.machine(*it).revision()))
         .collect();
     let mut salvage = Salvage {
+        known: survivors.machine(GroupId::CATALOG).revision(),
         survivors,
         groups,
         found: Vec::new(),

@@ -11,12 +11,25 @@ use super::{assert_has, cli};
 use crate::growth::{
     assert_in_key_order, audit, consume, get, numbered, numbers, post_all, three_groups,
 };
-use crate::scene::{queue_with, subscribe, topic};
+use crate::scene::{move_to, queue_with, subscribe, topic};
 
 fn back_up(dirs: &[&Path], to: &Path) -> Result<String, String> {
     let mut args = vec!["backup", "--to", to.to_str().unwrap(), "--data"];
     args.extend(dirs.iter().map(|it| it.to_str().unwrap()));
     cli("unused", &args)
+}
+
+#[test]
+fn a_topic_that_moved_without_events_is_not_reported_as_lost() {
+    let (mut broker, folder) = (Broker::start(), TempDir::new().unwrap());
+    let client = broker.client();
+    topic(&client, "t");
+    move_to(&client, ("topic", "t"), 2);
+    // This returns when all groups know it, and so the end of the move.
+    topic(&client, "later");
+    assert!(broker.stop().success());
+    let report = back_up(&[broker.data()], &folder.path().join("backup")).unwrap();
+    assert!(!report.contains("no surviving copy"), "{report}");
 }
 
 #[test]

@@ -21,9 +21,7 @@ impl Salvage<'_> {
         for route in catalog.topics.values() {
             let (id, name, home) = (route.topic.id, &route.topic.name, route.topic.group);
             let best = self.best_copy(route, &broken)?;
-            if best.is_none()
-                && (!route.topic.left.is_empty() || broken.keys().any(|it| it.0 == id))
-            {
+            if best.is_none() && self.may_be_lost(route, &broken) {
                 self.report(
                     "topic_empty",
                     1,
@@ -49,6 +47,18 @@ impl Salvage<'_> {
             self.step(home, |it| configure(it, route))?;
         }
         Ok(())
+    }
+
+    /// Whether a topic without rows may have lost them in a move, and is not merely unused.
+    fn may_be_lost(&self, route: &TopicRoute, broken: &Broken) -> bool {
+        let (id, home) = (route.topic.id, route.topic.group);
+        let moves = Vec::from_iter(broken.iter().filter(|((topic, _), _)| *topic == id));
+        let has_moved = !route.topic.left.is_empty() || !moves.is_empty();
+        let has_arrived = self.groups.get(&home) == Some(&self.known)
+            && moves
+                .iter()
+                .all(|((_, group), it)| *group != home && matches!(it.phase, Phase::Left(_)));
+        has_moved && !has_arrived
     }
 
     /// Completes each move whose source and target both survived, and abandons the rest.
