@@ -21,6 +21,7 @@ use crate::types::{ClusterId, Incarnation, Member};
 use formats::Formats;
 use founding::Founding;
 use handshake::{Hello, Purpose, Refused};
+pub(crate) use members::Doubt;
 use members::Members;
 use objections::Objections;
 use own::Own;
@@ -48,10 +49,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl MembershipView {
     pub(crate) fn new(identity: IdentityFile, options: &ClusterOptions) -> Self {
-        let own = Arc::new(Own::new(identity));
+        let (own, members) = (Arc::new(Own::new(identity)), Members::default());
+        members.set_doubt(own.cluster_now().map(|_| Doubt::Unconfirmed));
         Self {
             founding: Founding::new(Arc::clone(&own), options.members.clone()),
-            members: Members::default(),
+            members,
             formats: Formats::new(Arc::clone(&own), options.format_version_max),
             encryption: options.encryption.clone(),
             objections: Objections::default(),

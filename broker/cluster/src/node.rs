@@ -29,7 +29,7 @@ use crate::apply::View;
 use crate::fence::Fence;
 use crate::group::Group;
 use crate::leadership::Leader;
-use crate::membership::MembershipView;
+use crate::membership::{Doubt, MembershipView};
 use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::relay::Relay;
@@ -214,12 +214,21 @@ impl Node {
         let Some(leader) = group.leader else {
             return Some(format!("group {id} has no leader with a majority"));
         };
-        if leader == self.options.node || self.peers.reaches(leader) {
+        if leader == self.options.node {
             return None;
         }
-        Some(format!(
-            "node {leader} leads group {id} and cannot be reached"
-        ))
+        if !self.peers.reaches(leader) {
+            return Some(format!(
+                "node {leader} leads group {id} and cannot be reached"
+            ));
+        }
+        let doubt = self.membership().members.doubt();
+        match doubt.filter(|_| id == GroupId::CATALOG)? {
+            Doubt::Unconfirmed => Some(format!("node {leader} has not confirmed this node yet")),
+            Doubt::NoMajority(node) => {
+                (node == leader).then(|| format!("group {id} has no leader with a majority"))
+            }
+        }
     }
 
     /// Takes over the format version that is applied here. It is written down already, unless a

@@ -3,7 +3,7 @@
 //!
 //! While it knows that it was removed it says so, and does not stand for election. What a leader
 //! said counts for a while only: a removal that was not agreed on after all must not keep a voter
-//! from being elected.
+//! from being elected. The same question tells a follower that its leader has lost its majority.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,14 @@ use tokio::time::Instant;
 
 use crate::forward::{self, Reply, Request};
 use crate::leadership::Leader;
+use crate::membership::Doubt;
 use crate::node::Node;
 
 /// Interval in which a node that does not lead asks whether it is still a member.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+
+/// The interval while the node's readiness waits for an answer.
+const ASK_IN_DOUBT: Duration = Duration::from_millis(100);
 
 /// How long one member may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -26,15 +30,28 @@ const COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// Asks again and again whether this node is a member, for as long as it lives.
 pub(crate) async fn run(node: Arc<Node>) {
-    let mut removed_at = None;
+    let (mut removed_at, members) = (None, &node.membership().members);
     loop {
-        tokio::time::sleep(ASK_EVERY).await;
-        removed_at = match is_member(&node).await {
+        let due = Instant::now() + ASK_EVERY;
+        while members.doubt().is_some() && Instant::now() < due {
+            tokio::time::sleep(ASK_IN_DOUBT).await;
+            if node.meta().leader() != Leader::Unknown {
+                break;
+            }
+        }
+        if members.doubt().is_none() {
+            tokio::time::sleep_until(due).await;
+        }
+        let answer = is_member(&node).await;
+        removed_at = match answer {
             Some(true) => None,
             Some(false) => Some(Instant::now()),
             None => removed_at.filter(|at| at.elapsed() < COUNTS_FOR),
         };
         note(&node, removed_at.is_some());
+        if answer.is_some() {
+            members.set_doubt(None);
+        }
     }
 }
 
@@ -87,6 +104,10 @@ async fn ask(node: &Node, other: u64) -> Option<bool> {
         return None;
     };
     if status.leader != Some(other) {
+        if status.leader.is_none() && node.meta().leader() == Leader::At(other) {
+            let members = &node.membership().members;
+            members.set_doubt(Some(Doubt::NoMajority(other)));
+        }
         return None;
     }
     let mut members = status.members.iter();

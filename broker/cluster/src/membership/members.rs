@@ -1,8 +1,8 @@
 //! The current members of the cluster, as known to this node.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 
@@ -14,6 +14,16 @@ pub(crate) struct Members {
     members: ArcSwap<BTreeMap<u64, Member>>,
     /// The leader said that this node is no member any more.
     removed: AtomicBool,
+    doubt: Mutex<Option<Doubt>>,
+}
+
+/// Why a follower cannot rely on the leader of group 0, although Raft names one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    /// No leader has confirmed its membership since it was restarted.
+    Unconfirmed,
+    /// This leader says that it has lost its majority. It still sends heartbeats.
+    NoMajority(u64),
 }
 
 impl Members {
@@ -24,6 +34,14 @@ impl Members {
 
     pub(crate) fn set(&self, members: BTreeMap<u64, Member>) {
         self.members.store(Arc::new(members));
+    }
+
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        *self.doubt.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_doubt(&self, doubt: Option<Doubt>) {
+        *self.doubt.lock().unwrap_or_else(PoisonError::into_inner) = doubt;
     }
 
     /// Whether this node was removed.

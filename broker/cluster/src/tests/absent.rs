@@ -81,6 +81,7 @@ async fn a_removed_node_learns_of_it_says_so_and_does_not_stand_for_election() {
         reasons.iter().any(|reason| reason.contains(part))
     };
     rig.wait("word of the removal", || {
+        assert!(says(&back, ""), "it is never ready");
         says(&back, "was removed from the cluster")
     })
     .await;
@@ -128,6 +129,26 @@ async fn a_removed_node_learns_of_it_says_so_and_does_not_stand_for_election() {
     rig.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_is_not_ready_while_its_leader_has_no_majority() {
+    let mut rig = Rig::formed(4).await;
+    let leader = rig.leader_of(0).await;
+    let others = Vec::from_iter((1..=4).filter(|node| *node != leader));
+    rig.kill(others[0]).await;
+    rig.kill(others[1]).await;
+    let follower = rig.running[&others[2]].clone();
+    rig.wait("the follower's objection", || {
+        let mut reasons = follower.status().reasons.into_iter();
+        reasons.any(|it| it == "group 0 has no leader with a majority")
+    })
+    .await;
+    rig.start(others[0]).await;
+    rig.wait("readiness", || follower.status().reasons.is_empty())
+        .await;
+    drop(follower);
+    rig.stop().await;
+}
+
 /// Seed 1340 of the simulation: the removal met another change in one group and took the node from
 /// group 0 all the same, where that one went on to lead and nobody heard it but for its heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -153,6 +174,10 @@ async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
     assert!(
         matches!(&refused, ChangeError::Conflict(reason) if reason.contains("in progress")),
         "{refused:?}"
+    );
+    assert!(
+        refused.to_string().contains("repeat the request"),
+        "group 1 has let it go: {refused}"
     );
     let (members, _) = rig.running[&leader].node.meta().members().await.unwrap();
     assert!(members.contains(&gone), "group 0 keeps it: {members:?}");
