@@ -247,12 +247,16 @@ impl Rollout<'_> {
         };
         let catalog = self.context.log().catalog();
         let known = catalog.queue(queue.id).map_or(queue, |it| it);
+        let moving = || Refusal::QueueMoving(queue.name.to_string().into()).into();
+        if known.moving.is_some_and(|it| it.leaves) {
+            return Err(moving());
+        }
         let (group, entries) = self
             .messaging()
             .entries(queue.name.as_str(), queue.partitioning.index, request)
             .await?;
-        if known.moving.is_some_and(|it| it.leaves) || known.group != group {
-            return Err(Refusal::QueueMoving(queue.name.to_string().into()).into());
+        if known.group != group {
+            return Err(moving());
         }
         Ok((group, entries))
     }

@@ -116,6 +116,7 @@ impl LocalBacktests for Backtests {
         let mut found = Vec::new();
         for task in tasks.iter_mut().filter(is_wanted) {
             if let Some(at) = wanted.cancelled_at.filter(|_| task.is_running()) {
+                task.obstacle = None;
                 task.end(at, JobState::Cancelled);
             }
             found.push(task.clone());
@@ -190,5 +191,24 @@ mod tests {
         let left = all.query(&of(1, None, None));
         assert_eq!(left.len(), limit::BACKTESTS_KEPT_MAX + 1, "one runs");
         assert!(left.iter().all(|task| task.id != first));
+    }
+
+    #[test]
+    fn the_obstacle_of_a_wait_ends_with_progress_or_cancellation() {
+        let (backtests, at) = (Backtests::default(), Timestamp(1));
+        let owner = (Account::default(), SubscriptionId(1));
+        let id = backtests.begin((1, at), owner, report()).expect("begun").id;
+        let obstacle = Obstacle {
+            code: "queue_moving".to_owned(),
+            detail: String::new(),
+            plugin: None,
+        };
+        let shown = |cancelled_at| backtests.query(&of(1, Some(id), cancelled_at)).remove(0);
+        backtests.note_wait(id, obstacle.clone());
+        assert_eq!(shown(None).obstacle, Some(obstacle.clone()));
+        assert!(backtests.note(id, 1, &report()));
+        assert_eq!(shown(None).obstacle, None);
+        backtests.note_wait(id, obstacle);
+        assert_eq!(shown(Some(at)).obstacle, None);
     }
 }
