@@ -197,7 +197,7 @@ impl StoreInner {
             if lone && rows.is_empty().map_err(fault("open rows"))? {
                 return self.create(group);
             }
-            let reason = format!("group {group}: no keyspace is complete");
+            let reason = format!("the tables are damaged: group {group} has no complete copy");
             return Err(Fault::new("open tables", reason));
         };
         let leftovers = found.len();
@@ -350,7 +350,7 @@ fn check_format(keyspace: &Keyspace) -> Result<(), Fault> {
     match rows::read_number(&row) {
         Some(format) if format <= rows::FORMAT_MAX => Ok(()),
         Some(format) => refused(version::newer("a keyspace", format, rows::FORMAT_MAX)),
-        None => refused("their format is not 8 bytes long".to_owned()),
+        None => refused("the tables are damaged: their format is not 8 bytes long".to_owned()),
     }
 }
 
@@ -361,7 +361,7 @@ fn read_applied(keyspace: &Keyspace) -> Result<Option<u64>, Fault> {
     else {
         return Ok(None);
     };
-    let bad = || Fault::new("read a position", "it is not 8 bytes long");
+    let bad = || Fault::new("read a position", "it is damaged: not 8 bytes long");
     rows::read_number(&value).ok_or_else(bad).map(Some)
 }
 
@@ -374,7 +374,12 @@ pub(crate) fn read_count(guard: crate::kv::Guard) -> Result<(SegmentId, Live), F
     let (key, value) = guard.into_inner().map_err(fault("read reference counts"))?;
     let segment = key.get(rows::COUNTS.len()..).and_then(rows::read_number);
     let count = segment.zip(Live::decode(&value));
-    let bad = || Fault::new("read reference counts", "a row has a wrong length");
+    let bad = || {
+        Fault::new(
+            "read reference counts",
+            "a row is damaged: its length is wrong",
+        )
+    };
     count
         .map(|(segment, count)| (SegmentId(segment), count))
         .ok_or_else(bad)
