@@ -173,7 +173,13 @@ pub(crate) fn check_cuts(all: &Groups) {
         let has_old_copy = found
             .iter()
             .any(|it| ["moves_missed", "relocated"].contains(&it.code));
-        let mut lost = Cut::new(all, length).events(at, &ignored);
+        let mut survivors = Cut::new(all, length);
+        let mut lost = survivors.events(at, &ignored);
+        if ignored.contains(&b'n') {
+            // An event that the newest copy has acked is not lost, although a later rewind has it.
+            let acked = survivors.events(at, b"eopv");
+            lost.retain(|event, _| !acked.contains_key(event));
+        }
         lost.retain(|event, holders| {
             let is_owed = |last: &BTreeSet<_>| !(has_old_copy && last.is_disjoint(holders));
             !saved.contains_key(event) && never_removed.get(event).is_some_and(is_owed)
