@@ -216,7 +216,8 @@ impl Broker {
     fn layout(&self) -> Vec<(&'static str, String)> {
         let groups = |count: u32| ("MILLRACE_GROUPS", count.to_string());
         match self.groups {
-            Groups::Balanced if self.setting("format-version-max") == Some("1") => vec![groups(2)],
+            // Format 1 cannot balance, and would scatter a test's resources over its groups.
+            Groups::Balanced if self.setting("format-version-max") == Some("1") => vec![groups(1)],
             Groups::Balanced => vec![groups(2), ("MILLRACE_BALANCE", "true".to_owned())],
             Groups::Fixed(count) => vec![groups(count)],
             Groups::Automatic => Vec::new(),
