@@ -2,7 +2,7 @@
 //! protocols, and caps what each request may cost.
 //!
 //! By default each route gets each kind of input once, at a place chosen by `BOUNDS_SEED`. With
-//! `BOUNDS_LONG=1` each place gets every shape.
+//! `BOUNDS_LONG=K/N`, each place of every N-th route gets every shape.
 
 mod native;
 mod protocols;
@@ -72,7 +72,10 @@ struct Sweep {
 #[test]
 fn no_route_is_overwhelmed_by_large_deep_wide_or_long_named_input() {
     let seed = std::env::var("BOUNDS_SEED").map_or(1, |it| it.parse().expect("a number"));
-    let is_long = std::env::var("BOUNDS_LONG").is_ok_and(|it| it == "1");
+    let long = std::env::var("BOUNDS_LONG").ok();
+    let is_long = long.is_some();
+    let (part, parts) = long.as_deref().unwrap_or("1/1").split_once('/').unwrap();
+    let [part, parts] = [part, parts].map(|it| it.parse::<usize>().expect("a number"));
     let mut random = fastrand::Rng::with_seed(seed);
     let (listener, shapes) = (Endpoint::answering(200), shapes::all());
     let mut sweep = Sweep {
@@ -89,7 +92,7 @@ fn no_route_is_overwhelmed_by_large_deep_wide_or_long_named_input() {
     );
     upload(&sweep.node.client, "p", &shipped("field-redactor")).expect(201);
     sweep.restore();
-    for route in &routes {
+    for route in routes.iter().skip(part - 1).step_by(parts) {
         for kind in Kind::ALL {
             let shapes = shapes.iter().filter(|shape| shape.kind == kind);
             let cases = shapes.flat_map(|shape| route.templates.iter().map(move |it| (it, shape)));

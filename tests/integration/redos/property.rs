@@ -1,5 +1,6 @@
 //! A backtest predicts exactly what a redo does, in random histories with consumers, dead letters,
-//! deployments and earlier redos. `REDO_CASES` sets the number of histories per thread.
+//! deployments and earlier redos. `REDO_CASES` sets the number of histories per thread, and
+//! `REDO_SEED` the seed of the first.
 
 use std::collections::BTreeMap;
 
@@ -236,9 +237,10 @@ fn a_backtest_predicts_exactly_what_a_redo_does() {
     /// A node runs no more backtests at once.
     const THREADS: u64 = 4;
     let cases = std::env::var("REDO_CASES").map_or(1, |cases| cases.parse().unwrap());
+    let first: u64 = std::env::var("REDO_SEED").map_or(0, |seed| seed.parse().unwrap());
     let broker = broker("2");
     std::thread::scope(|scope| {
-        for thread in 0..THREADS {
+        for thread in first..first + THREADS {
             let clients = Vec::from_iter((0..cases).map(|_| broker.client()));
             scope.spawn(move || {
                 for (seed, client) in (thread..).step_by(THREADS as usize).zip(clients) {
