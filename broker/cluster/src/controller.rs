@@ -84,7 +84,9 @@ impl Controller {
             }
         }
         Err(ChangeError::Unavailable(format!(
-            "the removal of node {node} continues: see `millrace cluster plan`"
+            "the removal of node {node} continues, and waits while a group needs it for its \
+             majority: keep it running, and look for nodes that are down in \
+             `millrace cluster plan`"
         )))
     }
 
