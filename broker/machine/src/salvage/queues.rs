@@ -23,6 +23,9 @@ struct Candidate {
     group: GroupId,
     /// The move for which it was frozen.
     frozen_by: Option<Revision>,
+    frozen_for: Option<GroupId>,
+    /// How many messages have gone on to other queues.
+    passed_on: u64,
 }
 
 impl Salvage<'_> {
@@ -75,11 +78,12 @@ impl Salvage<'_> {
             let frozen: BTreeMap<_, _> = self
                 .machine(group)
                 .departures()
-                .map(|it| (it.queue, it.revision))
+                .map(|it| (it.queue, (it.revision, it.to)))
                 .collect();
             self.step(group, thaw)?;
             for (id, queue) in self.machine(group).queues.iter() {
-                let (sums, frozen_by) = (queue.figures().totals, frozen.get(&id).copied());
+                let sums = queue.figures().totals;
+                let (frozen_by, frozen_for) = frozen.get(&id).copied().unzip();
                 all.entry(id).or_default().push(Candidate {
                     tail: queue.tail(),
                     consumed: [
@@ -99,6 +103,8 @@ impl Salvage<'_> {
                     adopted,
                     group,
                     frozen_by,
+                    frozen_for,
+                    passed_on: sums.dead_lettered + sums.moved_on,
                 });
             }
         }
@@ -121,6 +127,20 @@ impl Salvage<'_> {
                 uncertain.max(self.complete(id, copy.group, older)?)
             };
             if let Some(older) = older.replace(copy) {
+                // Between these two copies lies a part of a log that has not survived.
+                if older.frozen_for != Some(copy.group)
+                    && let count @ 1.. = copy.passed_on.saturating_sub(older.passed_on)
+                {
+                    self.report(
+                        "moves_missed",
+                        count,
+                        format!(
+                            "Queue {name} has passed {count} messages to other queues since its \
+                             copy in group {}. They may be missing there.",
+                            older.group
+                        ),
+                    );
+                }
                 self.drop_queue(id, older.group)?;
             }
         }
