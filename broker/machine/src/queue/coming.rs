@@ -137,6 +137,8 @@ impl Queue {
     /// Waits for other entries than were announced, because the source of the move is lost.
     pub(crate) fn expect_instead(&mut self, coming: Coming) {
         self.row.totals.dropped += self.missing().saturating_sub(coming.entries());
+        // An older copy can bring back entries that had left.
+        self.row.totals.rewound += coming.entries().saturating_sub(self.missing());
         self.coming = Some(Box::new(coming));
         self.skip_gap();
         if self.gap().is_none() {
