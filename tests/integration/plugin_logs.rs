@@ -141,6 +141,8 @@ fn an_event_that_is_explained_shows_what_its_plugin_wrote() {
 #[test]
 fn any_node_shows_the_lines_and_backtests_of_all_and_names_those_that_are_away() {
     let mut cluster = Cluster::start(3);
+    // A publish that meets a move is planned again, so its plugin logs again.
+    (1..=3).for_each(|node| cluster.node(node).stop_shuffling());
     let clients: Vec<Client> = (1..=3).map(|node| cluster.client(node)).collect();
     set_up(&clients[0]);
     for client in &clients {
