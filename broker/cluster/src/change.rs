@@ -118,13 +118,13 @@ async fn change_all(
             Err(error) => return Err(error),
         }
     }
-    // A change that is unfinished in one group is told first: an operator who hears only that a
-    // node is no member stops the node, and its vote is lost.
     if let Some(GroupChangeError::Refused(ChangeError::Conflict(reason))) = &mut refused
         && done > 0
     {
         reason.push_str("; other groups have made the change: repeat the request to finish it");
     }
+    // A change that is unfinished in one group is told first: an operator who hears only that a
+    // node is no member stops the node, and its vote is lost.
     match refused.or(needless.filter(|_| done == 0)) {
         Some(error) => Err(error),
         None => Ok(()),

@@ -3,7 +3,7 @@
 //!
 //! While it knows that it was removed it says so, and does not stand for election. What a leader
 //! said counts for a while only: a removal that was not agreed on after all must not keep a voter
-//! from being elected. The same question tells a follower that its leader has lost its majority.
+//! from being elected. The same poll shows a follower when its leader has lost its majority.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::node::Node;
 /// Interval in which a node that does not lead asks whether it is still a member.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// The interval while the node's readiness waits for an answer.
+/// The shorter polling interval, used while the node is unready until the leader responds.
 const ASK_IN_DOUBT: Duration = Duration::from_millis(100);
 
 /// How long one member may take to answer.

@@ -17,7 +17,7 @@ use crate::binary::repository;
 
 const SECRET: [u8; 32] = *b"the secret of all test brokers..";
 
-/// The prefixes of the file names that are shared: the digest of each shipped plugin.
+/// File name prefixes that identify the shipped plugins by their digests.
 static PREFIXES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let prefix = |path: PathBuf| {
         let digest = Sha256::digest(fs::read(path).expect("a component"));

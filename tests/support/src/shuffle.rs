@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::intercept::{self, Installed, Interceptor};
 use crate::scene::eventually;
 
-/// At first, one write in this many starts moves. The number grows by one with each round.
+/// A write starts moves with a probability of 1 / (this number + the rounds of moves so far).
 const FIRST_ODDS: u32 = 3;
 const ROUNDS_MAX: u32 = 12;
 const RESOURCES_MAX: usize = 8;

@@ -17,7 +17,7 @@ use crate::scan::each_tagged;
 
 const META: GroupId = GroupId::CATALOG;
 
-/// Finds a resource that left a group and came back. The group's old copy then looks current.
+/// Detects resources that left a group and returned, whose stale copy there would look current.
 #[derive(Default)]
 struct MissedMoves {
     queues_left: BTreeSet<QueueId>,

@@ -169,7 +169,7 @@ pub(crate) fn check_cuts(all: &Groups) {
         );
         let at = cut.machine(GroupId::CATALOG).at();
         let saved = cut.events(at, &ignored);
-        // An event that went on to another queue is lost with that queue's newest copy.
+        // A redriven event may be lost if only a stale copy of its new queue survives.
         let has_old_copy = found
             .iter()
             .any(|it| ["moves_missed", "relocated"].contains(&it.code));

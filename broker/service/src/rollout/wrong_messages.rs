@@ -232,7 +232,7 @@ impl Rollout<'_> {
         Ok(states)
     }
 
-    /// A page of a queue. Refused while it is copied: entries in transit would count as consumed.
+    /// Reads a page of a queue. Fails during a move, as entries in transit would look consumed.
     async fn entries(
         self,
         queue: &Queue,
