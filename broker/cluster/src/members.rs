@@ -168,7 +168,10 @@ async fn promote(group: Arc<Group>, node: u64) {
 /// that catch up.
 pub(crate) fn take_over(group: &Arc<Group>) {
     tokio::spawn(finish(Arc::clone(group)));
-    for node in group.raft().learner_ids() {
+    // Not `Raft::learner_ids`: it reads other metrics, which openraft updates after those that
+    // announced this leader, so just after a start it knows no members.
+    let metrics = group.raft().server_metrics().borrow_watched().clone();
+    for node in metrics.membership_config.membership().learner_ids() {
         tokio::spawn(promote(Arc::clone(group), node));
     }
 }
