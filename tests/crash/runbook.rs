@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use millrace_tests::scene::eventually;
 use millrace_tests::{Client, Cluster, millrace, repository};
 use tempfile::TempDir;
 
 const HOSTS: [&str; 4] = ["one", "two", "three", "four"];
+const THREE_COPIES: &str = "at least 3 copies";
 
 pub(crate) struct Runbook {
     folder: TempDir,
@@ -92,15 +94,40 @@ impl Runbook {
                 .arg(millrace())
                 .current_dir(&self.folder);
             if let Some((_, rest)) = line.split_once("--listen ") {
+                command.envs(self.usual_settings(&line));
                 self.serve(command, rest.split(' ').next().unwrap());
             } else {
-                let output = command.output().unwrap();
-                printed += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
-                assert!(output.status.success(), "{line}: {printed}");
+                let mut run = || {
+                    let output = command.output().unwrap();
+                    let text = [output.stdout, output.stderr].concat();
+                    let text = String::from_utf8_lossy(&text).into_owned();
+                    assert!(output.status.success(), "{line}: {printed}{text}");
+                    text
+                };
+                if line.starts_with("cluster plan") {
+                    assert!(section.contains(THREE_COPIES));
+                    let most = Duration::from_secs(120);
+                    eventually(THREE_COPIES, most, || run().contains(THREE_COPIES));
+                }
+                let text = run();
+                printed += &text;
             }
         }
         println!("{printed}");
         printed
+    }
+
+    /// The settings file that a node of the lost cluster has, with its number and all members.
+    fn usual_settings(&self, line: &str) -> Option<(&'static str, PathBuf)> {
+        let node = (1..=3).find(|it| line.contains(&format!("--data node-{it} ")))?;
+        let members = HOSTS[..3].iter().zip(1..).map(|(host, number)| {
+            let address = &self.addresses[&format!("{host}:7441")];
+            format!("{number}={address}")
+        });
+        let members = members.collect::<Vec<_>>().join(",");
+        let file = self.path(&format!("{node}.toml"));
+        fs::write(&file, format!("node = {node}\ncluster = \"{members}\"\n")).unwrap();
+        Some(("MILLRACE_CONFIG", file))
     }
 
     fn serve(&mut self, mut command: Command, address: &str) {

@@ -9,7 +9,8 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, TmpDisk};
 use serde_json::json;
 
-use crate::scene::{eventually, queue, receive, settle, topic};
+use crate::growth::post_all;
+use crate::scene::{eventually, move_to, queue, queue_with, receive, settle, topic};
 
 /// Room for the log's first segments and the tables' journal, and not much more.
 const DISK_MEBIBYTES: u32 = 512;
@@ -74,6 +75,73 @@ fn a_full_disk_refuses_writes_serves_reads_and_acks_and_recovers() {
         accepted - 5,
         "nothing acknowledged is lost"
     );
+}
+
+/// A FIFO queue `q` in group 1 with 900 messages of 64 KiB.
+fn backlog(disk: &TmpDisk) -> Broker {
+    let broker = Broker::start_in(&disk.path().join("data"));
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"kind": "fifo"}));
+    for id in 0..900 {
+        let event = json!({"specversion": "1.0", "id": id.to_string(), "source": "/", "type": "t",
+            "partitionkey": "k", "data": "x".repeat(EVENT.len())});
+        post_all(&client, "queues/q", None, [event]);
+    }
+    broker
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn a_move_that_the_disk_cannot_hold_is_refused() {
+    let disk = TmpDisk::mount(DISK_MEBIBYTES);
+    let broker = backlog(&disk);
+    let client = broker.client();
+    let ballast = disk.path().join("ballast");
+    fill(&ballast);
+    let file = File::options().write(true).open(&ballast).unwrap();
+    let len = file.metadata().unwrap().len();
+    file.set_len(len.saturating_sub(150 << 20)).unwrap();
+    eventually("the plan sees the disk", Duration::from_secs(60), || {
+        let free = client.get("/v1/cluster/plan").json()["nodes"][0]["disk"]["free"].as_u64();
+        free.unwrap() <= 150 << 20
+    });
+    let response = client.post("/v1/cluster/move", &json!({"queue": "q", "group": 2}));
+    let problem = response.refused(409, "cluster_conflict");
+    assert!(problem.to_string().contains("MiB free"), "{problem}");
+    assert_eq!(count(&client), 900);
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn consumers_drain_a_queue_whose_disk_fills_during_its_move() {
+    let disk = TmpDisk::mount(1024);
+    let broker = backlog(&disk);
+    let client = broker.client();
+    let request = json!({"queue": "q", "group": 2});
+    client.post("/v1/cluster/move", &request).expect(202);
+    let ballast = disk.path().join("ballast");
+    fill(&ballast);
+    let mut consumed = 0;
+    eventually("all are consumed", Duration::from_secs(120), || {
+        consumed += count(&client);
+        consumed == 900
+    });
+    fs::remove_file(&ballast).unwrap();
+    move_to(&client, ("queue", "q"), 2);
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn a_small_volume_takes_events_again_after_a_purge() {
+    let disk = TmpDisk::mount(400);
+    let broker = Broker::start_in(&disk.path().join("data"));
+    let client = broker.client();
+    queue(&client, "q");
+    assert!((0..10_000).any(|_| send(&client).status == 507));
+    client.post("/v1/queues/q/purge", &json!({})).expect(200);
+    eventually("a send", Duration::from_secs(60), || {
+        send(&client).status == 200
+    });
 }
 
 /// Fills the disk to its last page.

@@ -2,6 +2,8 @@
 
 mod automatic;
 mod dissolution;
+mod joins;
+mod moves;
 mod partitions;
 mod raises;
 mod topics;
@@ -360,7 +362,7 @@ fn every_node_serves_statistics_backtests_and_backups_without_the_data() {
     cli(&["restore", "backup", "--data", "restored"]);
     let restored = Broker::start_in(&folder.path().join("restored"));
     let client = restored.client();
-    assert!(client.get("/v1/cluster/plan").with(200).json()["balancing"].is_null());
+    assert_eq!(get(&client, "cluster/plan")["balancing"]["replicas"], 1);
 
     publish(&client);
     assert_eq!(QUEUES.map(|it| ready(&client, it)), [4; 3]);

@@ -97,6 +97,9 @@ impl Client {
     async fn treat(&self, queue: &str, messages: &[Message]) -> Vec<Message> {
         let receipts = messages.iter().map(|message| message.lease.receipt);
         let mut kept: Vec<_> = receipts.collect();
+        if self.scene.plant.get() == Some(Plant::Drain) && self.scene.disks.get().are_full() {
+            return Vec::new();
+        }
         if self.phase() != Phase::Drain {
             let careless = if queue == FOUR { 35 } else { 15 };
             kept.retain(|_| !percent(careless));

@@ -23,6 +23,8 @@ mod counter;
 #[cfg(simulation)]
 mod endpoint;
 #[cfg(simulation)]
+mod finite;
+#[cfg(simulation)]
 mod followers;
 #[cfg(simulation)]
 mod growth;

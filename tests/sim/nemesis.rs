@@ -74,6 +74,10 @@ impl Nemesis {
         self.retire(sim);
         self.bury(sim, now_ms);
         self.empty(now_ms);
+        if self.scene.disks_run_out() {
+            let all = self.hosts.clone();
+            all.into_iter().for_each(|node| self.fill(node, now_ms));
+        }
         self.heal(sim, now_ms);
         // What falls into a move is what matters of it.
         if self.scene.move_began.take() && percent(50) {
@@ -163,6 +167,9 @@ impl Nemesis {
 
     /// Gives full disks room again.
     fn empty(&mut self, now_ms: u64) {
+        if self.scene.disks.get().are_full() {
+            return;
+        }
         let peace = self.scene.phase.get() == Phase::Drain;
         let is_due = |_: &u64, until: &mut u64| peace || now_ms >= *until;
         for (node, _) in self.full.extract_if(.., is_due) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::{Cluster, ClusterOptions};
-use millrace_model::limit;
+use millrace_model::{FormatVersion, limit};
 use millrace_push::{Outgoing, Pusher};
 use millrace_service::{Service, Supervisor};
 use millrace_store::simulation;
@@ -62,6 +62,9 @@ fn options(scene: &Scene, node: u64) -> ClusterOptions {
     options.peer_listen = "0.0.0.0:7441".parse().unwrap();
     options.encryption.allow_plaintext = true;
     options.data_groups = Some(scene.groups);
+    if scene.plant.get() == Some(Plant::Repair) {
+        options.format_version_max = FormatVersion(2);
+    }
     options.snapshot_bytes = scene.snapshot_bytes;
     options.log.segment_bytes = SEGMENT_BYTES;
     options.log.first_segment_bytes = FIRST_SEGMENT_BYTES;
@@ -121,6 +124,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().correct_events()),
         tokio::task::spawn_local(client().operate()),
         tokio::task::spawn_local(client().spread()),
+        tokio::task::spawn_local(client().watch_full_disks()),
     ];
     let (jobs, pushes) = supervise(&service);
     tokio::select! {

@@ -2,7 +2,7 @@
 //! from one to another crosses groups when there are several.
 
 use millrace_model::push::PushFormat;
-use millrace_model::queue::DeadLetter;
+use millrace_model::queue::{DeadLetter, Overflow};
 use millrace_model::transaction::{OnSilence, Transactions};
 use millrace_model::{GroupId, Push, QueueConfig, QueueKind};
 
@@ -29,7 +29,10 @@ pub(crate) const RECEIVES_MAX: u32 = 3;
 
 /// Dead letters, until they are consumed, or redriven to [`AGAIN`].
 pub(crate) const DEAD: &str = "dead";
+
+/// Would drop its oldest entries, but only redrives reach it.
 pub(crate) const AGAIN: &str = "again";
+const AGAIN_ENTRIES_MAX: u64 = 2;
 
 /// Transactions until their end.
 pub(crate) const PENDING: &str = "pending";
@@ -88,7 +91,12 @@ pub(crate) fn config(queue: &str, visibility_seconds: u32) -> QueueConfig {
         max_entries: match queue {
             THREE => Some(THREE_ENTRIES_MAX),
             COUNTED => Some(COUNTED_ENTRIES_MAX),
+            AGAIN => Some(AGAIN_ENTRIES_MAX),
             _ => None,
+        },
+        overflow: match queue {
+            AGAIN => Overflow::DropOldest,
+            _ => Overflow::Refuse,
         },
         dead_letter: dead.map(|(_, dead)| DeadLetter {
             queue: name(dead),

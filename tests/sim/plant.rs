@@ -83,6 +83,14 @@ pub(crate) enum Plant {
     Fence,
     /// A group is dissolved before its messages have arrived in other groups.
     Dissolve,
+    /// A full disk stops a move that has begun.
+    Stall,
+    /// A full disk refuses acks.
+    Drain,
+    /// A redrive drops other messages, as it does at format 2.
+    Repair,
+    /// The retry of an accepted request is refused by a limit.
+    Retry,
 }
 
 impl Plant {
@@ -128,6 +136,10 @@ impl Plant {
             Self::Raise,
             Self::Fence,
             Self::Dissolve,
+            Self::Stall,
+            Self::Drain,
+            Self::Repair,
+            Self::Retry,
         ];
         all.into_iter()
             .find(|plant| format!("{plant:?}").to_lowercase() == name)

@@ -145,6 +145,7 @@ impl Client {
             true => self.transact(id).await.map(|()| None),
             false => self.ask(id).await.map(Some),
         };
+        let asked = self.check_retry(id, asked);
         let (acknowledged, unknown) = match asked {
             Ok(accepted) => {
                 accepted.into_iter().for_each(|it| self.compare(id, it));
@@ -153,6 +154,26 @@ impl Client {
             Err(denied) => (false, self.understand(id, &denied).unwrap_or(before)),
         };
         self.end(id, acknowledged, unknown);
+    }
+
+    /// No limit refuses the retry of a publish or send that was acknowledged.
+    fn check_retry<T>(&self, id: &str, asked: Result<T, ServiceError>) -> Result<T, ServiceError> {
+        if !self.with(id, |it| it.acknowledged && !it.is_transaction) {
+            return asked;
+        }
+        let asked = match self.scene.is_planted(Plant::Retry) {
+            true => Err(Unavailable::StorageFull.into()),
+            false => asked,
+        };
+        if let Err(
+            denied @ (ServiceError::Refused(Refusal::QueueFull(_))
+            | ServiceError::Unavailable(Unavailable::StorageFull)),
+        ) = &asked
+        {
+            let what = format!("{id} is refused after it was accepted: {denied}");
+            self.scene.report_wrong(what);
+        }
+        asked
     }
 
     /// Publishes the event, or sends it to its queue.

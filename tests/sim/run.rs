@@ -10,6 +10,7 @@ use turmoil::{Builder, Sim};
 
 use crate::client::below;
 use crate::endpoint::{self, ENDPOINT};
+use crate::finite::Disks;
 use crate::growth::Risk;
 use crate::judge::{is_settled, judge};
 use crate::nemesis::Nemesis;
@@ -76,6 +77,11 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
             || matches!(plant, Some(Plant::Topic | Plant::Raise)),
     );
     scene.growth.borrow_mut().risk = grows.then(Risk::random);
+    let is_finite = seed % 4 == 1 || seed % 8 == 2;
+    if (is_finite && !grows) || matches!(plant, Some(Plant::Stall | Plant::Drain)) {
+        scene.disks.set(Disks::Finite);
+    }
+    simulation::STALLS_MOVES.store(plant == Some(Plant::Stall), Ordering::Relaxed);
     simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
     simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
     scene.tell(format!(
@@ -176,6 +182,8 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
             scene.phase.set(Phase::Drain);
             nemesis.end(sim, now_ms);
         }
+        // The rest needs free space, so its deadline starts afterwards.
+        Phase::Drain if scene.disks.get().are_full() => scene.check_full_disks(),
         Phase::Drain => {
             let since = now_ms - *phases.drain_ms.get_or_insert(now_ms);
             let settled_ms = is_settled(scene).then(|| phases.settled_ms.unwrap_or(now_ms));

@@ -14,6 +14,7 @@ use millrace_store::simulation;
 use millrace_tests::{Fact, History, Outcome};
 
 use crate::endpoint::Post;
+use crate::finite::Disks;
 use crate::growth::Growth;
 use crate::handled::Followed;
 use crate::places::{MOVES, PAST, TWO};
@@ -116,6 +117,7 @@ pub(crate) struct Scene {
     pub(crate) growth: RefCell<Growth>,
     /// Whether topics move, and queues get partitions.
     pub(crate) spreads: Cell<bool>,
+    pub(crate) disks: Cell<Disks>,
     pub(crate) snapshot_bytes: u64,
     pub(crate) phase: Cell<Phase>,
     pub(crate) history: History,
@@ -193,6 +195,7 @@ impl Scene {
             change: RefCell::default(),
             growth: RefCell::default(),
             spreads: Cell::default(),
+            disks: Cell::default(),
             snapshot_bytes,
             phase: Cell::new(Phase::Setup),
             history: History::default(),

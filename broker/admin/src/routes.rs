@@ -186,6 +186,7 @@ fn operating() -> Vec<Route> {
         post("/v1/cluster/members/{node}/drain", "drain_member", placement::drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
         delete("/v1/cluster/members/{node}/drain", "cancel_drain", placement::cancel_drain).never_held_back().gives::<ClusterPlan>(200).refuses(REMOVE),
         post("/v1/cluster/move", "move_queue", moving::start).never_held_back().takes::<MoveBody>(true).gives::<MoveAnswer<'_>>(200).gives::<MoveAnswer<'_>>(202).refuses(VERB),
+        delete("/v1/cluster/hold", "end_hold", members::end_hold).never_held_back().gives_nothing(204).refuses(REMOVE),
         post("/v1/cluster/backup", "take_backup", backup::take).never_held_back().gives_bytes().refuses(READ),
         post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).gives::<DryRunResponse>(200).refuses(DRY_RUN),
         get("/", "get_front_page", front::show).gives_text(front::FORMS).gives_nothing(307).refuses(LOOK),

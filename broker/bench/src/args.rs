@@ -102,6 +102,9 @@ pub struct BenchArgs {
     /// With --keys, use fair queues instead
     #[arg(long, requires = "keys")]
     pub(crate) fair: bool,
+    /// Send a new Idempotency-Key with each publish
+    #[arg(long, conflicts_with = "door")]
+    idempotency_key: bool,
     /// Number of extension attributes per event (a1, a2, …), for a plugin to read
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=50))]
     attributes: u32,
@@ -189,6 +192,7 @@ impl BenchArgs {
             bytes: self.bytes(),
             is_structured: self.structured,
             keys: self.keys,
+            has_idempotency_key: self.idempotency_key,
             attributes: self.attributes,
         }
     }

@@ -154,6 +154,7 @@ mod tests {
             bytes: 64,
             is_structured: false,
             keys: None,
+            has_idempotency_key: false,
             attributes: 0,
         };
         let many = body(&mut send_to_queue("h:1", "q", events(3)));

@@ -1,6 +1,9 @@
 //! Requests that are built once and sent often.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use memchr::memmem;
 
@@ -16,6 +19,12 @@ const KEY_MARK: &[u8] = b"\"partitionkey\":\"";
 /// Digits of a key.
 const KEY_DIGITS: usize = 6;
 
+/// Starts at the time in nanoseconds, so that no earlier run has used a key.
+static NEXT_IDEMPOTENCY_KEY: LazyLock<AtomicU64> = LazyLock::new(|| {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    AtomicU64::new(u64::try_from(now.as_nanos()).unwrap_or(0))
+});
+
 /// The events of one publish.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Events {
@@ -27,6 +36,8 @@ pub(crate) struct Events {
     pub(crate) is_structured: bool,
     /// How many keys there are, if events have one.
     pub(crate) keys: Option<u64>,
+    /// Whether the request has an `Idempotency-Key`.
+    pub(crate) has_idempotency_key: bool,
     /// How many more attributes they have: `a1`, `a2` and so on.
     pub(crate) attributes: u32,
 }
@@ -42,6 +53,8 @@ pub(crate) struct Request {
     /// How many keys there are; each event has the next one.
     keys: u64,
     next_key: u64,
+    /// Where the digits of the `Idempotency-Key` begin.
+    idempotency_key: Option<usize>,
 }
 
 impl Request {
@@ -60,12 +73,26 @@ impl Request {
             keyed,
             keys: 1,
             next_key: 0,
+            idempotency_key: None,
         }
     }
 
     /// The publish of a batch of events: one without further attributes as a plain body, others in
     /// CloudEvents' batch mode.
     pub(crate) fn publish(authority: &str, path: &str, events: Events) -> Self {
+        let mut request = Self::with_events(authority, path, events);
+        if events.has_idempotency_key {
+            let header = format!("\r\nidempotency-key: {:0STAMP_DIGITS$}", 0);
+            let at = memmem::find(&request.bytes, b"\r\n").expect("a request line");
+            request.bytes.splice(at..at, header.bytes());
+            let places = request.stamps.iter_mut().chain(&mut request.keyed);
+            places.for_each(|it| *it += header.len());
+            request.idempotency_key = Some(at + header.len() - STAMP_DIGITS);
+        }
+        request
+    }
+
+    fn with_events(authority: &str, path: &str, events: Events) -> Self {
         let Events {
             batch,
             keys,
@@ -112,6 +139,10 @@ impl Request {
         for at in &self.keyed {
             write_digits(&mut self.bytes[*at..*at + KEY_DIGITS], self.next_key);
             self.next_key = (self.next_key + 1) % self.keys;
+        }
+        if let Some(at) = self.idempotency_key {
+            let key = NEXT_IDEMPOTENCY_KEY.fetch_add(1, Ordering::Relaxed);
+            write_digits(&mut self.bytes[at..at + STAMP_DIGITS], key);
         }
         &self.bytes
     }
@@ -190,6 +221,7 @@ mod tests {
                     bytes,
                     is_structured,
                     keys: None,
+                    has_idempotency_key: false,
                     attributes: 0,
                 };
                 let data = events.data();
@@ -207,6 +239,7 @@ mod tests {
             bytes: 64,
             is_structured: false,
             keys: Some(2),
+            has_idempotency_key: true,
             attributes: 2,
         };
         let mut request = Request::publish("h:1", "/p", events);
@@ -216,6 +249,9 @@ mod tests {
             head.contains(&format!("content-length: {}", body.len())),
             "{head}"
         );
+        let key = head.lines().nth(1).expect("a header");
+        assert!(key.starts_with("idempotency-key: "), "{head}");
+        assert!(memmem::find(request.clone().keyed(), key.as_bytes()).is_none());
         let events: Vec<Value> = serde_json::from_str(body).expect("a batch");
         assert_eq!(events.len(), 3);
         assert!(

@@ -76,6 +76,10 @@ pub(crate) enum ClusterVerb {
     /// Queues that share a dead-letter queue move together. With balancing on, so do the resources
     /// that transactions and queue limits tie to it.
     Move(moving::MoveArgs),
+    /// Resume expiry, pushes, schedules and links after `millrace serve --hold`
+    ///
+    /// Messages whose retention or expiry time has passed are deleted at once.
+    EndHold,
 }
 
 /// Runs a `cluster` command.
@@ -97,6 +101,12 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
             let endpoint = Endpoint::of(["v1", "cluster", "transfer"]);
             client.post(endpoint, &body.with("group", group)).await?;
         }
+        ClusterVerb::EndHold => {
+            client
+                .delete(Endpoint::of(["v1", "cluster", "hold"]))
+                .await?;
+            return out.done("the cluster is not on hold", &json!({ "on_hold": false }));
+        }
         ClusterVerb::Move(args) => return moving::run(&mut client, out, args).await,
     }
     status(&mut client, out).await
@@ -117,6 +127,9 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
         .iter()
         .filter_map(|it| it.halted.as_deref())
         .for_each(crate::failure::note);
+    if cluster.on_hold {
+        crate::failure::note("the cluster is on hold until `millrace cluster end-hold`");
+    }
     let rows = members(&cluster);
     let columns = [
         "group",

@@ -8,6 +8,7 @@ mod links;
 mod member;
 mod node;
 mod picture;
+mod placement;
 mod queue;
 mod redact;
 

@@ -133,6 +133,8 @@ pub(crate) struct Cluster {
     /// The node that responded.
     pub(crate) node: u64,
     pub(crate) format_version: u16,
+    #[serde(default)]
+    pub(crate) on_hold: bool,
     pub(crate) nodes: Vec<Node>,
     pub(crate) groups: Vec<Group>,
 }

@@ -396,7 +396,11 @@ impl Applier {
     fn publish_catalog(&self) {
         let catalog = self.machine.catalog();
         let layout = catalog.layout.version;
-        self.view.catalog.store(catalog);
+        let before = self.view.catalog.swap(Arc::clone(&catalog));
+        if before.placement.partitions != catalog.placement.partitions {
+            // Those who wait on a raised queue must watch its new partitions too.
+            self.view.waiters.wake_all();
+        }
         set(&self.view.layout, layout);
     }
 

@@ -34,7 +34,7 @@ use crate::node::Node;
 use crate::{platform, request};
 
 pub use folder::{BackupError, BackupWriter, GroupBackup, Manifest, verify};
-pub use restore::restore;
+pub use restore::{Restored, restore};
 pub use salvage::{SalvageReport, SalvagedGroup, salvage};
 
 pub(crate) use exports::Exports;

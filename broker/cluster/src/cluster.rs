@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::board::Board;
-use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::catalog::Movable;
+use millrace_model::layout::{ClusterPlan, LayoutChange, MoveRequest};
 use millrace_model::link::Activity;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
@@ -17,7 +18,7 @@ use millrace_model::push_status::PushHistory;
 use millrace_model::report::Report;
 use millrace_model::score::{DeploymentId, Score};
 use millrace_model::{
-    BoxFuture, ClusterAdmin, Fault, NodeReports, QueueId, ReplicatedLog, Unavailable,
+    BoxFuture, ClusterAdmin, Fault, GroupId, NodeReports, QueueId, ReplicatedLog, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -39,7 +40,7 @@ use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::peer_port::PeerPort;
 use crate::{
-    balance, catalog, change, formation, join, leaders, mirror, node_reports, removed, spill,
+    balance, catalog, change, formation, hold, join, leaders, mirror, node_reports, removed, spill,
     version,
 };
 
@@ -207,6 +208,9 @@ impl Cluster {
         }
         self.recover().await?;
         version::raise_alone(&self.node).await;
+        if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
+            self.lock_tasks().spawn(hold::run(Arc::clone(&self.node)));
+        }
         Ok(())
     }
 
@@ -398,6 +402,13 @@ impl ClusterAdmin for Cluster {
         change: Option<LayoutChange>,
     ) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
         Box::pin(self.controller.plan(change))
+    }
+
+    fn admit_move(
+        &self,
+        request: MoveRequest,
+    ) -> BoxFuture<'_, Result<(Vec<Movable>, GroupId), ChangeError>> {
+        Box::pin(self.controller.admit_move(request))
     }
 
     fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {

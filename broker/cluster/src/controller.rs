@@ -3,11 +3,14 @@
 //! It surveys the nodes, lets the pure `policy` choose a step, and commits it as a new layout.
 //! The groups' leaders (`reconcile`) and the nodes (`hosting`) then carry it out.
 
+mod admission;
 mod automatic;
 mod edit;
 mod inventory;
 mod leader_spread;
+mod moves;
 mod observer;
+mod obstacles;
 mod policy;
 mod report;
 mod retirement;
@@ -139,48 +142,6 @@ impl Controller {
             .await;
         self.commit(layout).await?;
         Ok(PlacementReply::Plan(Ok(plan)))
-    }
-
-    async fn report(&self, layout: &Layout, state: State) -> ClusterPlan {
-        let mut inventory = self.inventory.lock().await;
-        let resources = inventory.resources(&self.node, &state).await;
-        let (next, warning) = (
-            spread::next_step(&state, resources),
-            spread::warning(&state, resources),
-        );
-        let mut plan = report::plan(layout, state);
-        let dissolution = plan
-            .steps
-            .iter()
-            .position(|it| it.action == StepAction::DissolveGroup);
-        if let Some((step, _)) = next {
-            plan.steps
-                .insert(dissolution.unwrap_or(plan.steps.len()), step);
-        }
-        plan.warnings.extend(warning);
-        plan.moves = report::moves(&self.node.catalog());
-        plan
-    }
-
-    /// Moves topics and queues, or adds partitions.
-    async fn spread(&self, state: &State) -> Result<Option<PlacementStep>, Unavailable> {
-        let mut inventory = self.inventory.lock().await;
-        let Some((step, command)) =
-            spread::next_step(state, inventory.resources(&self.node, state).await)
-        else {
-            return Ok(None);
-        };
-        let outcome = self
-            .node
-            .meta()
-            .propose(Proposal::bare(Command::from(command.clone())))
-            .await?;
-        let is_refused = matches!(outcome, Outcome::Refused(_));
-        if is_refused {
-            tracing::warn!(?outcome, reason = step.reason, "placement step refused");
-        }
-        inventory.note(command, is_refused);
-        Ok((!is_refused).then_some(step))
     }
 
     /// Takes steps whenever this node leads group 0. Never ends.

@@ -16,11 +16,13 @@ use millrace_model::command::Receive;
 use millrace_model::command::Settle;
 use millrace_model::cursor::Cursor;
 use millrace_model::decision::Decisions;
+use millrace_model::intake::Vacancy;
 use millrace_model::outcome::{Accepted, Lease};
 use millrace_model::partition::Handover;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{GroupStatus, Message};
 use millrace_model::push_status::PushHistory;
+use millrace_model::query::Footprint;
 use millrace_model::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
 use millrace_model::queue::QueueCounters;
 use millrace_model::redo::RedoTask;
@@ -164,6 +166,8 @@ pub(crate) enum AnswerForm {
     Redos(Vec<(SubscriptionId, RedoTask)>),
     Made(MadeEvents),
     Handover(Handover),
+    Vacancy(Vacancy),
+    Footprint(Footprint),
 }
 
 /// The wire form of `Unavailable`.
@@ -233,6 +237,8 @@ impl AnswerForm {
             Answer::Redos(redos) => Self::Redos(redos),
             Answer::Made(made) => Self::Made(made),
             Answer::Handover(position) => Self::Handover(position),
+            Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
+            Answer::Footprint(footprint) => Self::Footprint(footprint),
             Answer::Catalog(_) | Answer::Audit(_) => return None,
         })
     }
@@ -260,6 +266,8 @@ impl From<AnswerForm> for Answer {
             AnswerForm::Redos(redos) => Self::Redos(redos),
             AnswerForm::Made(made) => Self::Made(made),
             AnswerForm::Handover(position) => Self::Handover(position),
+            AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
+            AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
         }
     }
 }

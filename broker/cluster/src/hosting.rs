@@ -258,7 +258,7 @@ impl Slot {
             Arc::clone(node.peers()),
         ));
         tasks.spawn(leaders::announce(own(), group(), route()));
-        tasks.spawn(ticker::run(group()));
+        tasks.spawn(ticker::run(Arc::clone(node), group()));
         tasks.spawn(purge::run(group(), node.options().snapshot_bytes));
         tasks.spawn(reconcile::run(own(), group()));
         if replica.id() != GroupId::CATALOG {

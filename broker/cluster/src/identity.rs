@@ -267,8 +267,15 @@ impl IdentityFile {
 /// # Errors
 /// A [`Fault`] that says so, or that the identity cannot be read.
 pub fn check_format(dir: &Path, max: FormatVersion) -> Result<(), Fault> {
+    if millrace_store::disk::exists(&dir.join(RESTORE_MARKER)) {
+        let reason = "a restore into it has not finished: run `millrace restore` again";
+        return Err(Fault::new(&format!("open {}", dir.display()), reason));
+    }
     stored(dir, max).map(drop)
 }
+
+/// A file that is in a data directory while a restore writes it.
+pub(crate) const RESTORE_MARKER: &str = "restoring";
 
 /// The identity in `dir`, if there is one. Writes nothing.
 pub(crate) fn stored(dir: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {

@@ -3,6 +3,7 @@
 //! Before its data directory exists, a new node *enrols*: it learns its number and the cluster's
 //! settings. Once it listens for peers, it asks the member to add it.
 
+mod settings;
 mod sponsor;
 
 use std::path::Path;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use crate::identity;
 use crate::membership::handshake::FOREIGN_HELLO;
 use crate::node::Node;
-use crate::options::JoinCredentials;
+use crate::options::{JoinCredentials, SharedSettings};
 use crate::peer::message::{self, Verb};
 
 pub(crate) use sponsor::Sponsor;
@@ -30,6 +31,9 @@ const RETRY: Duration = Duration::from_secs(1);
 const RESPONSE_MAX: Duration = Duration::from_secs(30);
 /// How long enrolment waits for an unavailable cluster.
 const ENROL_MAX: Duration = Duration::from_secs(60);
+
+/// How long a founder waits to learn whether its cluster has formed without it.
+const PROBE_MAX: Duration = Duration::from_secs(3);
 
 /// A node that wants to join a cluster.
 #[derive(Debug)]
@@ -42,6 +46,10 @@ pub struct Applicant {
     pub encryption: Encryption,
     /// See [`crate::ClusterOptions::credentials`].
     pub credentials: Option<Arc<dyn JoinCredentials>>,
+    /// See [`crate::ClusterOptions::shared_settings`].
+    pub shared_settings: Option<Arc<dyn SharedSettings>>,
+    /// The node's own peer address.
+    pub address: String,
     /// The newest format that the node supports.
     pub format_version_max: FormatVersion,
 }
@@ -103,6 +111,30 @@ pub fn enrol(
     })
 }
 
+/// Whether a node that is also listed as a founder must join instead: it has no cluster yet, and the
+/// member belongs to one that has formed without it, such as a restored one.
+///
+/// # Errors
+/// A [`Fault`] if the identity in `dir` cannot be read, or that cluster refuses the node.
+pub fn must_join<'a>(
+    dir: &'a Path,
+    applicant: &'a Applicant,
+) -> BoxFuture<'a, Result<bool, Fault>> {
+    Box::pin(async move {
+        match identity::stored(dir, applicant.format_version_max)? {
+            Some(stored) if stored.is_joining || stored.cluster.is_some() => Ok(stored.is_joining),
+            _ if applicant.member == applicant.address => Ok(false),
+            _ => match tokio::time::timeout(PROBE_MAX, applicant.apply(None)).await {
+                Ok(Err(error @ ChangeError::Unreachable(_))) => Err(Fault::new(
+                    &format!("join the cluster at {}", applicant.member),
+                    error,
+                )),
+                result => Ok(matches!(result, Ok(Ok(_)))),
+            },
+        }
+    })
+}
+
 /// Asks to be added until that succeeds. The reason for a failure shows at `/readyz`.
 pub(crate) async fn run(node: Arc<Node>) {
     let options = node.options();
@@ -114,6 +146,8 @@ pub(crate) async fn run(node: Arc<Node>) {
         node: Some(options.node),
         encryption: options.encryption.clone(),
         credentials: options.credentials.clone(),
+        shared_settings: options.shared_settings.clone(),
+        address: address.clone(),
         format_version_max: options.format_version_max,
     };
     while let Err(error) = applicant.apply(Some(address.clone())).await {
@@ -157,9 +191,13 @@ impl Applicant {
             node: self.node,
             address,
         };
+        let details = settings::Details {
+            address: self.address.clone(),
+            settings: settings::sign(self.shared_settings.as_deref(), &greeted.welcome),
+        };
         let (connection, deadline) = (Connection::start(greeted), Instant::now() + RESPONSE_MAX);
         let response = async {
-            let parts = vec![message::head(&application)];
+            let parts = vec![message::head(&application), message::head(&details)];
             let mut sent = connection
                 .send(Verb::Request as u8, parts, false, deadline)
                 .await

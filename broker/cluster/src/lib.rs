@@ -27,6 +27,7 @@ mod fence;
 mod formation;
 mod forward;
 mod group;
+mod hold;
 mod hosting;
 mod identity;
 mod join;
@@ -69,15 +70,15 @@ mod version;
 mod waiters;
 
 pub use backup::{
-    BackupError, BackupWriter, GroupBackup, Manifest, SalvageReport, SalvagedGroup, restore,
-    salvage, verify,
+    BackupError, BackupWriter, GroupBackup, Manifest, Restored, SalvageReport, SalvagedGroup,
+    restore, salvage, verify,
 };
 pub use bad_entry::BadEntry;
 pub use cluster::Cluster;
 pub use identity::check_format;
-pub use join::{Applicant, Enrolment, enrol};
+pub use join::{Applicant, Enrolment, enrol, must_join};
 pub use offline::{GroupReport, check, is_in_use};
-pub use options::{ClusterOptions, JoinCredentials};
+pub use options::{ClusterOptions, JoinCredentials, SharedSettings};
 
 #[cfg(test)]
 mod tests;

@@ -171,7 +171,7 @@ pub(crate) fn take_over(group: &Arc<Group>) {
     // Not `Raft::learner_ids`: it reads other metrics, which openraft updates after those that
     // announced this leader, so just after a start it knows no members.
     let metrics = group.raft().server_metrics().borrow_watched().clone();
-    for node in metrics.membership_config.membership().learner_ids() {
+    for node in metrics.membership_config.membership().non_write_voter_ids() {
         tokio::spawn(promote(Arc::clone(group), node));
     }
 }

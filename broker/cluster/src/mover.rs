@@ -152,7 +152,11 @@ fn waits() -> Unavailable {
 fn begun(portion: &Portion) -> Vec<QueueId> {
     match &portion.take_over.part {
         Part::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
-        Part::Entries { .. } | Part::Acked { .. } | Part::Keys { .. } | Part::Ask(_) => vec![],
+        Part::Entries { .. }
+        | Part::Urgent { .. }
+        | Part::Acked { .. }
+        | Part::Keys { .. }
+        | Part::Ask(_) => vec![],
     }
 }
 

@@ -1,7 +1,9 @@
 //! All groups of this node: what it does itself, for its own clients and for those of its peers.
 
+mod commit;
 mod groups;
 mod lanes;
+mod readiness;
 mod storage;
 
 use std::collections::BTreeSet;
@@ -11,13 +13,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use millrace_model::command::CatalogCommand;
 use millrace_model::command::Receive;
 use millrace_model::outcome::Lease;
-use millrace_model::ports::{GroupStatus, Message};
+use millrace_model::ports::Message;
 use millrace_model::{
-    Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Refusal,
-    Revision, Timestamp, Unavailable, limit,
+    Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId,
+    Refusal, Revision, Timestamp, Unavailable, limit,
 };
 use millrace_store::log::Log;
 use millrace_store::spill::{Moved, Spiller};
@@ -29,14 +30,14 @@ use crate::apply::View;
 use crate::fence::Fence;
 use crate::group::Group;
 use crate::leadership::Leader;
-use crate::membership::{Doubt, MembershipView};
+use crate::membership::MembershipView;
 use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::relay::Relay;
 use crate::returns::Unread;
 use crate::route::Route;
 use crate::waiters::{Waiters, WaitersByQueue};
-use crate::{catalog, platform, spill};
+use crate::{platform, spill};
 
 pub(crate) use lanes::Lanes;
 pub(crate) use storage::open;
@@ -62,6 +63,10 @@ pub(crate) struct Node {
     is_new: bool,
     /// Whether the setting `balance` has not taken effect yet.
     pub(crate) awaits_balancing: AtomicBool,
+    /// The same for `hold`.
+    pub(crate) awaits_hold: AtomicBool,
+    /// When a data group without a leader no longer keeps this node unready.
+    start_ends: std::sync::Mutex<Option<Instant>>,
 }
 
 /// The payloads that the rows of all groups refer to.
@@ -116,6 +121,8 @@ impl Node {
         routes[0].set_replica(Some(Arc::clone(&meta)));
         let node = Self {
             awaits_balancing: AtomicBool::new(options.balance),
+            awaits_hold: AtomicBool::new(options.hold),
+            start_ends: std::sync::Mutex::default(),
             is_new: peers.membership.own.cluster_now().is_none(),
             options,
             log,
@@ -194,43 +201,6 @@ impl Node {
         &self.spiller
     }
 
-    /// Why this node is not ready to serve; `groups` are its groups as they stand.
-    pub(crate) fn reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
-        if let Some(reason) = self.membership().waits_for() {
-            return vec![reason];
-        }
-        let objections = groups.iter().filter_map(|it| self.objection(it));
-        objections.chain(self.balancing_objection()).collect()
-    }
-
-    /// Why nothing of `group` can be served through this node.
-    fn objection(&self, group: &GroupStatus) -> Option<String> {
-        let id = group.id;
-        if let Some(index) = self.routes[id.0 as usize].halted_at() {
-            // All replicas halt, and a load balancer still needs a node for the other groups.
-            let serves_others = self.data_routes().iter().any(|it| it.bad_entry().is_none());
-            return (!serves_others).then(|| format!("group {id} has halted at log entry {index}"));
-        }
-        let Some(leader) = group.leader else {
-            return Some(format!("group {id} has no leader with a majority"));
-        };
-        if leader == self.options.node {
-            return None;
-        }
-        if !self.peers.reaches(leader) {
-            return Some(format!(
-                "node {leader} leads group {id} and cannot be reached"
-            ));
-        }
-        let doubt = self.membership().members.doubt();
-        match doubt.filter(|_| id == GroupId::CATALOG)? {
-            Doubt::Unconfirmed => Some(format!("node {leader} has not confirmed this node yet")),
-            Doubt::NoMajority(node) => {
-                (node == leader).then(|| format!("group {id} has no leader with a majority"))
-            }
-        }
-    }
-
     /// Takes over the format version that is applied here. It is written down already, unless a
     /// snapshot brought it.
     ///
@@ -253,46 +223,6 @@ impl Node {
         sum
     }
 
-    /// Whether the disk is so full that commands with payloads are refused. Receives, acks and
-    /// changes of leases still pass.
-    pub(crate) fn is_full(&self) -> bool {
-        self.log.space().full || self.tables.is_short()
-    }
-
-    /// Commits a command in a group that this node leads. Proposed at once, so that no future
-    /// carries a command.
-    ///
-    /// # Errors
-    /// [`Unavailable`]; [`Unavailable::NoQuorum`] says that it was not appended, and never will be.
-    pub(crate) fn commit_here(
-        &self,
-        group: GroupId,
-        proposal: Proposal,
-    ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
-        // An audit record precedes operations on one group, which must not wait for the others.
-        let changes_catalog = match &proposal.command {
-            Command::Catalog(it) => !matches!(**it, CatalogCommand::Note { .. }),
-            _ => false,
-        };
-        let proposed = if !proposal.payloads.is_empty() && self.is_full() {
-            Err(Unavailable::StorageFull)
-        } else {
-            self.group(group).map(|group| group.propose(proposal))
-        };
-        async move {
-            let outcome = proposed?.await?;
-            if changes_catalog && !matches!(outcome, Outcome::Refused(_)) {
-                let revision = self.catalog.load().revision;
-                let mut routes = self.data_routes();
-                routes.retain(|it| it.halted_at().is_none());
-                // Boxed, to keep the future small for commands that do not change the catalog.
-                let adopted = catalog::adopted(routes, revision, self.options.commit_timeout);
-                Box::pin(adopted).await?;
-            }
-            Ok(outcome)
-        }
-    }
-
     /// Leases entries in a group that this node leads; waits here for the first until `deadline`.
     ///
     /// # Errors
@@ -307,7 +237,7 @@ impl Node {
         let group = &self.group(group)?;
         let _waiting = self.waiters.enter().ok_or(Unavailable::Overloaded)?;
         let mut is_sure = self.is_sole_voter(group.leader());
-        let mut was_here = false;
+        let (mut was_here, partitions) = (false, self.partitions_of(receive.queue));
         loop {
             if !group.is_leader() {
                 return Err(Unavailable::NoQuorum);
@@ -333,8 +263,12 @@ impl Node {
             }
             let has_time = Instant::now() < deadline;
             match waiters {
+                Some(_) if has_time && self.partitions_of(receive.queue) > partitions => {
+                    return Ok(Err(Refusal::StalePlan(self.catalog.load().revision)));
+                }
                 Some(waiters) if has_time => {
-                    if let Some(received) = self.sleep(group, &waiters, receive, deadline).await? {
+                    let until = (deadline, partitions);
+                    if let Some(received) = self.sleep(group, &waiters, receive, until).await? {
                         waiters.count(receive, &received);
                         return Ok(received);
                     }
@@ -357,16 +291,29 @@ impl Node {
         }
     }
 
-    /// Sleeps until entries may be ready. Returns the result if a receive was proposed on the
+    /// The number of partitions of the queue that `id` belongs to.
+    fn partitions_of(&self, id: QueueId) -> u32 {
+        let catalog = self.catalog.load();
+        if catalog.placement.partitions.is_empty() {
+            return 1;
+        }
+        catalog.whole_queue(id).map_or(1, |it| it.partition_count())
+    }
+
+    /// Sleeps until entries may be ready, or the queue has more than `partitions`. Returns the result if a receive was proposed on the
     /// sleeper's behalf and got one.
     async fn sleep(
         &self,
         group: &Group,
         waiters: &Waiters,
         receive: Receive,
-        deadline: Instant,
+        (deadline, partitions): (Instant, u32),
     ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
-        let stay = || group.is_leader() && !self.waiters.is_closed();
+        let stay = || {
+            group.is_leader()
+                && !self.waiters.is_closed()
+                && self.partitions_of(receive.queue) <= partitions
+        };
         if receive.max == 0 {
             Box::pin(waiters.watch(deadline, stay)).await;
             return Ok(None);

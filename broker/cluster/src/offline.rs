@@ -60,9 +60,10 @@ pub fn is_in_use(dir: &Path) -> bool {
 /// A [`Fault`] that says what is damaged, or that a node is running on the directory.
 pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
     let stored = identity::stored(&options.dir, options.format_version_max)?;
-    let dropped = stored.map(|it| it.dropped).unwrap_or_default();
     // Makes nothing anew.
     let (log, tables) = node::open(options, true)?;
+    let missing = || Fault::damage("open the data", "the file `identity` is missing");
+    let dropped = stored.ok_or_else(missing)?.dropped;
     let groups = log.groups().into_iter();
     groups
         .filter(|group| dropped.get(group).is_none_or(|it| it.has_returned))
@@ -128,7 +129,7 @@ fn replay(
 }
 
 /// The entries after the index `last`, committed or not.
-pub(crate) fn entries_after(
+fn entries_after(
     log: &GroupLog,
     mut last: Option<u64>,
 ) -> impl Iterator<Item = Result<Entry, Fault>> {

@@ -30,6 +30,10 @@ pub struct ClusterOptions {
     pub join: Option<String>,
     /// The secrets that a joining node must share with the member that it contacts.
     pub credentials: Option<Arc<dyn JoinCredentials>>,
+    /// The settings that a joining node must have in common with that member.
+    pub shared_settings: Option<Arc<dyn SharedSettings>>,
+    /// Whether this node puts the cluster on hold when it starts.
+    pub hold: bool,
     /// The failure domain of this node.
     pub zone: Option<String>,
     /// Where peers connect to. A node alone with no `members` does not listen.
@@ -43,7 +47,7 @@ pub struct ClusterOptions {
     /// Whether this node turns balancing on. With `data_groups`, the number stays fixed.
     pub balance: bool,
     /// How many groups this node has the cores to lead. Unless this is 0 or `data_groups` is set, a
-    /// new cluster balances itself, and has as many groups as its nodes can lead.
+    /// new cluster balances itself once it has two nodes, and has as many groups as they can lead.
     pub groups_led: u32,
     /// Bytes of log bodies after which the tables are made durable and the log is purged up to
     /// there, 128 MiB. That much log stays on the disk in addition to the live data.
@@ -81,6 +85,13 @@ pub trait JoinCredentials: std::fmt::Debug + Send + Sync {
     fn sign(&self, challenge: &[u8]) -> Vec<[u8; 32]>;
 }
 
+/// The settings that must be equal on all nodes.
+pub trait SharedSettings: std::fmt::Debug + Send + Sync {
+    /// The name of each with its present values, none if it is unset. A joining node needs the
+    /// member's first value among its own.
+    fn values(&self) -> Vec<(&'static str, Vec<String>)>;
+}
+
 impl ClusterOptions {
     /// Node `node` with its data in `dir`, and defaults for all else.
     pub fn new(dir: impl Into<PathBuf>, node: u64) -> Self {
@@ -90,6 +101,8 @@ impl ClusterOptions {
             members: BTreeMap::new(),
             join: None,
             credentials: None,
+            shared_settings: None,
+            hold: false,
             zone: None,
             peer_listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 7441)),
             encryption: Encryption::default(),

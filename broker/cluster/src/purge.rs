@@ -67,7 +67,8 @@ fn has_old_entries(group: &Group, bytes: u64) -> bool {
     let purged = group.log().purged().map_or(0, |purged| purged.index);
     let kept = if has_others(group) { KEEP_BYTES } else { 0 };
     let old = || group.log().before_last_bytes(bytes.saturating_add(kept));
-    applied > purged && old().is_some_and(|old| old > purged)
+    // A full disk takes no more entries, so it would never reach `bytes`.
+    applied > purged && (group.log().space().full || old().is_some_and(|old| old > purged))
 }
 
 async fn snapshot_and_purge(
@@ -110,7 +111,7 @@ fn has_others(group: &Group) -> bool {
 
 /// The last entry that may go, of those up to `snapshot`.
 fn upto(group: &Group, snapshot: u64) -> Option<u64> {
-    if !has_others(group) {
+    if !has_others(group) || group.log().space().full {
         return Some(snapshot);
     }
     let before = group.log().before_last_bytes(KEEP_BYTES)?;

@@ -55,12 +55,37 @@ async fn follow(
         // A partition can pass a delivery on to another one.
         let catalog = node.catalog();
         let wholes = forwarded.iter().filter_map(|it| catalog.whole_queue(it.id));
-        for queue in wholes.chain(&forwarded).flat_map(|it| it.partitions()) {
+        let queues: Vec<_> = wholes.chain(&forwarded).collect();
+        let mut has_moved = false;
+        for queue in queues.iter().flat_map(|it| it.partitions()) {
             groups.extend([queue.delivered_to(), queue.target()]);
             groups.extend(&queue.left);
+            has_moved |= queue.moving.is_some() || !queue.left.is_empty();
         }
-        flush_all(node, &groups).await?;
+        if has_moved {
+            flush_all(node, &groups).await?;
+        } else {
+            flush_partitions(node, home, &queues, &groups).await?;
+        }
         forwarded = changed(node, &groups, &forwarded).await?;
+    }
+    Ok(())
+}
+
+/// [`flush_all`] for queues that have never moved. A delivery passes only from a partition to a
+/// later one, so one flush for each position suffices.
+async fn flush_partitions(
+    node: &Node,
+    home: GroupId,
+    queues: &[&Arc<Queue>],
+    groups: &BTreeSet<GroupId>,
+) -> Result<(), Unavailable> {
+    flush(node, home, groups).await?;
+    let count = queues.iter().map(|it| it.partition_count()).max();
+    for index in 1..count.unwrap_or(0) {
+        let passing = queues.iter().filter(|it| index < it.partition_count());
+        let from: BTreeSet<_> = passing.map(|it| it.partition(index - 1).group).collect();
+        try_join_all(from.iter().map(|from| flush(node, *from, groups))).await?;
     }
     Ok(())
 }

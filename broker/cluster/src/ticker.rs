@@ -7,6 +7,7 @@ use std::time::Duration;
 use millrace_model::{Command, Proposal, Timestamp};
 
 use crate::group::Group;
+use crate::node::Node;
 
 /// Longest sleep before the clock is looked at again: it may go a little faster or slower than the
 /// timer.
@@ -16,7 +17,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Proposes ticks for as long as the group lives. Sleeps while nothing is due.
-pub(crate) async fn run(group: Arc<Group>) {
+pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     let mut due = group.view().due.subscribe();
     loop {
         let at = {
@@ -38,10 +39,17 @@ pub(crate) async fn run(group: Arc<Group>) {
             }
             continue;
         }
-        if !group.is_leader() || !tick(&group).await {
+        if !group.is_leader() || awaits_hold(&node, &group) || !tick(&group).await {
             tokio::time::sleep(RETRY).await;
         }
     }
+}
+
+/// Whether a tick could expire messages that a hold is about to protect.
+fn awaits_hold(node: &Node, group: &Group) -> bool {
+    let catalog = node.catalog();
+    node.awaits_hold.load(Ordering::Relaxed)
+        || (catalog.recovery.is_held() && *group.view().revision.borrow() < catalog.revision)
 }
 
 async fn sleep_for(sleep: Option<Duration>) {

@@ -61,7 +61,7 @@ impl Links {
             status.links.lock().retain(|id, _| ids.contains(id));
             leadership
                 .links()
-                .filter(|(_, is_here)| *is_here)
+                .filter(|(_, is_here)| *is_here && !leadership.is_held())
                 .map(|(link, _)| ((link.name.clone(), link.settings.version), Arc::clone(link)))
                 .collect()
         };

@@ -2,6 +2,7 @@
 
 use millrace_model::command::{Kept, Once};
 use millrace_model::outcome::Accepted;
+use millrace_model::tables::Row;
 use millrace_model::{
     Declined, DeduplicationKey, Fault, KeyScope, Refusal, Tables, Timestamp, limit, row,
 };
@@ -229,6 +230,26 @@ impl Deduplications {
             });
         }
         Ok((kept, rows.len() < limit::CARRY_ROWS_MAX))
+    }
+
+    /// About how many bytes the records of a scope take. Their keys are digests, so the first few
+    /// show how dense all of them are.
+    pub(crate) fn estimate_bytes(tables: &dyn Tables, scope: KeyScope) -> Result<u64, Fault> {
+        const SAMPLE_ROWS: usize = 256;
+        let size = |rows: &[Row]| -> u128 {
+            // Each record has a second row, for its expiry.
+            let sizes = rows.iter().map(|(key, value)| 2 * key.len() + value.len());
+            sizes.sum::<usize>() as u128
+        };
+        // The middle of the range has none of the markers, whose keys are no digests.
+        let (start, end) = ([0x80; 16], remembered_at(scope, &[0xf0; 16]));
+        let rows = tables.scan(&remembered_at(scope, &start), &end, SAMPLE_ROWS)?;
+        let reached = rows.get(SAMPLE_ROWS - 1).map_or(&end[..], |(key, _)| key);
+        let reached = reached
+            .last_chunk()
+            .ok_or_else(|| damaged("an idempotency record"))?;
+        let covered = (u128::from_be_bytes(*reached) - u128::from_be_bytes(start)) >> 64;
+        Ok(u64::try_from((size(&rows) << 64) / covered.max(1)).unwrap_or(u64::MAX))
     }
 
     /// Remembers a request that another group accepted, unless its window has ended or this group

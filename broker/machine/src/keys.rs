@@ -136,6 +136,9 @@ pub(crate) const VERSION: &[u8] = b"V";
 /// The row of the cluster's layout.
 pub(crate) const LAYOUT: &[u8] = b"Vl";
 
+/// The row of the cluster's restore and hold, in every group.
+pub(crate) const RECOVERY: &[u8] = b"Vr";
+
 /// The range of all rows of one kind.
 pub(crate) fn all(tag: u8) -> ([u8; 1], [u8; 1]) {
     ([tag], [tag + 1])

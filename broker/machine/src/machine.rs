@@ -1,12 +1,15 @@
 //! The machine: rows in, batches in, outcomes out.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use millrace_model::intake::Vacancy;
 use millrace_model::metric::{QueueFigures, TopicFigures};
+use millrace_model::recovery::Recovery;
 use millrace_model::{
     Batch, Catalog, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision,
-    SubscriptionId, Tables, TopicId,
+    SubscriptionId, Tables, Timestamp, TopicId,
 };
 
 use crate::catalog::{CatalogState, version};
@@ -16,7 +19,7 @@ use crate::inbox::Inboxes;
 use crate::moves::Moves;
 use crate::outbox::Outboxes;
 use crate::parked::ParkedLists;
-use crate::queue::Receivable;
+use crate::queue::{Conditions, Receivable};
 use crate::queues::{Changed, Queues};
 use crate::recall::StateGaps;
 use crate::redos::Redos;
@@ -43,6 +46,10 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) group: GroupId,
     /// The format whose rules apply: the cluster's in group 0, the adopted one in a data group.
     pub(crate) format: FormatVersion,
+    /// As a data group has stored it.
+    pub(crate) recovery: Recovery,
+    /// The names and vacancies of queues in other groups, during a command that has them.
+    pub(crate) vacancies: BTreeMap<QueueId, (String, Vacancy)>,
     pub(crate) state: State,
     pub(crate) catalog: CatalogState,
     pub(crate) queues: Queues,
@@ -90,8 +97,12 @@ impl<T: Tables + 'static> Machine<T> {
         Ok(Self {
             group,
             format,
+            recovery: crate::recovery::open(&tables)?,
+            vacancies: BTreeMap::new(),
             catalog: CatalogState::open(&tables, state.revision)?,
-            queues: Queues::open(&tables, format, |id| moves.is_elsewhere(id))?,
+            queues: Queues::open(&tables, Conditions::open(&tables)?, |id| {
+                moves.is_elsewhere(id)
+            })?,
             topics: Topics::open(&tables, &cursors)?,
             parked: ParkedLists::open(&tables)?,
             deduplications: Deduplications::open(&tables, &state)?,
@@ -172,13 +183,30 @@ impl Machine<dyn Tables> {
         })
     }
 
+    pub(crate) fn conditions(&self) -> Conditions {
+        Conditions {
+            format: self.format,
+            recovery: self.recovery.at(self.format),
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.conditions().recovery.is_held()
+    }
+
     pub(crate) fn finish(&mut self, before: &State) -> Result<(Vec<Changed>, Vec<TopicId>), Fault> {
         assert!(
             self.state.at >= before.at && self.state.revision >= before.revision,
             "time and revision of group {} do not go back",
             self.group
         );
-        let topics = self.topics.finish(&mut self.tables, self.state.at)?;
+        // On hold, a topic that exceeds its size drops nothing for its age.
+        let expiry_at = if self.is_held() {
+            Timestamp(0)
+        } else {
+            self.state.at
+        };
+        let topics = self.topics.finish(&mut self.tables, expiry_at)?;
         self.pass_dropped(&topics)?;
         self.cursors.finish(&mut self.tables);
         self.parked.finish(&mut self.tables);
@@ -200,9 +228,12 @@ impl Machine<dyn Tables> {
     pub fn reload(&mut self) -> Result<(), Fault> {
         self.state = State::open(&self.tables)?;
         self.format = version::open(&self.tables)?;
+        self.recovery = crate::recovery::open(&self.tables)?;
         self.catalog = CatalogState::open(&self.tables, self.state.revision)?;
         self.moves = Moves::open(&self.tables)?;
-        self.queues = Queues::open(&self.tables, self.format, |id| self.moves.is_elsewhere(id))?;
+        self.queues = Queues::open(&self.tables, self.conditions(), |id| {
+            self.moves.is_elsewhere(id)
+        })?;
         self.cursors = Cursors::open(&self.tables)?;
         self.topics = Topics::open(&self.tables, &self.cursors)?;
         self.parked = ParkedLists::open(&self.tables)?;
@@ -281,7 +312,7 @@ impl Machine<dyn Tables> {
 
     /// The group's time: the latest time of any applied entry.
     #[must_use]
-    pub fn at(&self) -> millrace_model::Timestamp {
+    pub fn at(&self) -> Timestamp {
         self.state.at
     }
 }

@@ -20,9 +20,8 @@ use std::collections::BTreeMap;
 use millrace_model::{Fault, GroupId, QueueId, Revision, Tables, row};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::version;
 use crate::keys;
-use crate::queue::{Queue, Rules, Settings};
+use crate::queue::{Conditions, Queue, Rules, Settings};
 use crate::scan::{damaged, each_tagged};
 
 /// The row of a queue that was here.
@@ -139,7 +138,7 @@ impl Moves {
 
 fn open_frozen(tables: &dyn Tables, id: QueueId) -> Result<Queue, Fault> {
     let settings = read_settings(tables, id)?;
-    let rules = Rules::new(&settings, version::open(tables)?);
+    let rules = Rules::new(&settings, Conditions::open(tables)?);
     Queue::open(tables, id, rules)
 }
 

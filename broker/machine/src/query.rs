@@ -12,12 +12,17 @@ use crate::deduplication::Deduplications;
 use crate::machine::Machine;
 use crate::recall;
 
+fn page(limit: u32) -> usize {
+    limit.min(limit::PAGE_ITEMS_MAX) as usize
+}
+
 impl Machine<dyn Tables> {
     /// Answers a query. The audit leaves `applied` at 0, because only the owner of the tables knows
     /// the position.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
+    #[expect(clippy::too_many_lines, reason = "a table: one arm for each query")]
     pub fn query(&self, query: &Query) -> Result<Answer, Fault> {
         if self.reads_moving_topic(query) {
             return Ok(Answer::Refused(Refusal::TopicMoving));
@@ -46,11 +51,10 @@ impl Machine<dyn Tables> {
                 after,
                 limit,
             } => {
-                let limit = (*limit).min(limit::PAGE_ITEMS_MAX) as usize;
                 let page = self
                     .parked
-                    .page(&self.tables, *subscription, *after, limit)?;
-                Ok(Answer::Parked(page))
+                    .page(&self.tables, *subscription, *after, page(*limit));
+                page.map(Answer::Parked)
             }
             Query::Remembered {
                 scope,
@@ -65,10 +69,16 @@ impl Machine<dyn Tables> {
                 topic,
                 wanted,
                 limit,
+            }
+            | Query::EventsSoFar {
+                topic,
+                wanted,
+                limit,
             } => {
-                let limit = (*limit).min(limit::PAGE_ITEMS_MAX) as usize;
-                let page = self.topics.page(&self.tables, *topic, *wanted, limit)?;
-                Ok(Answer::Events(page))
+                let page = self
+                    .topics
+                    .page(&self.tables, *topic, *wanted, page(*limit));
+                page.map(Answer::Events)
             }
             Query::Decisions { topic, sequence } => {
                 let found = self.topics.decisions(&self.tables, *topic, *sequence)?;
@@ -114,6 +124,13 @@ impl Machine<dyn Tables> {
                 after,
                 limit,
             } => self.query_link_buffer(*queue, *after, *limit),
+            Query::Vacancy(id) => self.with_queue(*id, |it| Ok(Answer::Vacancy(it.vacancy()))),
+            Query::QueueFootprint(id) => self.with_queue(*id, |it| {
+                self.queue_footprint(*id, it).map(Answer::Footprint)
+            }),
+            Query::TopicFootprint(id, subscriptions) => self
+                .topic_footprint(*id, subscriptions)
+                .map(Answer::Footprint),
             Query::Audit => self.audited(),
         }
     }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use millrace_model::totals::Entrance;
-use millrace_model::{Fault, FormatVersion, QueueId, Tables, Timestamp};
+use millrace_model::{Fault, QueueId, Tables, Timestamp};
 
 use crate::keys;
-use crate::queue::{Arrival, Dead, Queue, Receivable, Rules, Settings};
+use crate::queue::{Arrival, Conditions, Dead, Queue, Receivable, Rules, Settings};
 use crate::scan::{damaged, each_tagged};
 
 /// A queue with what can be received from it; `None` when it is gone.
@@ -52,7 +52,7 @@ impl Queues {
     /// Opens all queues but those that have a configuration here and live elsewhere.
     pub(crate) fn open(
         tables: &dyn Tables,
-        format: FormatVersion,
+        conditions: Conditions,
         is_elsewhere: impl Fn(QueueId) -> bool,
     ) -> Result<Self, Fault> {
         let mut queues = Self::default();
@@ -62,7 +62,7 @@ impl Queues {
             if is_elsewhere(id) {
                 return Ok(());
             }
-            let rules = Rules::new(&Settings::decode(value)?, format);
+            let rules = Rules::new(&Settings::decode(value)?, conditions);
             if blank.binary_search(&id).is_ok() {
                 unused.push((id, Box::new(rules)));
                 return Ok(());
@@ -77,14 +77,18 @@ impl Queues {
         Ok(queues)
     }
 
-    /// Switches every queue to the rules of a format. This changes memory only, once per upgrade.
-    pub(crate) fn set_format(&mut self, format: FormatVersion) {
+    /// Updates the rules of every queue. This changes memory only, at an upgrade or a hold.
+    pub(crate) fn set_conditions(&mut self, conditions: Conditions) {
         for queue in self.queues.values_mut() {
-            let rules = queue.rules().clone();
-            queue.configure(Rules { format, ..rules });
+            let mut rules = queue.rules().clone();
+            rules.set_conditions(conditions);
+            queue.configure(rules);
         }
         for rules in self.unused.values_mut() {
-            rules.format = format;
+            rules.set_conditions(conditions);
+        }
+        for id in Vec::from_iter(self.queues.keys().copied()) {
+            self.list(id);
         }
     }
 
@@ -160,6 +164,7 @@ impl Queues {
             accepted_at: None,
             marks: dead.marks,
             how: Entrance::DeadLetter,
+            is_repair: false,
         };
         let queue = self
             .touch(to)

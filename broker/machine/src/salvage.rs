@@ -6,6 +6,7 @@
 
 mod catalog;
 mod deliveries;
+mod lost;
 mod queues;
 mod topics;
 

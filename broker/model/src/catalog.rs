@@ -311,6 +311,8 @@ pub struct Catalog {
     pub placement: Placement,
     /// Which nodes hold the groups. Not part of an account's view.
     pub layout: Arc<crate::layout::Layout>,
+    /// The restore and the hold, as stored. Not part of an account's view.
+    pub recovery: crate::recovery::Recovery,
     /// Which queues and topics others refer to.
     pub uses: Uses,
     /// How much each account has.

@@ -23,6 +23,7 @@ mod redo;
 mod redrives;
 mod settle;
 mod topic_move;
+mod within;
 
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,7 @@ pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
 pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
 pub use topic_move::TakeTopic;
+pub use within::Within;
 
 pub use crate::outcome::TopicStage;
 
@@ -128,6 +130,8 @@ pub enum Command {
     Transfer(Box<Transfer>),
     /// Deletes what the target of a link has confirmed.
     Confirm(Confirm),
+    /// Runs another command within the limits of queues in other groups.
+    Within(Within),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

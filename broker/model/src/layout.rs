@@ -3,6 +3,7 @@
 //! The layout states the intent, and each group's Raft membership the fact. The `cluster` crate
 //! closes the difference.
 
+mod moves;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use utoipa::ToSchema;
 
 use crate::{GroupId, Timestamp};
 
+pub use moves::{MoveCause, MoveRequest};
 pub use plan::{
     ClusterPlan, Disk, NodeHealth, PlacementStep, PlannedGroup, PlannedNode, ResourceMove,
     StepAction,
@@ -25,7 +27,7 @@ pub struct Layout {
     /// The highest node number that was used or reserved.
     pub last_node: u64,
     /// Whether the number of groups follows the nodes and their cores. Balancing then turns itself
-    /// on as soon as there is a second node, or a use for a second group.
+    /// on as soon as there is a second node.
     pub is_automatic: bool,
     /// `None` until balancing is on: every node then holds every group.
     pub balancing: Option<Balancing>,

@@ -445,6 +445,9 @@ pub const NEWS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most queues that move at once because dead letters tie them together.
 pub const MOVE_QUEUES_MAX: usize = 64;
 
+/// Most topics and queues that one request moves because transactions or limits tie them together.
+pub const MOVE_TIED_MAX: usize = 1_024;
+
 const _: () = assert!(IDLE_SECONDS_MIN >= 2 * WAIT_SECONDS_MAX as u64);
 const _: () = assert!(EVENT_BYTES_MAX <= REQUEST_BYTES_MAX);
 const _: () = assert!(STORED_EVENT_BYTES_MAX as u64 <= RECEIVE_BYTES_MAX);

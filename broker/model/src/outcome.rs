@@ -237,6 +237,16 @@ pub enum Taken {
         /// The sequence.
         next: u64,
     },
+    /// The urgent entries from this sequence on.
+    Urgent {
+        /// The sequence.
+        next: u64,
+    },
+    /// The entries from this sequence on that are not urgent.
+    Rest {
+        /// The sequence.
+        next: u64,
+    },
 }
 
 /// One accepted event.

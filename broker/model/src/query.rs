@@ -9,6 +9,7 @@ use crate::digest::Digest;
 use crate::id::{
     DeduplicationKey, KeyScope, PayloadRef, QueueId, Revision, SubscriptionId, TopicId,
 };
+use crate::intake::Vacancy;
 use crate::letter::Letter;
 use crate::outcome::{Accepted, Lease};
 use crate::partition::Handover;
@@ -147,6 +148,31 @@ pub enum Query {
         /// Most entries.
         limit: u32,
     },
+    /// How far a queue is below its limits.
+    Vacancy(QueueId),
+    /// What a move of a queue would copy.
+    QueueFootprint(QueueId),
+    /// What a move of a topic with these subscriptions would copy.
+    TopicFootprint(TopicId, Vec<SubscriptionId>),
+    /// As [`Query::Events`], but not refused during a move. The old group has the events up to the
+    /// start of the move, and the new one knows the last sequence.
+    EventsSoFar {
+        /// The topic.
+        topic: TopicId,
+        /// Which events.
+        wanted: EventsWanted,
+        /// Most events.
+        limit: u32,
+    },
+}
+
+/// An estimate of what a move copies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Footprint {
+    /// Messages, retained and parked events, rewind history, plugin state and idempotency keys.
+    pub bytes: u64,
+    /// The part of it for which consumers would wait.
+    pub stalling_bytes: u64,
 }
 
 /// Asks for the deliveries that a subscription made of a range of events.
@@ -248,6 +274,10 @@ pub enum Answer {
     Made(MadeEvents),
     /// How far that search has come.
     Handover(Handover),
+    /// The vacancy of a queue.
+    Vacancy(Vacancy),
+    /// The size of a queue or topic.
+    Footprint(Footprint),
 }
 
 /// The deliveries that a subscription made of some of the events that its topic keeps.

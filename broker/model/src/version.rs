@@ -16,11 +16,12 @@ impl FormatVersion {
     /// The oldest that this broker reads and writes.
     pub const MIN: Self = Self(1);
     /// The newest that this broker reads and writes.
-    pub const MAX: Self = Self(2);
-    /// One more than the newest. It changes no format and brings [`Feature::Rehearsal`] alone.
+    pub const MAX: Self = Self(3);
+    /// The number after the newest; 4 is skipped, since it means "the newest" in the settings of
+    /// release 0.1.0. It changes no format and brings [`Feature::Rehearsal`] alone.
     /// Nodes that are told to support it go through a whole upgrade, so that tests can watch the
     /// gate.
-    pub const REHEARSAL: Self = Self(Self::MAX.0 + 1);
+    pub const REHEARSAL: Self = Self(5);
 
     /// Whether `feature` is on in a cluster of this version.
     #[must_use]
@@ -117,6 +118,17 @@ pub enum Feature {
     PushAttempts,
     /// Links, with their commands, queries, reports and alarms.
     Links,
+    /// A repair drops no message, ignores an expiry that has passed, and keeps to the limits of
+    /// queues in other groups. `max_bytes` counts entries that are moving.
+    SafeRepairs,
+    /// A move copies entries in two passes, and its queue delivers and expires acked entries
+    /// meanwhile.
+    TwoPassMoves,
+    /// The queries for the size of a topic or queue, and for the events of a moving topic.
+    MoveQueries,
+    /// A cluster can be on hold, and tells its receipts and transaction ids from those before its
+    /// restore.
+    Recovery,
 }
 
 impl Feature {
@@ -125,7 +137,10 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            // Release 0.2.0 closed this list: a new feature needs format 3.
+            Self::SafeRepairs | Self::TwoPassMoves | Self::MoveQueries | Self::Recovery => {
+                FormatVersion(3)
+            }
+            // Release 0.2.0 closed this list.
             Self::CheckedTransactions
             | Self::BoundedOverflow
             | Self::ExclusiveKeys
@@ -165,6 +180,7 @@ impl Feature {
 }
 
 const _: () = assert!(FormatVersion::MIN.0 <= FormatVersion::MAX.0);
+const _: () = assert!(FormatVersion::MAX.0 < FormatVersion::REHEARSAL.0);
 
 /// The message for data of version `found` in a broker that reads up to `max`, with advice.
 #[must_use]

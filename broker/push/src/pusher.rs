@@ -59,7 +59,7 @@ impl Pusher {
                         .config
                         .push
                         .as_ref()
-                        .is_some_and(|it| !it.paused)
+                        .is_some_and(|it| !it.paused && !leadership.is_held())
                 })
                 .map(|it| {
                     let asked = pauses.entry((it.id, it.settings.version)).or_default();

@@ -30,6 +30,9 @@ pub(crate) struct BackupArgs {
     /// Give all directories that have survived. --to needs space for a temporary copy of each.
     #[arg(long, value_name = "DIR", num_args = 1..)]
     data: Vec<PathBuf>,
+    /// Save what damaged directories still have, and report the rest, instead of skipping them
+    #[arg(long, requires = "data")]
+    salvage: bool,
     #[command(subcommand)]
     verb: Option<BackupVerb>,
 }
@@ -69,7 +72,8 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
         }
         (None, Some(to)) if !args.data.is_empty() => {
             permissions::restrict_new_files();
-            let report = millrace_cluster::salvage(&args.data, &to, &output::tell).map_err(told)?;
+            let report = millrace_cluster::salvage(&args.data, &to, args.salvage, &output::tell)
+                .map_err(told)?;
             return out.done(&report::text(&to, &report), &json!(report));
         }
         (None, to) => {
@@ -89,13 +93,16 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
 pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
     permissions::restrict_new_files();
     let options = ClusterOptions::new(&args.data, args.node);
-    let manifest = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
-    let (data, node) = (args.data.display(), args.node);
+    let restored = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
+    let (data, node, manifest) = (args.data.display(), args.node, &restored.manifest);
     let sentence = format!(
         "{data} now has the cluster's state from {}",
         manifest.taken_at
     );
-    show(Output::new(OutputForm::Table), &sentence, &manifest)?;
+    show(Output::new(OutputForm::Table), &sentence, manifest)?;
+    report::after_restore(&restored)
+        .iter()
+        .for_each(|it| output::tell(it));
     output::tell(&format!(
         "Start it with `millrace serve --data {data} --node {node}` and the original tokens, \
          certificates and shared secrets, which a backup does not include."
@@ -129,6 +136,12 @@ fn show(out: Output, sentence: &str, manifest: &Manifest) -> Result<()> {
 /// Converts the error to a problem with a code that `millrace error` explains.
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` wants it")]
 fn told(error: BackupError) -> Problem {
+    if let BackupError::Fault(fault) = &error
+        && fault.is_damage()
+    {
+        let detail = format!("{fault}; `millrace backup --data … --salvage` saves what is left");
+        return Problem::found("data_unusable", detail);
+    }
     let code = match &error {
         BackupError::Damaged(_) => "backup_damaged",
         BackupError::Incomplete(_) => "backup_incomplete",

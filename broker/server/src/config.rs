@@ -94,6 +94,8 @@ pub(crate) struct Config {
     pub(crate) groups: Option<u32>,
     /// Whether this node turns balancing on.
     pub(crate) balance: bool,
+    /// Whether the start puts the cluster on hold.
+    pub(crate) hold: bool,
     /// Threads that serve requests; when none is given, one for each core but one.
     pub(crate) threads: Option<usize>,
     /// How senders write the values of `ce-` headers.
@@ -197,7 +199,10 @@ pub(crate) enum LogFormat {
 /// meant "the newest", as no value does.
 const FIRST_RELEASE_FORMAT_MAX: u16 = 4;
 
-const _: () = assert!(FormatVersion::REHEARSAL.0 < FIRST_RELEASE_FORMAT_MAX);
+const _: () = assert!(
+    FormatVersion::MAX.0 != FIRST_RELEASE_FORMAT_MAX
+        && FormatVersion::REHEARSAL.0 != FIRST_RELEASE_FORMAT_MAX
+);
 
 impl Default for Config {
     fn default() -> Self {
@@ -219,6 +224,7 @@ impl Default for Config {
             format_version_max: None,
             groups: None,
             balance: false,
+            hold: false,
             threads: None,
             ce_headers: CeHeaders::Percent,
             idle_timeout_seconds: GatewayConfig::default().idle_max.as_secs(),

@@ -15,6 +15,7 @@ mod peers;
 mod plugins;
 mod process;
 mod shared;
+mod shared_settings;
 mod shipped;
 mod spans;
 mod systemd;
@@ -24,7 +25,8 @@ mod wiring;
 
 use std::sync::Arc;
 
-use millrace_model::FormatVersion;
+use millrace_cli::failure::Usage;
+use millrace_model::{Feature, FormatVersion};
 use millrace_watch::{SpanCounts, Traces};
 
 use crate::config::{Config, ServeArgs};
@@ -46,6 +48,13 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
         .map_or(FormatVersion::MAX, FormatVersion);
     millrace_cluster::check_format(&config.data, newest)
         .map_err(|fault| damage::at_start(&config, &fault))?;
+    if config.hold && !newest.has(Feature::Recovery) {
+        let since = Feature::Recovery.since();
+        return Err(Usage::new(format!(
+            "--hold needs format {since}: remove format_version_max"
+        ))
+        .into());
+    }
     permissions::restrict_new_files();
     let runtime = crate::runtime::start(config.threads)?;
     runtime.block_on(join::enrol(&mut config, args.node, newest))?;

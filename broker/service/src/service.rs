@@ -209,7 +209,7 @@ impl Parts {
         let metrics = Arc::new(Metrics::new(registry));
         let auth = Arc::new(auth);
         let messaging = MessagingState::new(&auth, &metrics, reports, watch);
-        let catalog = CatalogState::new(&auth, &messaging, reports);
+        let catalog = CatalogState::new(&auth, &messaging, reports, &ports.admin);
         let rollout = RolloutState::new(&auth, &messaging, &catalog, reports, &ports.backtests);
         let jobs = JobsState::new(&auth, &messaging, &catalog, &rollout, &metrics);
         Self {

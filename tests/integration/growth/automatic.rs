@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{BALANCING, PATIENCE, consume, get, numbered, post_all, ready, relocate, three_groups};
 use crate::scene::{eventually, queue, queue_with, subscribe, topic};
 
-fn balanced() -> Broker {
+pub(super) fn balanced() -> Broker {
     let broker = three_groups();
     broker
         .client()
@@ -17,7 +17,7 @@ fn balanced() -> Broker {
     broker
 }
 
-fn group(client: &Client, resource: &str) -> u64 {
+pub(super) fn group(client: &Client, resource: &str) -> u64 {
     get(client, resource)["group"].as_u64().unwrap()
 }
 

@@ -22,19 +22,11 @@ const RESOURCES_MAX: usize = 8;
 const HEAD_START_MS: std::ops::Range<u64> = 0..60;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Known faults: a topic's move fails backtests and deployments. So nothing moves after a request
-/// with one of these in its path.
-const EXPECTED_TO_FAIL: [&str; 2] = ["/backtest", "/deployments"];
-
 /// Refusals after which a request is sent again once the moves have ended: a part of its path, and
 /// the error code.
-const EXPECTED_REFUSALS: [(&str, &str); 4] = [
-    // As documented.
+const EXPECTED_REFUSALS: [(&str, &str); 2] = [
     ("/v1/queues/", "move_in_progress"),
     ("/transactions", "topic_moving"),
-    // Known faults: tied resources move one by one, and a plugin's check needs retained events.
-    ("/transactions", "groups_differ"),
-    ("/subscriptions/", "topic_moving"),
 ];
 
 /// Shuffles the broker at `url` if `SHUFFLE_SEED` is set. `tokens` is its file of operator tokens.
@@ -65,9 +57,6 @@ struct Mover {
 
 impl Interceptor for Mover {
     fn before(&mut self, method: &str, path: &str) -> bool {
-        if method != "GET" && EXPECTED_TO_FAIL.iter().any(|it| path.contains(it)) {
-            self.rounds = ROUNDS_MAX;
-        }
         // A receive may find nothing during a move, so it starts none. Requests of other protocols
         // start none either, because their paths do not show whether they are receives.
         let is_write = method != "GET"
@@ -92,7 +81,7 @@ impl Mover {
     /// Starts moves, and returns whether there are any.
     fn begin(&mut self) -> bool {
         // At format 1 there is no plan, which `end` needs.
-        if self.json("/v1/cluster/plan").is_none() || self.has_limit_behind_topic() {
+        if self.json("/v1/cluster/plan").is_none() {
             return false;
         }
         let mut requests = self.requests(1, 2);
@@ -137,15 +126,6 @@ impl Mover {
             requests.extend(there.map(|it| json!({kind: it["name"], "group": to})));
         }
         requests
-    }
-
-    /// Known fault: a topic and its queue arrive one by one, and meanwhile the limit does not hold.
-    fn has_limit_behind_topic(&self) -> bool {
-        let is_limited = |queue: &Value| {
-            let config = &queue["config"];
-            config["max_entries"].is_u64() || config["max_bytes"].is_u64()
-        };
-        self.list("queue").iter().any(is_limited) && !self.list("topic").is_empty()
     }
 
     fn list(&self, kind: &str) -> Vec<Value> {

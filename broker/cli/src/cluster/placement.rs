@@ -118,6 +118,20 @@ struct PlacementStep {
 }
 
 impl Plan {
+    /// The fewest complete replicas that a data group has on nodes that respond.
+    fn copies(&self) -> Option<usize> {
+        let responds = |node: &&u64| {
+            let mut nodes = self.nodes.iter();
+            nodes.any(|it| it.node == **node && ["up", "recovering"].contains(&it.health.as_str()))
+        };
+        let groups = self.groups.iter().filter(|it| it.group > 0);
+        let copies = groups.map(|it| {
+            let complete = it.nodes.iter().filter(|node| !it.joining.contains(node));
+            complete.filter(responds).count()
+        });
+        copies.min()
+    }
+
     /// The data groups that have a replica on `node`.
     fn groups_on(&self, node: u64) -> impl Iterator<Item = &PlannedGroup> {
         self.groups.iter().filter(move |it| {
@@ -293,6 +307,17 @@ fn print(out: Output, response: &Value) -> Result<()> {
     };
     let steps: Vec<_> = plan.steps.iter().map(|it| step_row(it, "")).collect();
     out.headed_rows(heading, &steps, &STEP_COLUMNS[1..], response)?;
+    if let Some(copies) = plan.copies() {
+        let copies = if copies == 1 {
+            "1 copy".to_owned()
+        } else {
+            format!("{copies} copies")
+        };
+        out.done(
+            &format!("Each data group has at least {copies} on running nodes."),
+            response,
+        )?;
+    }
     plan.warnings
         .iter()
         .try_for_each(|it| out.done(&format!("warning: {it}"), response))

@@ -67,7 +67,11 @@ fn is_known(state: &State, known: &[Finding]) -> bool {
 
 fn found(alarm: &str, states: &[&State], note: String) -> Finding {
     let names = states.iter().take(NAMED_MAX);
-    let names: Vec<_> = names.map(|state| &*state.object).collect();
+    let name = |state: &&State| match state.metric.split('.').next() {
+        Some(kind @ ("node" | "group")) => format!("{kind} {}", state.object),
+        _ => state.object.clone(),
+    };
+    let names: Vec<_> = names.map(name).collect();
     let more = match states.len().saturating_sub(NAMED_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
@@ -112,6 +116,18 @@ mod tests {
         let text = "alarm parked is firing for t/a, t/b, t/c and 1 more";
         let expected = Finding::new(Severity::Bad, "alarm_fires", text, "Look at the reasons.");
         assert_eq!(found, [expected]);
+    }
+
+    #[test]
+    fn a_number_is_named_with_its_kind() {
+        let state = State {
+            alarm: String::new(),
+            metric: "group.has_leader".to_owned(),
+            object: "1".to_owned(),
+            severity: String::new(),
+        };
+        let finding = found("no-leader", &[&state], String::new());
+        assert_eq!(finding.text, "alarm no-leader is firing for group 1");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use super::finding::{Finding, Severity};
-use super::member;
+use super::{member, placement};
 use crate::client::{Client, Endpoint};
 use crate::response::{Cluster, Group, Member, decode};
 
@@ -16,6 +16,10 @@ const LAG_MAX: u64 = 10_000;
 pub(super) async fn look(client: &mut Client) -> Result<Vec<Finding>> {
     let cluster = decode(&client.get(Endpoint::of(["v1", "cluster"])).await?)?;
     let mut findings = judge(&cluster);
+    // The plan would repeat a failure, after waiting for the missing nodes.
+    if findings.iter().all(|it| it.severity != Severity::Bad) {
+        findings.extend(placement::look(client).await);
+    }
     findings.extend(member::look(client, &cluster).await?);
     Ok(findings)
 }
@@ -42,6 +46,15 @@ fn judge(cluster: &Cluster) -> Vec<Finding> {
     let mut told = BTreeSet::new();
     findings.retain(|finding| told.insert(finding.text.clone()));
     findings.extend(formats(cluster));
+    findings.extend(cluster.on_hold.then(|| {
+        let text = "the cluster is on hold: nothing expires, and pushes, schedules and links wait";
+        Finding::new(
+            Severity::Warn,
+            "on_hold",
+            text,
+            "Run `millrace cluster end-hold` to resume.",
+        )
+    }));
     findings.extend(cluster.groups.first().and_then(even_voters));
     findings
 }
@@ -74,8 +87,7 @@ fn even_voters(group: &Group) -> Option<Finding> {
         "{voters} voting nodes survive no more failures than {}",
         voters.checked_sub(1)?
     );
-    (voters % 2 == 0)
-        .then(|| Finding::new(Severity::Info, "even_voters", text, "Add or remove a node."))
+    (voters % 2 == 0).then(|| Finding::new(Severity::Info, "even_voters", text, "Add a node."))
 }
 
 fn judge_member(cluster: &Cluster, group: u32, member: &Member, lag: u64) -> Option<Finding> {

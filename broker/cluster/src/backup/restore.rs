@@ -2,64 +2,170 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
 
 use millrace_machine::Machine;
-use millrace_model::{Fault, FormatVersion, GroupId};
+use millrace_model::layout::NodeEntry;
+use millrace_model::recovery::Recovery;
+use millrace_model::{Catalog, Fault, GroupId, Name, Timestamp};
 use millrace_store::log::Log;
 use millrace_store::snapshot::Incoming;
 use millrace_store::tables::GroupTables;
 
 use super::folder::{BackupError, Manifest, each_chunk, make_empty, verify};
 use crate::group::check_whole;
-use crate::identity::IdentityFile;
+use crate::identity::{IdentityFile, RESTORE_MARKER};
 use crate::options::ClusterOptions;
 use crate::types::{self, Incarnation, Member, Membership, StoredMembership};
-use crate::{codec, node, position};
+use crate::{codec, node, platform, position};
+
+/// What a restore has found.
+#[derive(Debug)]
+pub struct Restored {
+    /// The backup's manifest.
+    pub manifest: Manifest,
+    /// The messages of each queue whose retention or expiry time has passed.
+    pub expired_messages: BTreeMap<Name, u64>,
+    /// The retained events of each topic that are older than its retention.
+    pub expired_events: BTreeMap<Name, u64>,
+    /// The cluster's restore and hold.
+    pub recovery: Recovery,
+}
 
 /// Makes the data of a node from the backup in `folder`. The node is the only member of a new
 /// cluster, so nodes of the old one have nothing to do with it.
 ///
-/// The identity of the node is written last, so no broker starts on an interrupted restore.
+/// A marker stays in the directory until the end. No broker starts on it, and the next restore
+/// replaces what is there.
 ///
 /// # Errors
 /// [`BackupError`]: the backup is damaged, the data directory is not empty, or the disk refused.
-pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Manifest, BackupError> {
+pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Restored, BackupError> {
     let manifest = verify(folder)?;
-    make_empty(&options.dir)?;
+    let (dir, marker) = (&options.dir, options.dir.join(RESTORE_MARKER));
+    if marker.exists() && !crate::is_in_use(dir) {
+        clear(dir).map_err(BackupError::at(dir))?;
+    }
+    make_empty(dir)?;
+    fs::write(&marker, "").map_err(BackupError::at(&marker))?;
+    let restored = install(folder, manifest, options);
+    let cleaned = match restored {
+        Ok(_) => fs::remove_file(&marker).and_then(|()| fs::File::open(dir)?.sync_all()),
+        Err(_) => clear(dir),
+    };
+    restored.and_then(|it| cleaned.map(|()| it).map_err(BackupError::at(dir)))
+}
+
+/// Removes what a restore writes, the marker last.
+fn clear(dir: &Path) -> io::Result<()> {
+    let written = [
+        "identity",
+        "identity.new",
+        "log",
+        "tables",
+        "tables.reserve",
+    ];
+    for name in written.into_iter().chain([RESTORE_MARKER]) {
+        match dir.join(name) {
+            path if path.is_dir() => fs::remove_dir_all(path)?,
+            path if path.exists() => fs::remove_file(path)?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn install(
+    folder: &Path,
+    manifest: Manifest,
+    options: &ClusterOptions,
+) -> Result<Restored, BackupError> {
     let own = Member {
         address: options.peer_listen.to_string(),
         incarnation: Incarnation::new(),
     };
     let (log, tables) = node::open(options, false)?;
-    let mut version = FormatVersion::MIN;
-    let data_groups = manifest.groups.last().map_or(0, |it| it.group);
+    let now = Timestamp(platform::time_of_day_ms());
+    let (mut catalog, mut had_others) = (Arc::<Catalog>::default(), false);
+    let (mut messages, mut expired_events) = (BTreeMap::new(), BTreeMap::new());
     for group in &manifest.groups {
         let mut tables = tables.group(GroupId(group.group))?;
         fill(folder, &mut tables)?;
-        millrace_machine::forget_layout(&mut tables)?;
+        let (_, members) = position::read(|name| tables.system(name))?;
+        had_others |= group.group == 0 && members.membership().nodes().count() > 1;
+        let entry = NodeEntry {
+            incarnation: own.incarnation.to_string(),
+            ..NodeEntry::default()
+        };
+        millrace_machine::restore_layout(&mut tables, options.node, entry)?;
+        millrace_machine::mark_restored(&mut tables, now, had_others)?;
         found(&mut tables, (options.node, &own))?;
         check_whole(&tables, &log)?;
-        if tables.id() == GroupId::CATALOG {
-            let catalog = Machine::open(GroupId::CATALOG, tables)?.catalog();
-            version = catalog.version;
-            let exists = |id: &u32| !catalog.layout.dissolved.contains(&GroupId(*id));
-            if !(0..=data_groups)
-                .filter(exists)
-                .eq(manifest.groups.iter().map(|it| it.group))
-            {
-                return Err(Fault::new(
-                    "restore the backup",
-                    "its manifest does not list all groups",
-                )
-                .into());
-            }
+        let machine = Machine::open(tables.id(), tables)?;
+        if group.group == 0 {
+            catalog = machine.catalog();
         }
+        // A moving queue has messages in two groups.
+        for (id, count) in machine.overdue_messages(now)? {
+            messages
+                .entry(id)
+                .and_modify(|it| *it = count.max(*it))
+                .or_insert(count);
+        }
+        expired_events.extend(old_events(&machine, &catalog, now)?);
+    }
+    let data_groups = manifest.groups.last().map_or(0, |it| it.group);
+    let exists = |id: &u32| !catalog.layout.dissolved.contains(&GroupId(*id));
+    let listed = manifest.groups.iter().map(|it| it.group);
+    if !(0..=data_groups).filter(exists).eq(listed) {
+        let reason = "its manifest does not list all groups";
+        return Err(Fault::new("restore the backup", reason).into());
     }
     drop(tables);
     close(&log)?;
+    IdentityFile::restored(
+        &options.dir,
+        (options.node, own),
+        catalog.version,
+        data_groups,
+    )?;
+    let mut expired_messages = BTreeMap::new();
+    for (queue, count) in messages
+        .into_iter()
+        .filter_map(|(id, it)| Some((catalog.queue(id)?, it)))
+    {
+        *expired_messages.entry(queue.name.clone()).or_default() += count;
+    }
+    Ok(Restored {
+        manifest,
+        expired_messages,
+        expired_events,
+        recovery: catalog.recovery,
+    })
+}
 
-    IdentityFile::restored(&options.dir, (options.node, own), version, data_groups)?;
-    Ok(manifest)
+/// The number of retained events in one group that are older than their topic's retention.
+fn old_events(
+    machine: &Machine<GroupTables>,
+    catalog: &Catalog,
+    now: Timestamp,
+) -> Result<Vec<(Name, u64)>, Fault> {
+    let here: BTreeSet<_> = machine.topics().collect();
+    let mut counts = Vec::new();
+    for topic in catalog.topics.values().map(|it| &it.topic) {
+        if let Some(ms) = topic
+            .settings
+            .config
+            .retention()
+            .ms
+            .filter(|_| here.contains(&topic.id))
+        {
+            let count = machine.retained_before(topic.id, Timestamp(now.0.saturating_sub(ms)))?;
+            counts.extend((count > 0).then(|| (topic.name.clone(), count)));
+        }
+    }
+    Ok(counts)
 }
 
 /// Puts what the backup has of a group into its tables.

@@ -30,6 +30,8 @@ pub struct SalvageReport {
     pub findings: Vec<Discrepancy>,
     /// Why directories or replicas could not be used.
     pub skipped: Vec<String>,
+    /// The damage in directories that were used all the same.
+    pub damage: Vec<String>,
 }
 
 /// The origin of one group in an offline backup.
@@ -66,6 +68,7 @@ impl Drop for Scratch {
 }
 
 /// Writes a backup of the newest replica of each group in `dirs` to `to`, with `report.json`.
+/// With `is_lenient`, damaged directories contribute what can still be read.
 /// `progress` gets a line for each stage. `to` temporarily holds a copy of each directory.
 ///
 /// # Errors
@@ -74,6 +77,7 @@ impl Drop for Scratch {
 pub fn salvage(
     dirs: &[PathBuf],
     to: &Path,
+    is_lenient: bool,
     progress: &dyn Fn(&str),
 ) -> Result<SalvageReport, BackupError> {
     let mut report = SalvageReport::default();
@@ -84,8 +88,13 @@ pub fn salvage(
     for (number, original) in originals.into_iter().enumerate() {
         let name = original.dir.display().to_string();
         progress(&format!("reading {name}"));
-        match original.open_copy(&scratch.0.join(number.to_string()))? {
-            Ok(source) => sources.push(source),
+        match original.open_copy(&scratch.0.join(number.to_string()), is_lenient)? {
+            Ok(source) => {
+                report
+                    .damage
+                    .extend(source.damage().iter().map(|it| format!("{name}: {it}")));
+                sources.push(source);
+            }
             Err(fault) => report.skipped.push(format!("{name}: {fault}")),
         }
     }
@@ -107,6 +116,9 @@ pub fn salvage(
     progress("reconciling the groups");
     let data_groups = replicas.0.keys().skip(1).copied().collect();
     report.findings = millrace_machine::reconcile(&mut replicas, &data_groups)?;
+    for replica in replicas.0.values_mut().filter(|_| is_lenient) {
+        report.findings.extend(replica.drop_lost()?);
+    }
     report.list_resources(&replicas.catalog());
     for group in wanted.iter().rev() {
         let origin = replicas.0[group].node.map(|it| format!(" from node {it}"));
@@ -135,11 +147,14 @@ fn newest_replicas(
             .filter(|it| it.last(group).is_some())
             .collect();
         // As in an election: the most recent log has all committed entries that any of them has.
-        holders.sort_by_key(|it| Reverse(it.last(group)));
+        holders.sort_by_key(|it| (Reverse(it.last(group)), it.damage().len()));
         let mut usable = Vec::<Replica>::new();
         holders.retain(|source| {
             // Another replica may be past a bad entry, if it ran another release.
-            if usable.last().is_some_and(|it| it.bad_entry.is_none()) {
+            if usable
+                .last()
+                .is_some_and(|it| it.bad_entry.is_none() && !it.is_cut)
+            {
                 return true;
             }
             let replayed = Replica::replay(group, source).map(|it| usable.push(it));
@@ -157,17 +172,24 @@ fn newest_replicas(
         }
         if let Some(best) = usable
             .into_iter()
-            .min_by_key(|it| Reverse(it.machine.tables().applied()))
+            .min_by_key(|it| (Reverse(it.machine.tables().applied()), it.is_cut))
         {
             report.groups.push(describe(group, &best, &holders));
             replicas.insert(group, best);
         }
     }
     if !replicas.contains_key(&GroupId::CATALOG) {
-        let reasons = ["no directory has a usable catalog (group 0)".to_owned()];
-        return Err(BackupError::Source(
-            [&reasons, &report.skipped[..]].concat().join("; "),
-        ));
+        let mut reasons = vec!["no directory has a usable catalog (group 0)".to_owned()];
+        reasons.extend(
+            [&report.skipped, &report.damage]
+                .into_iter()
+                .flatten()
+                .cloned(),
+        );
+        if sources.iter().all(|it| it.lenient.is_none()) {
+            reasons.push("add --salvage to save what a damaged directory still has".to_owned());
+        }
+        return Err(BackupError::Source(reasons.join("; ")));
     }
     Ok(Replicas(replicas))
 }
@@ -189,7 +211,7 @@ fn describe(group: GroupId, replica: &Replica, holders: &[&Source]) -> SalvagedG
         node: replica.node,
         index: replica.machine.tables().applied(),
         until: Some(replica.machine.at()).filter(|it| it.0 > 0),
-        complete: members.get_joint_config().iter().all(is_covered),
+        complete: !replica.is_cut && members.get_joint_config().iter().all(is_covered),
         absent_nodes,
         bad_entry: replica.bad_entry.clone(),
         ..SalvagedGroup::default()

@@ -13,6 +13,7 @@ use millrace_model::{
     ReplicatedLog, Revision, Tables, TopicId, Unavailable,
 };
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl ReplicatedLog for Cluster {
@@ -134,6 +135,8 @@ impl ReplicatedLog for Cluster {
             reasons: self.node.reasons(&groups),
             is_removed: self.membership.members.is_removed(),
             storage_full: self.node.is_full(),
+            is_held: self.catalog().recovery.is_held(),
+            awaits_hold: self.node.awaits_hold.load(Ordering::Relaxed),
             groups,
             version: self.catalog().version,
             ..Status::default()

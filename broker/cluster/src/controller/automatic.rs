@@ -68,13 +68,8 @@ impl Controller {
                 && !node.is_balanced()
             {
                 // Whatever fails here is tried again in the next round.
-                if options.groups_led > 1
-                    || node
-                        .meta()
-                        .members()
-                        .await
-                        .is_ok_and(|(all, _)| all.len() > 1)
-                {
+                let members = node.meta().members().await;
+                if members.is_ok_and(|(all, _)| all.len() > 1) {
                     let _ = self
                         .serve(Control::Plan(Some(LayoutChange::Balance(
                             BalancingUpdate::default(),

@@ -81,9 +81,22 @@ fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Resul
         layout.is_automatic = fixed.is_none();
     }
     let old = state.settings;
+    let is_silent = |node: &&u64| !state.responds(**node);
+    // The number would fall too far, and rise again when the node returns.
+    if let Some(node) = state
+        .nodes
+        .keys()
+        .find(is_silent)
+        .filter(|_| update.groups == Some(0))
+    {
+        return conflict(format!(
+            "node {node} does not respond, so its cores are unknown: start or remove it first"
+        ));
+    }
     layout.balancing = Some(Balancing {
         replicas: update.replicas.unwrap_or(old.replicas),
-        groups: fixed.unwrap_or(old.groups),
+        // The observer raises an automatic number to what the nodes can lead.
+        groups: update.groups.map_or(old.groups, |it| it.max(1)),
         dead_after_seconds: update.dead_after_seconds.unwrap_or(old.dead_after_seconds),
         paused: update.paused.unwrap_or(old.paused),
         copy_mib_per_second: update

@@ -1,4 +1,6 @@
-//! Measures the load of topics and queues, and groups them for the controller.
+//! Measures the load of topics and queues for the controller.
+
+mod bundles;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +11,11 @@ use millrace_model::board::{Board, Thing};
 use millrace_model::catalog::{Movable, Queue, TopicRoute};
 use millrace_model::command::CatalogCommand;
 use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
-use millrace_model::{Catalog, GroupId, QueueKind, Revision, limit};
+use millrace_model::query::Footprint;
+use millrace_model::{Catalog, Feature, GroupId, QueueKind, Revision, limit};
 use tokio::time::Instant;
 
+use super::admission::Footprints;
 use super::spread::{BUSY, Bundle, Growable, Resources, STORED_PER_LOAD};
 use super::state::State;
 use crate::node::Node;
@@ -28,8 +32,8 @@ const EVENT_BYTES: u64 = 512;
 const QUIET: Duration = Duration::from_secs(600);
 /// How long a resource is left alone after its step was refused.
 const REFUSED: Duration = Duration::from_secs(30);
-/// Cursors and queues with lanes deliver nothing while they are copied, so larger ones stay.
-const STALLING_BYTES_MAX: u64 = 32 << 20;
+/// How long a measured size replaces a smaller estimate.
+const MEASURED: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Inventory {
@@ -38,18 +42,21 @@ pub(super) struct Inventory {
     scanned: Option<(Revision, Instant)>,
     samples: BTreeMap<Movable, Sample>,
     moved: BTreeMap<Movable, Instant>,
-    refused: BTreeMap<Movable, Instant>,
+    refused: BTreeMap<Movable, (Instant, String)>,
+    /// Sizes that the statistics underestimate, as they lack parked events, state and keys.
+    measured: BTreeMap<Movable, (Instant, Footprint)>,
     last_group: u32,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Sample {
-    bytes: u64,
+    size: Footprint,
     /// The cost of all events so far.
     total: u64,
     bytes_per_second: u64,
     redriven: u64,
-    is_pinned: bool,
+    is_redriving: bool,
+    is_raising: bool,
     /// Whether its events come from topics, which more partitions would not relieve.
     is_fed: bool,
 }
@@ -88,34 +95,59 @@ impl Inventory {
         if gap >= rest && (!is_current || (may_change && gap >= SAMPLE_INTERVAL)) {
             self.scanned = Some((catalog.revision, Instant::now()));
             self.moved.retain(|_, at| at.elapsed() < QUIET);
-            self.refused.retain(|_, at| at.elapsed() < REFUSED);
-            let (scan, own) = (
-                Scan {
-                    catalog,
-                    boards: node.possible_routes().iter().map(|it| it.board()).collect(),
-                },
-                std::mem::take(self),
-            );
+            self.refused.retain(|_, (at, _)| at.elapsed() < REFUSED);
+            self.measured.retain(|_, (at, _)| at.elapsed() < MEASURED);
+            let (scan, own) = (Scan::new(node, catalog), std::mem::take(self));
             *self = platform::blocking(move || own.scan(&scan, is_measured.then_some(gap)))
                 .await
                 .unwrap_or_default();
         }
+        let refusals: BTreeSet<_> = self.refused.values().map(|(_, it)| it.clone()).collect();
+        self.resources.refusals = Vec::from_iter(refusals);
         &self.resources
     }
 
-    /// Remembers the resources of a step.
-    pub(super) fn note(&mut self, command: CatalogCommand, is_refused: bool) {
+    /// Remembers measured sizes. Returns whether they change what the policy knew.
+    pub(super) fn note_sizes(&mut self, footprints: Footprints) -> bool {
+        let mut is_news = false;
+        for (resource, footprint) in footprints {
+            let known = self.samples.get(&resource).map_or(0, |it| it.size.bytes);
+            if footprint.bytes > known + BUSY && !self.measured.contains_key(&resource) {
+                self.measured.insert(resource, (Instant::now(), footprint));
+                is_news = true;
+            }
+        }
+        if is_news {
+            self.resources = Resources::default();
+        }
+        is_news
+    }
+
+    fn sample(&self, scan: &Scan, resource: &Movable) -> Option<Sample> {
+        let mut sample = scan.sample(resource)?;
+        let measured = self.measured.get(resource).map(|(_, it)| *it);
+        sample.size = measured
+            .filter(|it| it.bytes > sample.size.bytes)
+            .unwrap_or(sample.size);
+        Some(sample)
+    }
+
+    /// Remembers the resources of a step, and why it was refused.
+    pub(super) fn note(&mut self, command: CatalogCommand, refusal: Option<&str>) {
         let resources = match command {
             CatalogCommand::Move { resources, .. } => resources,
             CatalogCommand::RaisePartitions { name, .. } => vec![Movable::Queue(name)],
             _ => Vec::new(),
         };
-        let noted = if is_refused {
-            &mut self.refused
-        } else {
-            &mut self.moved
-        };
-        noted.extend(resources.into_iter().map(|it| (it, Instant::now())));
+        for resource in resources {
+            match refusal {
+                Some(it) => drop(
+                    self.refused
+                        .insert(resource, (Instant::now(), it.to_owned())),
+                ),
+                None => drop(self.moved.insert(resource, Instant::now())),
+            }
+        }
         self.resources = Resources::default();
     }
 
@@ -135,7 +167,10 @@ impl Inventory {
         for resource in scan.all() {
             let earlier = before.get(&resource).copied();
             // A resource that moves has no figures for a moment.
-            let Some(mut sample) = scan.sample(&resource).filter(|it| it.total > 0).or(earlier)
+            let Some(mut sample) = self
+                .sample(scan, &resource)
+                .filter(|it| it.total > 0)
+                .or(earlier)
             else {
                 continue;
             };
@@ -143,8 +178,7 @@ impl Inventory {
             let rate = sample.total.saturating_sub(earlier.total) as f64 / seconds;
             sample.bytes_per_second =
                 (earlier.bytes_per_second as f64 * (1.0 - weight) + rate * weight) as u64;
-            // A redrive fails if a move separates it from its target.
-            sample.is_pinned |= sample.redriven != earlier.redriven;
+            sample.is_redriving = sample.redriven != earlier.redriven;
             self.samples.insert(resource, sample);
         }
         if is_still {
@@ -169,7 +203,7 @@ impl Inventory {
     /// For each tied set that spans groups, some members outside the group with most of its bytes.
     fn strays(&self, scan: &Scan) -> Vec<Bundle> {
         let (catalog, mut seen, mut strays) = (&scan.catalog, BTreeSet::new(), Vec::new());
-        let bytes = |it: &Movable| scan.sample(it).map_or(0, |it| it.bytes);
+        let bytes = |it: &Movable| self.sample(scan, it).map_or(0, |it| it.size.bytes);
         for queue in catalog.queues.keys().cloned().map(Movable::Queue) {
             if seen.contains(&queue) || catalog.ties(&queue).is_empty() {
                 continue;
@@ -224,41 +258,6 @@ impl Inventory {
         self.bundles(catalog, held, |it| self.refused.contains_key(it))
     }
 
-    fn bundles(
-        &self,
-        catalog: &Catalog,
-        resources: impl Iterator<Item = Movable>,
-        stays: impl Fn(&Movable) -> bool,
-    ) -> Vec<Bundle> {
-        let (mut seen, mut bundles) = (BTreeSet::new(), Vec::new());
-        for resource in resources {
-            let Some((group, _)) = resource
-                .place(catalog)
-                .ok()
-                .filter(|_| !seen.contains(&resource))
-            else {
-                continue;
-            };
-            let mut bundle = Bundle {
-                group,
-                ..Bundle::default()
-            };
-            for member in catalog.connected(resource) {
-                let sample = self.samples.get(&member).copied().unwrap_or_default();
-                bundle.bytes += sample.bytes;
-                bundle.bytes_per_second += sample.bytes_per_second;
-                bundle.is_pinned = bundle.is_pinned
-                    || sample.is_pinned
-                    || stays(&member)
-                    || !catalog.ties(&member).is_empty();
-                seen.insert(member.clone());
-                bundle.members.push(member);
-            }
-            bundles.push(bundle);
-        }
-        bundles
-    }
-
     fn growable(&self, queue: &Queue) -> Option<Growable> {
         let (name, partitions, most) = (
             &queue.name,
@@ -301,7 +300,18 @@ fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
     })
 }
 
+/// The size of a resource by its statistics, where its group cannot be asked.
+pub(super) fn estimate(node: &Node, catalog: &Arc<Catalog>, resource: &Movable) -> Footprint {
+    let sample = Scan::new(node, Arc::clone(catalog)).sample(resource);
+    sample.unwrap_or_default().size
+}
+
 impl Scan {
+    fn new(node: &Node, catalog: Arc<Catalog>) -> Self {
+        let boards = node.possible_routes().iter().map(|it| it.board()).collect();
+        Self { catalog, boards }
+    }
+
     fn all(&self) -> impl Iterator<Item = Movable> {
         let queues = self.catalog.queues.values().flat_map(|it| it.partitions());
         queues
@@ -327,10 +337,11 @@ impl Scan {
         let TopicFigures { state, totals, .. } =
             self.figures(route.topic.group, Thing::Topic(route.topic.id))?;
         Some(Sample {
-            bytes: state.retained_bytes,
+            size: Footprint {
+                bytes: state.retained_bytes,
+                stalling_bytes: route.followers().next().map_or(0, |_| state.retained_bytes),
+            },
             total: totals.bytes + state.published * EVENT_BYTES,
-            is_pinned: state.retained_bytes > STALLING_BYTES_MAX
-                && route.followers().next().is_some(),
             ..Sample::default()
         })
     }
@@ -338,14 +349,19 @@ impl Scan {
     fn queue(&self, queue: &Queue) -> Option<Sample> {
         let QueueFigures { state, totals, .. } =
             self.figures(queue.group, Thing::Queue(queue.id))?;
-        let would_stall =
-            state.bytes > STALLING_BYTES_MAX && queue.settings.config.kind.has_lanes();
+        let would_stall = queue.settings.config.kind.has_lanes()
+            || (state.delayed > 0 && !self.catalog.has(Feature::TwoPassMoves));
+        let history = state.rewindable * (totals.in_bytes / totals.entered().max(1));
         Some(Sample {
-            bytes: state.bytes,
+            size: Footprint {
+                bytes: state.bytes + history,
+                stalling_bytes: if would_stall { state.bytes } else { 0 },
+            },
             total: totals.in_bytes + totals.entered() * EVENT_BYTES,
             bytes_per_second: 0,
             redriven: totals.redriven + totals.moved_on,
-            is_pinned: would_stall || queue.partitioning.raised_from.is_some(),
+            is_redriving: false,
+            is_raising: queue.partitioning.raised_from.is_some(),
             is_fed: totals.delivered > totals.sent,
         })
     }

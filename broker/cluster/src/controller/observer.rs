@@ -247,6 +247,7 @@ impl Observer {
                 && self
                     .backlog_at
                     .is_none_or(|it| it.elapsed() >= BACKLOG_PAUSE),
+            was_replicated: node.catalog().recovery.was_replicated,
             last_group: last.map_or(0, |it| it.0),
         }
     }
@@ -329,7 +330,7 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
     }
 }
 
-/// The logical size, which is the same on every replica, unlike the space on disk.
+/// The logical size, which is nearly the same on every replica, unlike the space on disk.
 async fn stored_bytes(route: &Arc<Route>) -> u64 {
     let route = Arc::clone(route);
     let counted = platform::blocking(move || {
@@ -344,6 +345,11 @@ async fn stored_bytes(route: &Arc<Route>) -> u64 {
                 queues += 1;
             }
         });
+        // The statistics lack rewind history, parked events and outboxes.
+        if let Some(group) = route.replica() {
+            let tables = group.applier().tables();
+            bytes = bytes.max(tables.referred_bytes() + tables.outside().bytes);
+        }
         *cached = Some((bytes, Instant::now() + COUNT_REST * queues));
         bytes
     });

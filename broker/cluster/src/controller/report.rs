@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use millrace_model::Catalog;
 use millrace_model::GroupId;
-use millrace_model::catalog::Movable;
-use millrace_model::layout::{ClusterPlan, Layout, NodeHealth, PlannedGroup, ResourceMove};
+use millrace_model::layout::{
+    ClusterPlan, Layout, NodeHealth, PlannedGroup, ResourceMove, StepAction,
+};
 
 use super::policy;
 use super::retirement;
@@ -32,7 +33,7 @@ pub(super) fn plan(layout: &Layout, mut state: State) -> ClusterPlan {
         history: layout.history.clone(),
         ..ClusterPlan::default()
     };
-    state.settings.paused = false;
+    let is_paused = std::mem::take(&mut state.settings.paused);
     while plan.steps.len() < STEPS_MAX {
         state.finish_moves();
         let Some(step) = policy::next_step(&state) else {
@@ -42,28 +43,24 @@ pub(super) fn plan(layout: &Layout, mut state: State) -> ClusterPlan {
         state.start(&step);
         plan.steps.push(step);
     }
+    if is_paused
+        && plan
+            .steps
+            .iter()
+            .any(|it| it.action == StepAction::AddReplica)
+    {
+        let warning = "too few replicas while balancing is paused: run `millrace cluster balance \
+                       --resume`";
+        plan.warnings.push(warning.to_owned());
+    }
     plan
 }
 
 pub(super) fn moves(catalog: &Catalog) -> Vec<ResourceMove> {
-    let topics = catalog
-        .placement
-        .topic_moves()
-        .values()
-        .cloned()
-        .map(Movable::Topic);
-    let queues = catalog
-        .placement
-        .queue_moves()
-        .filter_map(|id| catalog.queue(id))
-        .map(|it| Movable::partition(it.name.clone(), it.partitioning.index));
-    let moves = topics.chain(queues).filter_map(|resource| {
-        let moving = resource.place(catalog).ok()?.1?;
-        Some(ResourceMove {
-            resource: resource.to_string(),
-            from: moving.from.0,
-            to: moving.to.0,
-        })
+    let moves = catalog.moving().map(|(resource, moving)| ResourceMove {
+        resource: resource.to_string(),
+        from: moving.from.0,
+        to: moving.to.0,
     });
     moves.take(MOVES_LISTED_MAX).collect()
 }
@@ -92,14 +89,14 @@ fn warnings(state: &State) -> Vec<String> {
         &|_, it| it.leader.is_none(),
     );
     add(
-        "too few replicas: add a node with free disk space",
+        "too few replicas: add nodes with `serve --join`, or accept one copy with `millrace cluster balance --replicas 1`",
         &|id, it| {
             let live = it
                 .nodes
                 .iter()
                 .filter(|it| state.health(**it) != NodeHealth::Dead);
-            // A single node balances only to use its cores.
-            state.nodes.len() > 1
+            // A single node is meant to have one copy, unless it replaces a cluster.
+            (state.nodes.len() > 1 || state.was_replicated)
                 && id != GroupId::CATALOG
                 && live.count() < state.settings.replicas as usize
         },

@@ -8,7 +8,8 @@ use millrace_model::command::CatalogCommand;
 use millrace_model::layout::{NodeHealth, PlacementStep, StepAction};
 use millrace_model::{GroupId, Name, limit};
 
-use super::state::{State, reserve, step};
+use super::admission::Disks;
+use super::state::{State, step};
 
 /// Resources stay in their groups below this total load, in bytes a second.
 pub(super) const BUSY: u64 = 1 << 20;
@@ -17,7 +18,7 @@ pub(super) const STORED_PER_LOAD: u64 = 1 << 10;
 /// A queue gets more partitions when one of them has this load.
 const PARTITION_BUSY: u64 = 4 * BUSY;
 /// Most bytes that one step copies for the sake of balance.
-const STEP_BYTES_MAX: u64 = 4 << 30;
+pub(super) const STEP_BYTES_MAX: u64 = 4 << 30;
 
 /// Resources that move together.
 #[derive(Clone, Debug, Default)]
@@ -26,8 +27,29 @@ pub(super) struct Bundle {
     pub(super) group: GroupId,
     pub(super) bytes: u64,
     pub(super) bytes_per_second: u64,
-    /// Whether a move would suspend a promise, stall consumers, or undo a recent move.
-    pub(super) is_pinned: bool,
+    pub(super) pin: Option<Pin>,
+    /// The load of its topics and of the queues that no topic feeds.
+    pub(super) sources: u64,
+    /// The highest of these loads.
+    pub(super) busiest_source: u64,
+    /// The queue that the most members lead to, if several do.
+    pub(super) hub: Option<Movable>,
+}
+
+/// Why the controller does not move a bundle.
+#[derive(Clone, Debug)]
+pub(super) enum Pin {
+    /// It has moved recently, or its move was refused.
+    Resting,
+    /// A redrive fails if a move separates it from its target.
+    Redrive(Movable),
+    Raise(Movable),
+    /// Consumers would wait for the copy.
+    Stalls(Movable),
+    /// A move would interrupt transactions or weaken a limit.
+    Tied(Movable),
+    /// Too many queues would have to move at once.
+    Family(Movable),
 }
 
 /// A queue that may get more partitions.
@@ -50,7 +72,11 @@ pub(super) struct Resources {
     pub(super) growable: Vec<Growable>,
     /// What the retiring group holds. Empty while something moves.
     pub(super) leaving: Vec<Bundle>,
+    /// Why recent steps were refused.
+    pub(super) refusals: Vec<String>,
 }
+
+pub(super) const TIES: &str = "transactions or queue limits require one group";
 
 type Step = (PlacementStep, CatalogCommand);
 
@@ -64,11 +90,7 @@ pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
         .iter()
         .find(|it| has_space(state, it.group, it.bytes))
     {
-        return Some(move_to(
-            strays.group,
-            strays.members.clone(),
-            "transactions or queue limits require one group",
-        ));
+        return Some(move_to(strays.group, strays.members.clone(), TIES));
     }
     if state.settings.paused || state.is_forming || unsettled_group(state).is_some() {
         return None;
@@ -80,7 +102,7 @@ pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
 
 /// A group that is changing its replicas, or a data group with a replica that is not up. Group 0
 /// keeps a dead voter for as long as there is no spare node, and no resource is copied to it.
-fn unsettled_group(state: &State) -> Option<GroupId> {
+pub(super) fn unsettled_group(state: &State) -> Option<GroupId> {
     state.groups.iter().find_map(|(id, group)| {
         let is_up = group
             .nodes
@@ -90,32 +112,8 @@ fn unsettled_group(state: &State) -> Option<GroupId> {
     })
 }
 
-/// Why the retiring group cannot be emptied, if so.
-pub(super) fn warning(state: &State, resources: &Resources) -> Option<String> {
-    if let Some((retiring, other)) = state.retiring.zip(unsettled_group(state))
-        && !resources.leaving.is_empty()
-    {
-        return Some(format!(
-            "group {retiring} is not emptied until all replicas of group {other} are up and placed"
-        ));
-    }
-    let stuck = resources
-        .leaving
-        .first()
-        .filter(|_| evacuate(state, &resources.leaving).is_none())?;
-    let (group, first) = (stuck.group, stuck.members.first()?);
-    let remedy = if stuck.is_pinned {
-        "a move would interrupt it, so use `millrace cluster move` at a suitable time"
-    } else {
-        "no other group has the disk space"
-    };
-    Some(format!(
-        "group {group} cannot be dissolved while it holds {first}: {remedy}"
-    ))
-}
-
 /// The data groups that may get resources.
-fn open_groups(state: &State) -> impl Iterator<Item = GroupId> {
+pub(super) fn open_groups(state: &State) -> impl Iterator<Item = GroupId> {
     state
         .data_groups()
         .map(|(id, _)| id)
@@ -123,11 +121,11 @@ fn open_groups(state: &State) -> impl Iterator<Item = GroupId> {
 }
 
 /// Moves resources out of the retiring group, into the lightest group that will stay.
-fn evacuate(state: &State, bundles: &[Bundle]) -> Option<Step> {
+pub(super) fn evacuate(state: &State, bundles: &[Bundle]) -> Option<Step> {
     let (from, weights) = (state.retiring?, state.weights());
     let mut movable = bundles
         .iter()
-        .filter(|it| !it.is_pinned && it.group == from);
+        .filter(|it| it.pin.is_none() && it.group == from);
     let Bundle {
         mut members,
         mut bytes,
@@ -152,14 +150,14 @@ fn evacuate(state: &State, bundles: &[Bundle]) -> Option<Step> {
 }
 
 fn has_space(state: &State, group: GroupId, bytes: u64) -> bool {
-    state.groups.get(&group).is_some_and(|group| {
-        let mut nodes = group.nodes.iter().filter_map(|it| state.nodes.get(it));
-        group.leader.is_some()
-            && nodes.all(|it| state.free(it) >= bytes + reserve(it.disk).min(bytes * 16))
-    })
+    let is_led = state
+        .groups
+        .get(&group)
+        .is_some_and(|it| it.leader.is_some());
+    is_led && Disks::of_state(state).shortage(group, bytes).is_none()
 }
 
-fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
+pub(super) fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
     let reason = match resources.len() - 1 {
         0 => format!("{}: {why}", resources[0]),
         more => format!("{} and {more} more: {why}", resources[0]),
@@ -186,7 +184,7 @@ fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
 
 /// Moves bundles from a busy group to the lightest one. Each leaves the target below four fifths of
 /// what the source had, which lowers the sum of the squared loads.
-fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
+pub(super) fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
     // If every node has every group, moving stored bytes relieves no disk.
     let bytes_count = state.nodes.len() > state.settings.replicas as usize;
     let load =
@@ -212,7 +210,7 @@ fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
             };
             let mut movable: Vec<_> = bundles
                 .iter()
-                .filter(|it| it.group == from && !it.is_pinned && load(it) > 0 && helps(it, 0))
+                .filter(|it| it.group == from && it.pin.is_none() && load(it) > 0 && helps(it, 0))
                 .collect();
             movable.sort_by_key(|it| Reverse(load(it)));
             if movable.iter().map(|it| load(it)).sum::<u64>() * 10 < heaviest {

@@ -26,6 +26,8 @@ pub(super) struct State {
     pub(super) is_emptied: bool,
     /// The highest number that any group has had.
     pub(super) last_group: u32,
+    /// Whether the cluster was restored from one with several nodes.
+    pub(super) was_replicated: bool,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -47,6 +47,7 @@ fn cluster(nodes: u64, groups: u32, zones: u64) -> State {
         )
     };
     State {
+        was_replicated: false,
         settings: Balancing {
             replicas: 3,
             groups,

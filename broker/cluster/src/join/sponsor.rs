@@ -4,11 +4,15 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::Feature;
+use millrace_model::access::{Action, Deed, Resource};
+use millrace_model::command::CatalogCommand;
 use millrace_model::ports::{ChangeError, MemberChange};
+use millrace_model::trail::Actor;
+use millrace_model::{Feature, GroupId, Proposal};
 use millrace_transport::{Caller, Request, Requests};
 use uuid::Uuid;
 
+use super::settings::{self, Details};
 use super::{Application, Enrolment};
 use crate::controller::Controller;
 use crate::members::GroupChangeError;
@@ -16,8 +20,8 @@ use crate::node::Node;
 use crate::peer::message;
 use crate::{change, platform, request};
 
-/// Largest application, in bytes: enough for the signatures of a thousand tokens.
-const APPLICATION_BYTES_MAX: usize = 33 << 10;
+/// Largest application, in bytes: enough for the signatures of a thousand tokens and secrets.
+const APPLICATION_BYTES_MAX: usize = 64 << 10;
 
 /// Serves the connection of one joining node, which can send nothing but applications.
 #[derive(Clone)]
@@ -46,10 +50,11 @@ impl Sponsor {
         if request.body.len() > APPLICATION_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let (application, _) = message::open(&request.body)?;
+        let (application, rest) = message::open(&request.body)?;
+        let details = message::open(&rest).ok().map(|(details, _)| details);
         let sponsor = self.clone();
         requests.spawn(request.id, async move {
-            let result = sponsor.serve(application).await;
+            let result = sponsor.serve(application, details).await;
             if let Err(error) = &result {
                 let reason = format!(
                     "a node at {} cannot join: {error}",
@@ -64,17 +69,26 @@ impl Sponsor {
         Ok(())
     }
 
-    async fn serve(&self, application: Application) -> Result<Enrolment, ChangeError> {
+    async fn serve(
+        &self,
+        application: Application,
+        details: Option<Details>,
+    ) -> Result<Enrolment, ChangeError> {
         self.authenticate(&application)
             .map_err(|it| ChangeError::Conflict(it.to_owned()))?;
         let fresh = request::fresh(&self.node, self.node.meta_route()).await;
         fresh.map_err(|error| ChangeError::Unavailable(error.to_string()))?;
         self.check_formats(&application)?;
+        if let Some(details) = details {
+            self.check_details(application.node, &details)?;
+        }
         let node = match (application.node, application.address) {
             (Some(node), Some(address)) => {
                 match change::change_members(&self.node, MemberChange::Add { node, address }).await
                 {
-                    Ok(()) | Err(GroupChangeError::NothingToDo(_)) => node,
+                    Ok(()) | Err(GroupChangeError::NothingToDo(_)) => {
+                        self.audit(node).await.map(|()| node)?
+                    }
                     Err(error) => return Err(error.into()),
                 }
             }
@@ -82,6 +96,44 @@ impl Sponsor {
         };
         let data_groups = self.node.membership().own.data_groups;
         Ok(Enrolment { node, data_groups })
+    }
+
+    /// Refuses a new node with the address of a member, or with other settings. The variant tells
+    /// [`super::must_join`] that the node is not a founder of this cluster.
+    fn check_details(&self, node: Option<u64>, details: &Details) -> Result<(), ChangeError> {
+        let members = self.node.membership().members.get();
+        if node.is_some_and(|it| members.contains_key(&it)) {
+            return Ok(());
+        }
+        if let Some((twin, _)) = members.iter().find(|(_, it)| it.address == details.address) {
+            return Err(ChangeError::Unreachable(format!(
+                "node {twin} is a member at {}: if it has lost its data, run `millrace cluster \
+                 remove {twin}` first",
+                details.address
+            )));
+        }
+        let own = self.node.options().shared_settings.as_deref();
+        let mismatch = details.mismatch(&settings::sign(own, self.challenge.as_bytes()));
+        mismatch.map_or(Ok(()), |it| Err(ChangeError::Unreachable(it)))
+    }
+
+    async fn audit(&self, node: u64) -> Result<(), ChangeError> {
+        let deed = Deed::new(Action::AddMember, Resource::Cluster);
+        let note = CatalogCommand::Note {
+            actor: Actor {
+                is_operator: self.node.options().credentials.is_some(),
+                from: Some(self.caller.from.ip()),
+                via: Some(format!("join of node {node}")),
+                ..Actor::default()
+            },
+            action: deed.action_text(),
+            resource: deed.thing_text(),
+        };
+        let noted =
+            request::commit(&self.node, GroupId::CATALOG, Proposal::bare(note.into())).await;
+        noted
+            .map(drop)
+            .map_err(|error| ChangeError::Unavailable(error.to_string()))
     }
 
     fn authenticate(&self, application: &Application) -> Result<(), &'static str> {

@@ -80,7 +80,7 @@ impl Machine<dyn Tables> {
         let mut rows = BTreeSet::new();
         each_tagged(&self.tables, keys::QUEUE_CONFIG, |key, value| {
             let id = QueueId(keys::number(key).ok_or_else(|| damaged("a queue"))?);
-            let rules = Rules::new(&Settings::decode(value)?, self.format);
+            let rules = Rules::new(&Settings::decode(value)?, self.conditions());
             rows.insert(id);
             if self.moves.is_elsewhere(id) {
                 return Ok(());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::layout::Layout;
+use millrace_model::layout::{Layout, NodeEntry};
 use millrace_model::{Fault, Outcome, Refusal, Revision, Tables, row};
 
 use super::{Changed, Changing};
@@ -38,25 +38,28 @@ pub(super) fn open(tables: &dyn Tables) -> Result<Layout, Fault> {
     }
 }
 
-/// Deletes the layout from restored tables, since it describes the nodes of another cluster.
-/// Dissolved groups stay dissolved.
+/// Makes `node` the only holder of all groups in the layout of restored tables. The settings of the
+/// controller stay, and so do the numbers of dissolved groups.
 ///
 /// # Errors
 /// A [`Fault`] if the row cannot be read.
-pub fn forget_layout(tables: &mut dyn Tables) -> Result<(), Fault> {
-    let dissolved = open(tables)?.dissolved;
-    if !dissolved.is_empty() {
-        tables.put(
-            keys::LAYOUT,
-            row::encode_json(&Layout {
-                // A joining node notices a layout by its version.
-                version: 1,
-                dissolved,
-                ..Layout::default()
-            }),
-        );
-    } else if tables.get(keys::LAYOUT)?.is_some() {
-        tables.remove(keys::LAYOUT);
+pub fn restore_layout(tables: &mut dyn Tables, node: u64, entry: NodeEntry) -> Result<(), Fault> {
+    let old = open(tables)?;
+    if old == Layout::default() {
+        return Ok(());
     }
+    let forming = old.forming.map(|it| it.group);
+    let open = old.replicas.into_keys().filter(|it| Some(*it) != forming);
+    let layout = Layout {
+        // A joining node notices a layout by its version.
+        version: 1,
+        last_node: node,
+        nodes: [(node, entry)].into(),
+        replicas: open.map(|group| (group, [node].into())).collect(),
+        forming: None,
+        history: Vec::new(),
+        ..old
+    };
+    tables.put(keys::LAYOUT, row::encode_json(&layout));
     Ok(())
 }

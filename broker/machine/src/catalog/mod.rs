@@ -6,6 +6,7 @@ mod audit;
 mod component;
 mod cursor;
 mod deployment;
+mod hold;
 pub(crate) mod layout;
 mod link;
 mod moving;
@@ -171,6 +172,7 @@ impl Changing<'_> {
             C::RaiseVersion { to } => return self.raise_version(to).map(Ok),
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
             C::SetLayout(layout) => self.set_layout(layout),
+            C::Hold { is_on } => Ok(self.hold(is_on)),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
             C::Move { resources, to } => self.move_all(&resources, to),
             C::RaisePartitions { name, count, among } => {

@@ -55,6 +55,7 @@ impl CatalogState {
             collaborators: named::open(tables)?,
             whole: None,
             layout: Arc::new(super::layout::open(tables)?),
+            recovery: crate::recovery::open(tables)?,
             former: former(tables)?,
         };
         each_tagged(tables, keys::CATALOG_QUEUE, |_, value| {

@@ -50,10 +50,20 @@ impl Changing<'_> {
         };
         check_kind(&name, &config, before.as_deref())?;
         self.check_sources(&name, &config)?;
-        self.check_dead_letter(&name, &config, group)?;
+        self.check_dead_letter(&name, &config)?;
         let count = config.partitions.unwrap_or(1);
         self.check_partitions(&name, &config, before.as_deref(), count)?;
         self.check_moves(&config, before.as_deref())?;
+        // Last, because the service moves queues for a request that fails only here.
+        if let Some(target) = self
+            .dead_letter_queue(&config)
+            .filter(|it| it.group != group)
+        {
+            return Err(apart(
+                &format!("dead-letter queue {:?}", target.name),
+                target.group,
+            ));
+        }
         let id = self.queue_id(&name, before.as_deref())?;
         let queue = self.versioned(before.as_ref().map(|before| &before.settings), config);
         let queue = Queue {
@@ -113,12 +123,7 @@ impl Changing<'_> {
     }
 
     /// Checks the dead-letter queue that a configuration names.
-    fn check_dead_letter(
-        &self,
-        name: &Name,
-        config: &QueueConfig,
-        group: GroupId,
-    ) -> Result<(), Refusal> {
+    fn check_dead_letter(&self, name: &Name, config: &QueueConfig) -> Result<(), Refusal> {
         let Some(dead_letter) = &config.dead_letter else {
             return Ok(());
         };
@@ -126,9 +131,6 @@ impl Changing<'_> {
         self.check_circle(name, target)?;
         let queue = self.catalog.queues.get(target);
         let queue = queue.ok_or_else(|| Refusal::QueueNotFound(target.into()))?;
-        if queue.group != group {
-            return Err(apart(&format!("dead-letter queue {target:?}"), queue.group));
-        }
         let sources = &queue.settings.config.dead_letter_sources;
         if sources.as_ref().is_some_and(|it| !it.contains(name)) {
             return Err(Refusal::DeadLetterNotAllowed {

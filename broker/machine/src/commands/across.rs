@@ -1,12 +1,14 @@
 //! A plan over several groups: what this group does itself, and what it accepts for others.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::command::{CarriedTo, Delivery, Elsewhere, Park};
 use millrace_model::decision::Verdict;
+use millrace_model::intake::Intake;
 use millrace_model::{
-    Decision, Decisions, Fault, GroupId, PayloadRef, Refusal, Revision, Tables, TopicId, limit,
+    Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
+    limit,
 };
 
 use super::payloads::place;
@@ -22,6 +24,7 @@ pub(crate) struct Parted<'a> {
     pub(crate) parked: Cow<'a, [Park]>,
     /// Deliveries to other groups, with the ordinals of their payloads.
     away: Vec<(GroupId, u32, CarriedTo)>,
+    intake: Intake,
     /// The delay of the event, for deliveries without their own.
     delay_ms: Option<u64>,
     /// The event that its topic keeps, with the topic.
@@ -38,7 +41,7 @@ pub(crate) struct Placed {
 impl<'a> Parted<'a> {
     pub(crate) fn new(
         (deliveries, parked): (&'a [Delivery], &'a [Park]),
-        delay_ms: Option<u64>,
+        (intake, delay_ms): (Intake, Option<u64>),
         elsewhere: &Elsewhere,
         of: Option<(TopicId, u64)>,
     ) -> Self {
@@ -46,6 +49,7 @@ impl<'a> Parted<'a> {
             deliveries: Cow::Borrowed(deliveries),
             parked: Cow::Borrowed(parked),
             away: Vec::new(),
+            intake,
             delay_ms,
             of,
         };
@@ -61,10 +65,10 @@ impl<'a> Parted<'a> {
     }
 
     fn part(&mut self, elsewhere: &Elsewhere) {
-        let (away, delay_ms) = (&mut self.away, self.delay_ms);
+        let (away, intake, delay_ms) = (&mut self.away, self.intake, self.delay_ms);
         self.deliveries.to_mut().retain(|delivery| {
             let group = elsewhere.queue(delivery.target());
-            let to = queue(&delayed(delivery, delay_ms));
+            let to = queue(&delayed(delivery, delay_ms), intake);
             away.extend(group.map(|group| (group, delivery.payload, to)));
             group.is_none()
         });
@@ -85,12 +89,13 @@ fn delayed(delivery: &Delivery, delay_ms: Option<u64>) -> Delivery {
 }
 
 /// A delivery into another group.
-pub(crate) fn queue(delivery: &Delivery) -> CarriedTo {
-    CarriedTo::Queue {
-        queue: delivery.target(),
-        delay_ms: delivery.delay_ms,
-        marks: delivery.marks,
-    }
+pub(crate) fn queue(delivery: &Delivery, intake: Intake) -> CarriedTo {
+    CarriedTo::entry(
+        delivery.target(),
+        delivery.delay_ms,
+        delivery.marks,
+        intake.is_repair(),
+    )
 }
 
 pub(super) fn list(park: &Park) -> CarriedTo {
@@ -158,13 +163,39 @@ impl Placed {
 impl Machine<dyn Tables> {
     /// Whether all of a plan fits: into queues and lists here, and on the way to other groups.
     pub(crate) fn fits(&self, plan: &Parted<'_>) -> Result<(), Refusal> {
-        self.room(&plan.deliveries)?;
+        self.admit_all(plan)?;
         self.parked.room(&plan.parked)?;
         let away = plan.away.iter().map(|(group, ..)| *group);
         let moved = plan.deliveries.iter();
         let moved = moved.filter_map(|delivery| self.moves.onward(delivery.target()));
         self.outboxes
             .room(away.chain(moved).collect::<BTreeSet<_>>())
+    }
+
+    /// Whether the queues of a plan take all its deliveries.
+    fn admit_all(&self, plan: &Parted<'_>) -> Result<(), Refusal> {
+        let all = plan.deliveries.len() as u64;
+        let takes_all = |delivery: &Delivery| {
+            let queue = self.queues.get(delivery.target());
+            queue.is_some_and(|it| it.vacancy().takes(plan.intake, all))
+        };
+        if self.vacancies.is_empty() && plan.deliveries.iter().all(takes_all) {
+            return Ok(());
+        }
+        let mut counts = BTreeMap::<QueueId, u64>::new();
+        let mut admit = |id| {
+            let count = counts.entry(id).or_default();
+            *count += 1;
+            self.admit(id, plan.intake, *count)
+        };
+        for id in plan.deliveries.iter().map(Delivery::target) {
+            if self.queues.get(id).is_none() && self.moves.onward(id).is_none() {
+                return Err(Refusal::StalePlan(self.state.revision));
+            }
+            admit(id)?;
+        }
+        let mut away = plan.away.iter().filter_map(|(.., to)| to.queue());
+        away.try_for_each(admit)
     }
 
     /// Follows a new plan of a stored event if all of it fits, and says where that brought the
@@ -174,9 +205,9 @@ impl Machine<dyn Tables> {
         (deliveries, parks): (&[Delivery], &[Park]),
         (revision, elsewhere): (Revision, &Elsewhere),
         places: &[PayloadRef],
-        of: Option<(TopicId, u64)>,
+        (of, intake): (Option<(TopicId, u64)>, Intake),
     ) -> Result<Result<Placed, Refusal>, Fault> {
-        let plan = Parted::new((deliveries, parks), None, elsewhere, of);
+        let plan = Parted::new((deliveries, parks), (intake, None), elsewhere, of);
         if let Err(refusal) = self.fits(&plan) {
             return Ok(Err(refusal));
         }
@@ -212,7 +243,7 @@ impl Machine<dyn Tables> {
         let mut placed = Placed::default();
         for delivery in plan.deliveries.iter() {
             let payload = place(places, delivery.payload)?;
-            let entry = self.deliver(&delayed(delivery, plan.delay_ms), payload)?;
+            let entry = self.deliver(&delayed(delivery, plan.delay_ms), payload, plan.intake)?;
             placed.entries.push(entry);
         }
         for park in plan.parked.iter() {
@@ -230,6 +261,9 @@ impl Machine<dyn Tables> {
                 accepted_at: self.state.at,
                 to: to.clone(),
             };
+            if let Some(queue) = to.queue() {
+                self.fill_vacancy(queue, outgoing.payload);
+            }
             self.outboxes.push(&mut self.tables, *group, &outgoing);
         }
         Ok(placed)

@@ -92,6 +92,12 @@ impl Machine<dyn Tables> {
                 self.end_migration(id, takes_over)?;
             }
             Change::Format { version } => self.adopt_format(version)?,
+            Change::Recovery(recovery) if recovery == self.recovery => {}
+            Change::Recovery(recovery) => {
+                crate::recovery::write(&mut self.tables, recovery);
+                self.recovery = recovery;
+                self.queues.set_conditions(self.conditions());
+            }
         }
         Ok(())
     }
@@ -100,7 +106,7 @@ impl Machine<dyn Tables> {
         if format > self.format {
             version::write(&mut self.tables, format)?;
             self.format = format;
-            self.queues.set_format(format);
+            self.queues.set_conditions(self.conditions());
         }
         Ok(())
     }
@@ -108,7 +114,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) {
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());
-        let rules = Rules::new(settings, self.format);
+        let rules = Rules::new(settings, self.conditions());
         match self.queues.touch(id) {
             Some(queue) => queue.configure(rules),
             // The queue is read with this row when it comes here.

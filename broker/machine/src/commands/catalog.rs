@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::command::{Adopt, CatalogCommand, Change};
 use millrace_model::ports::CatalogCopy;
+use millrace_model::recovery::Recovery;
 use millrace_model::{
     Catalog, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp,
 };
@@ -62,6 +63,10 @@ impl Machine<dyn Tables> {
     /// A [`Fault`] when a row cannot be read or is damaged.
     pub fn news(&self, after: Revision, group: GroupId) -> Result<Adopt, Fault> {
         let mut adopt = catalog::news(&self.tables, &self.state, after, group)?;
+        let recovery = self.catalog.current().recovery.at(self.format);
+        if recovery != Recovery::default() {
+            adopt.changes.insert(0, Change::Recovery(recovery));
+        }
         if self.format > FormatVersion::MIN {
             let version = self.format;
             adopt.changes.insert(0, Change::Format { version });

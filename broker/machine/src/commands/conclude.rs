@@ -1,6 +1,7 @@
 //! The end of a transaction: its events are accepted, all or none, and it leaves its queue.
 
 use millrace_model::command::{Conclude, Concluded};
+use millrace_model::intake::Intake;
 use millrace_model::outcome::Accepted;
 use millrace_model::{
     Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
@@ -74,7 +75,12 @@ impl Machine<dyn Tables> {
             return None;
         }
         let stale = self.stale(revisions, deliveries.iter(), &conclude.elsewhere);
-        let all = Parted::new((&deliveries, &parked), None, &conclude.elsewhere, None);
+        let all = Parted::new(
+            (&deliveries, &parked),
+            (Intake::New, None),
+            &conclude.elsewhere,
+            None,
+        );
         stale.or_else(|| self.fits(&all).err())
     }
 

@@ -3,6 +3,7 @@
 use millrace_model::command::{Advance, Replanned, Replay};
 use millrace_model::cursor::{Cursor, Obstacle, Replaying, Start};
 use millrace_model::decision::{Made, Verdict};
+use millrace_model::intake::Intake;
 use millrace_model::query::{EventsWanted, MadeWanted};
 use millrace_model::state::Size;
 use millrace_model::{
@@ -204,9 +205,15 @@ impl Machine<dyn Tables> {
         let force = (advance.revision, &advance.elsewhere);
         let place = earlier.and_then(|made| made.parked);
         let parked = place.map(|at| self.parked.event(&self.tables, id, at));
+        let is_replay = self.cursors.get(id).is_some_and(|it| it.replay.is_some());
+        let intake = if is_replay {
+            self.repair(places)
+        } else {
+            Intake::New
+        };
         let placed = match place.zip(parked.transpose()?.flatten()) {
             Some((at, parked)) => self.replan_parked((id, at, &parked), event, force, places)?,
-            None => self.replan(both, force, places, Some((topic, event.sequence)))?,
+            None => self.replan(both, force, places, (Some((topic, event.sequence)), intake))?,
         };
         let is_recorded = event.decisions.is_empty() && self.format.has(Feature::DeliveryRecord);
         let park = event.parked.first().filter(|_| is_recorded);

@@ -85,8 +85,10 @@ impl Machine<dyn Tables> {
         };
         Ok(match taken {
             Taken::Begin => Some(self.begin_part(revision)),
-            Taken::Entries { next } => {
-                let (part, places) = self.entries_part(queue, frozen, next)?;
+            Taken::Entries { next } | Taken::Urgent { next } | Taken::Rest { next } => {
+                let is_urgent = matches!(taken, Taken::Urgent { .. });
+                let pass = (taken != Taken::Entries { next }).then_some(is_urgent);
+                let (part, places) = self.entries_part(queue, frozen, next, pass)?;
                 Some(self.part(revision, part, places))
             }
             Taken::Acked { next } => {
@@ -117,43 +119,48 @@ impl Machine<dyn Tables> {
         Portion { take_over, places }
     }
 
+    /// The entries from `from` on: all, or by `pass` the urgent ones or the others.
     fn entries_part(
         &self,
         queue: QueueId,
         frozen: &Queue,
         from: u64,
+        pass: Option<bool>,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
         let tail = frozen.tail();
-        let first = keys::entry(queue, from);
-        let end = keys::entry(queue, tail);
+        let first = pass.map_or(Ok(from), |it| frozen.next_of_pass(&self.tables, from, it))?;
+        let [first, end] = [first, tail].map(|it| keys::entry(queue, it));
         let rows = self.tables.scan(&first, &end, limit::CARRY_ROWS_MAX)?;
-        let is_last = rows.len() < limit::CARRY_ROWS_MAX;
-        let mut until = from;
+        let mut is_last = rows.len() < limit::CARRY_ROWS_MAX;
         let (mut entries, mut places) = (Vec::with_capacity(rows.len()), Vec::new());
-        let mut bytes = 0;
+        let (mut until, mut bytes) = (from, 0);
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             let entry = Entry::decode(value)?;
-            bytes += entry.payload.len as usize;
-            if bytes > limit::CARRY_BYTES_MAX && !entries.is_empty() {
-                let part = Part::Entries {
-                    queue,
-                    from,
-                    until,
-                    entries,
-                };
-                return Ok((part, places));
+            if pass.is_none_or(|it| it == frozen.is_urgent(sequence, &entry)) {
+                bytes += entry.payload.len as usize;
+                if bytes > limit::CARRY_BYTES_MAX && !entries.is_empty() {
+                    is_last = false;
+                    break;
+                }
+                places.push(entry.payload);
+                entries.push(frozen.moved(sequence, entry));
             }
-            places.push(entry.payload);
-            entries.push(frozen.moved(sequence, entry));
             until = sequence + 1;
         }
-        let until = if is_last { tail } else { until };
-        let part = Part::Entries {
-            queue,
-            from,
-            until,
-            entries,
+        let part = match pass {
+            Some(true) => Part::Urgent {
+                queue,
+                from,
+                until: if is_last { u64::MAX } else { until },
+                entries,
+            },
+            _ => Part::Entries {
+                queue,
+                from,
+                until: if is_last { tail } else { until },
+                entries,
+            },
         };
         Ok((part, places))
     }

@@ -4,10 +4,11 @@
 //! with the copies, outlives them, and follows a queue to another group.
 
 use millrace_model::command::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Kept};
+use millrace_model::intake::Intake;
 use millrace_model::outcome::{Accepted, Imported};
 use millrace_model::totals::Entrance;
 use millrace_model::{
-    DeduplicationKey, Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp,
+    DeduplicationKey, Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp,
     SubscriptionId, Tables, limit,
 };
 
@@ -105,15 +106,17 @@ impl Machine<dyn Tables> {
         }
         let at = self.state.at;
         let queue = self.queues.touch(id).expect("the queue was found");
-        // An import never drops older entries to make room, whatever `overflow` says.
-        let (rules, bytes) = (queue.rules(), queue.figures().state.bytes);
-        let needed = if rules.drops_oldest { payload.len } else { 1 };
-        if rules.entries_max.is_some_and(|max| queue.entries() >= max)
-            || (rules.bytes_max).is_some_and(|max| bytes > 0 && bytes + u64::from(needed) > max)
-        {
+        let is_repair = self.format.has(Feature::SafeRepairs);
+        let vacancy = if is_repair {
+            queue.vacancy()
+        } else {
+            queue.vacancy_if_open()
+        };
+        let bytes = payload.len.into();
+        if !vacancy.takes(Intake::Repair { bytes }, 1) {
             return Ok(Step::Full);
         }
-        let may_die = rules.dead_letter.is_some();
+        let may_die = queue.rules().dead_letter.is_some();
         let arrival = Arrival {
             payload,
             delay_ms: Some(message.deliver_at.map_or(0, |due| due.since(at))),
@@ -121,6 +124,7 @@ impl Machine<dyn Tables> {
             accepted_at: None,
             marks: message.marks,
             how: Entrance::Sent { is_batch: true },
+            is_repair,
         };
         queue.append(&mut self.tables, at, arrival)?;
         self.tables.retain(payload, 1);

@@ -13,6 +13,7 @@ mod discard;
 mod give_way;
 mod hand_over;
 mod import;
+mod intake;
 mod keyed;
 mod link;
 mod migrate;
@@ -72,6 +73,7 @@ impl Machine<dyn Tables> {
             Command::Import(import) => return self.import(&import, places),
             Command::Close(close) => self.close(close),
             Command::Keyed(keyed) => return self.keyed(keyed, places, body),
+            Command::Within(within) => return self.within(within, places, body),
             Command::Tick => return self.tick(),
             Command::Deliver(deliver) => return self.take_in(deliver, places),
             Command::Delivered(delivered) => return self.delivered(&delivered),

@@ -42,11 +42,7 @@ impl Machine<dyn Tables> {
                 marks,
                 letter,
             },
-            None => CarriedTo::Queue {
-                queue,
-                delay_ms,
-                marks,
-            },
+            None => CarriedTo::entry(queue, delay_ms, marks, arrival.is_repair),
         };
         self.send_on(
             group,

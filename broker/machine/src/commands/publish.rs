@@ -1,11 +1,11 @@
 //! Acceptance: events of a topic, each with its plan, and events for one queue.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use millrace_model::command::{
     Deduplication, Delivery, Elsewhere, EventOptions, Once, Publish, Routed, Send,
 };
+use millrace_model::intake::Intake;
 use millrace_model::outcome::Accepted;
 use millrace_model::totals::Entrance;
 use millrace_model::{
@@ -168,7 +168,7 @@ impl Machine<dyn Tables> {
         let delay_ms = event.options.delay_ms_at(self.state.at);
         let of = topic.and_then(|topic| Some((topic, self.topics.next_kept(topic)?)));
         let both = (&event.deliveries[..], &event.parked[..]);
-        Parted::new(both, delay_ms, elsewhere, of)
+        Parted::new(both, (Intake::New, delay_ms), elsewhere, of)
     }
 
     /// Accepts an event whose plan fits. One without a topic has the sequence of its delivery.
@@ -223,40 +223,17 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Whether all of `deliveries` fit into their queues. A delivery to a queue that has moved away
-    /// always fits: it is acknowledged before it arrives there.
-    pub(crate) fn room(&self, deliveries: &[Delivery]) -> Result<(), Refusal> {
-        let all = deliveries.len() as u64;
-        let fits = |delivery: &Delivery| {
-            let queue = self.queues.get(delivery.target());
-            queue.is_some_and(|queue| queue.room() >= all)
-        };
-        if deliveries.iter().all(fits) {
-            return Ok(());
-        }
-        let mut more = BTreeMap::<QueueId, u64>::new();
-        for delivery in deliveries {
-            let more = more.entry(delivery.target()).or_default();
-            *more += 1;
-            match self.queues.get(delivery.target()) {
-                Some(queue) if queue.room() >= *more => {}
-                Some(queue) => return Err(queue.full()),
-                None if self.moves.onward(delivery.target()).is_some() => {}
-                None => return Err(Refusal::StalePlan(self.state.revision)),
-            }
-        }
-        Ok(())
-    }
-
-    /// Appends one delivery to its queue, which is known and has room, or sends it on to where the
+    /// Appends one delivery to its queue, which is known and takes it, or sends it on to where the
     /// queue went. The sequence of the entry; 0 when it was sent on.
     pub(crate) fn deliver(
         &mut self,
         delivery: &Delivery,
         payload: PayloadRef,
+        intake: Intake,
     ) -> Result<u64, Fault> {
         if let Some(to) = self.moves.onward(delivery.target()) {
-            self.send_on(to, payload, self.state.at, across::queue(delivery));
+            self.fill_vacancy(delivery.target(), payload);
+            self.send_on(to, payload, self.state.at, across::queue(delivery, intake));
             return Ok(0);
         }
         let arrival = Arrival {
@@ -266,6 +243,7 @@ impl Machine<dyn Tables> {
             accepted_at: None,
             marks: delivery.marks,
             how: Entrance::Delivered,
+            is_repair: intake.is_repair(),
         };
         self.enqueue(delivery.target(), arrival)
     }
@@ -307,6 +285,7 @@ impl Machine<dyn Tables> {
                 accepted_at: None,
                 marks: send.marks.get(at).copied().unwrap_or_default(),
                 how: Entrance::Sent { is_batch },
+                is_repair: false,
             };
             accepted.push(self.once(scope, options, |machine| {
                 machine.send_one(send.queue, arrival, options)
@@ -339,7 +318,7 @@ impl Machine<dyn Tables> {
         {
             return Ok(Err(Refusal::OtherPartition(next)));
         }
-        if queue.room() == 0 {
+        if !queue.vacancy().takes(Intake::New, 1) {
             return Ok(Err(queue.full()));
         }
         let (payload, stamp) = (arrival.payload, arrival.marks.stamp);

@@ -213,13 +213,18 @@ impl Machine<dyn Tables> {
             return Ok(Ok(Done { decisions, is_left }));
         }
         let room = corrected.needs_room();
-        let room = Parted::new((&room, &[]), None, &redo.elsewhere, None);
+        let places = [&[corrected.payload], own].concat();
+        let room = Parted::new(
+            (&room, &[]),
+            (self.repair(&places), None),
+            &redo.elsewhere,
+            None,
+        );
         if let Err(refusal) = self.fits(&room) {
             return Ok(Err(refusal));
         }
         corrected.count(&mut task.found);
         self.take_back(&corrected)?;
-        let places = [&[corrected.payload], own].concat();
         let sent = self.send_missing(&corrected, &places)?;
         let plugin = task.pipeline.to_string();
         let digest = redo
@@ -390,7 +395,7 @@ impl Machine<dyn Tables> {
         let (redo, missing) = (corrected.redo, corrected.missing());
         let parks: &[Park] = &[];
         let both = (&missing[..], parks);
-        let plan = Parted::new(both, None, &redo.elsewhere, None);
+        let plan = Parted::new(both, (self.repair(places), None), &redo.elsewhere, None);
         let placed = self.carry_out(&plan, both, redo.revision, places)?;
         let force = (self.state.revision, &redo.elsewhere);
         Ok(placed.decisions(&corrected.event.decisions, both, force))

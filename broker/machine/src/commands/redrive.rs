@@ -121,7 +121,7 @@ impl Machine<dyn Tables> {
 
     fn has_target(&self, redrive: &Redrive, cursor: &RedriveCursor, entry: &Entry) -> bool {
         match redrive.group {
-            Some(group) => redrive.to.is_some() && self.outboxes.room([group]).is_ok(),
+            Some(group) => self.target_across(redrive, group, entry).is_some(),
             None => self
                 .target(redrive, entry)
                 .is_some_and(|to| !cursor.full.contains(&to)),
@@ -198,8 +198,18 @@ impl Machine<dyn Tables> {
     fn target(&self, redrive: &Redrive, entry: &Entry) -> Option<QueueId> {
         let source = entry.letter.as_ref().map(|letter| letter.queue);
         let target = redrive.to.or(source)?;
-        let room = self.queues.get(target)?.room();
-        (room > 0 && target != redrive.queue).then_some(target)
+        let vacancy = self.queues.get(target)?.vacancy();
+        let fits = vacancy.takes(self.repair(&[entry.payload]), 1);
+        (fits && target != redrive.queue).then_some(target)
+    }
+
+    /// The same for a queue in another group.
+    fn target_across(&self, redrive: &Redrive, group: GroupId, entry: &Entry) -> Option<QueueId> {
+        self.outboxes.room([group]).ok()?;
+        let intake = self.repair(&[entry.payload]);
+        redrive
+            .to
+            .filter(|to| self.vacancies.is_empty() || self.admit(*to, intake, 1).is_ok())
     }
 
     /// Moves an entry that was taken out of the ready ones. Returns whether its target took it.
@@ -235,6 +245,7 @@ impl Machine<dyn Tables> {
             accepted_at: None,
             marks: entry.marks().without_expiry(),
             how: Entrance::Redriven,
+            is_repair: self.repair(&[payload]).is_repair(),
         };
         self.enqueue(to, arrival)?;
         Ok(true)
@@ -248,22 +259,17 @@ impl Machine<dyn Tables> {
         sequence: u64,
         entry: &Entry,
     ) -> bool {
-        let Some(to) = redrive.to else {
+        let Some(to) = self.target_across(redrive, group, entry) else {
             return false;
         };
-        if self.outboxes.room([group]).is_err() {
-            return false;
-        }
+        let is_repair = self.repair(&[entry.payload]).is_repair();
+        self.fill_vacancy(to, entry.payload);
         let queue = self.queues.touch(redrive.queue).expect("it was found");
         let outgoing = Outgoing {
             payload: queue.remove_taken(&mut self.tables, sequence, entry),
             revision: redrive.revision,
             accepted_at: self.state.at,
-            to: CarriedTo::Queue {
-                queue: to,
-                delay_ms: Some(0),
-                marks: entry.marks().without_expiry(),
-            },
+            to: CarriedTo::entry(to, Some(0), entry.marks().without_expiry(), is_repair),
         };
         self.outboxes.push(&mut self.tables, group, &outgoing);
         true

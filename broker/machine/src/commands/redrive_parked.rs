@@ -96,7 +96,7 @@ impl Machine<dyn Tables> {
         let mut parks = event.parked.clone();
         let stays = stays_at.map(|at| parks.remove(at));
         let both = (&event.deliveries[..], &parks[..]);
-        let mut placed = match self.replan(both, force, places, parked.of)? {
+        let mut placed = match self.replan(both, force, places, (parked.of, self.repair(places)))? {
             Ok(placed) => placed,
             Err(refusal) => return Ok(Err(refusal)),
         };

@@ -47,9 +47,9 @@ impl Machine<dyn Tables> {
     /// known.
     fn must_wait(&self, source: GroupId, to: &CarriedTo) -> bool {
         match to {
-            CarriedTo::Queue { queue, .. } | CarriedTo::DeadLetter { queue, .. } => {
-                self.moves.awaited_from(*queue) == Some(source)
-            }
+            CarriedTo::Queue { queue, .. }
+            | CarriedTo::DeadLetter { queue, .. }
+            | CarriedTo::Repaired { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
             CarriedTo::Parked { subscription, .. } => {
                 let phase = self.topic_moves.phase_of(*subscription);
                 phase.is_some_and(|it| it.onward().is_none() && !it.accepts_events())
@@ -81,6 +81,7 @@ impl Machine<dyn Tables> {
     ) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.at);
+        let is_repair = matches!(carried.to, CarriedTo::Repaired { .. });
         let arrival = |delay_ms, marks| Arrival {
             payload,
             delay_ms,
@@ -88,9 +89,15 @@ impl Machine<dyn Tables> {
             accepted_at: Some(at),
             marks,
             how: Entrance::Delivered,
+            is_repair,
         };
         let has_place = match carried.to {
             CarriedTo::Queue {
+                queue,
+                delay_ms,
+                marks,
+            }
+            | CarriedTo::Repaired {
                 queue,
                 delay_ms,
                 marks,

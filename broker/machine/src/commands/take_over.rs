@@ -38,6 +38,12 @@ impl Machine<dyn Tables> {
                 until,
                 entries,
             } => vec![self.take_entries(revision, queue, (from, until, &entries), places)?],
+            Part::Urgent {
+                queue,
+                from,
+                until,
+                entries,
+            } => vec![self.take_urgent(revision, queue, (from, until, &entries), places)?],
             Part::Acked {
                 queue,
                 from,
@@ -74,7 +80,7 @@ impl Machine<dyn Tables> {
             let settings = read_settings(&self.tables, id)?;
             self.moves.arrive(&mut self.tables, id);
             self.moves.take(&mut self.tables, id);
-            let queue = Queue::begin(leaving, Rules::new(&settings, self.format), revision);
+            let queue = Queue::begin(leaving, Rules::new(&settings, self.conditions()), revision);
             self.queues.insert(id, queue);
             let history = leaving.history.as_ref();
             if let Some(redrives) = history.and_then(QueueRedrives::from_history) {
@@ -112,7 +118,7 @@ impl Machine<dyn Tables> {
         places: &[PayloadRef],
     ) -> Result<Taken, Fault> {
         check_payloads(entries.len(), places)?;
-        if let Taken::Entries { .. } = self.taken(revision, id)
+        if let Taken::Entries { .. } | Taken::Rest { .. } = self.taken(revision, id)
             && let Some(queue) = self.queues.touch(id)
         {
             let chunk = Chunk {
@@ -122,6 +128,28 @@ impl Machine<dyn Tables> {
                 places,
             };
             queue.take_over(&mut self.tables, self.state.at, &chunk)?;
+        }
+        Ok(self.taken(revision, id))
+    }
+
+    fn take_urgent(
+        &mut self,
+        revision: Revision,
+        id: QueueId,
+        (from, until, entries): (u64, u64, &[Moved]),
+        places: &[PayloadRef],
+    ) -> Result<Taken, Fault> {
+        check_payloads(entries.len(), places)?;
+        if let Taken::Urgent { .. } = self.taken(revision, id)
+            && let Some(queue) = self.queues.touch(id)
+        {
+            let chunk = Chunk {
+                from,
+                until,
+                entries,
+                places,
+            };
+            queue.take_urgent(&mut self.tables, self.state.at, &chunk)?;
         }
         Ok(self.taken(revision, id))
     }

@@ -20,17 +20,16 @@ impl Machine<dyn Tables> {
     pub(crate) fn tick(&mut self) -> Result<Outcome, Fault> {
         self.queues.list_touched();
         self.topics.write_fresh(&mut self.tables);
-        let at = self.state.at;
         let mut left = limit::TICK_WORK_MAX;
         left -= self.expire_queues(QUEUES_SHARE)?;
         left -= self
             .deduplications
             .expire(&mut self.tables, &mut self.state, WINDOWS_SHARE)?;
-        left -= self.topics.expire_due(&mut self.tables, at, TOPICS_SHARE)?;
+        left -= self.expire_topics(TOPICS_SHARE)?;
         left -= self.sweep(left)?;
         left -= self.step_redrives(left)?;
         left -= self.expire_queues(left)?;
-        left -= self.topics.expire_due(&mut self.tables, at, left)?;
+        left -= self.expire_topics(left)?;
         Ok(Outcome::Ticked {
             work: (limit::TICK_WORK_MAX - left) as u64,
         })
@@ -43,6 +42,14 @@ impl Machine<dyn Tables> {
             .run(&mut self.tables, gaps, budget, &mut swept)?;
         self.note_purged(&swept)?;
         Ok(work)
+    }
+
+    fn expire_topics(&mut self, budget: usize) -> Result<usize, Fault> {
+        if self.is_held() {
+            return Ok(0);
+        }
+        self.topics
+            .expire_due(&mut self.tables, self.state.at, budget)
     }
 
     /// Queues whose work is due first come first.
@@ -67,7 +74,8 @@ impl Machine<dyn Tables> {
     pub fn next_due(&self) -> Option<Timestamp> {
         let sweep = (!self.sweeps.is_empty()).then_some(self.state.at);
         let queues = self.queues.first_due().map(|(due, _)| due);
-        let topics = self.topics.first_due().map(|(due, _)| due);
+        let topics = self.topics.first_due().filter(|_| !self.is_held());
+        let topics = topics.map(|(due, _)| due);
         let redrives = self.first_redrive().map(|(due, _)| due);
         [sweep, queues, topics, redrives, self.deduplications.due()]
             .into_iter()

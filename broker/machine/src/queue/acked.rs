@@ -1,6 +1,7 @@
 //! Acked entries that can come back: a queue with `rewind_seconds` keeps them for a while.
 
 use millrace_model::command::{MovedAcked, Part, Rewind};
+use millrace_model::intake::Intake;
 use millrace_model::outcome::Rewound;
 use millrace_model::totals::Entrance;
 use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit, row as form};
@@ -73,7 +74,8 @@ impl Queue {
 
     /// Whether acked entries are still moving to this group.
     pub(crate) fn awaits_acked(&self) -> bool {
-        self.coming().is_some_and(|it| it.acked_from.is_some())
+        self.coming()
+            .is_some_and(|it| it.positions.acked_from.is_some())
     }
 
     /// The part of a move with the acked entries from `from` on, and the places of their events.
@@ -123,15 +125,16 @@ impl Queue {
             self.insert_acked(tables, moved.sequence, &entry);
         }
         if let Some(coming) = &mut self.coming {
-            coming.acked_from = next;
+            coming.positions.acked_from = next;
         }
     }
 
-    /// When the first acked entry is too old to come back, or earlier. While a move brings acked
-    /// entries, the first one is not known.
+    /// When the first acked entry is too old to come back, or earlier. Acked entries expire during a
+    /// move too, or one that has filled the disk could never end.
     pub(super) fn acked_until(&self) -> Option<Timestamp> {
         let acked = self.row.acked;
-        (acked.count > 0 && !self.awaits_acked())
+        let waits = self.awaits_acked() && !self.rules.format.has(Feature::TwoPassMoves);
+        (acked.count > 0 && !waits && !self.rules.is_held)
             .then(|| acked.oldest.plus_ms(self.rules.rewind_ms))
     }
 
@@ -217,7 +220,8 @@ impl Queue {
             if entry.enqueued_at < rewind.since {
                 continue;
             }
-            if self.room() == 0 && self.rules.format.has(Feature::BoundedRewind) {
+            let intake = Intake::repair_at(self.rules.format, entry.payload.len);
+            if !self.vacancy().takes(intake, 1) && self.rules.format.has(Feature::BoundedRewind) {
                 next = Some((sequence, until));
                 break;
             }
@@ -230,6 +234,7 @@ impl Queue {
                 accepted_at: Some(entry.enqueued_at.min(at)),
                 marks: entry.marks,
                 how: Entrance::Rewound,
+                is_repair: intake.is_repair(),
             };
             self.append(tables, at, arrival)?;
             moved += 1;

@@ -24,6 +24,9 @@ pub(crate) struct Arrival {
     pub(crate) marks: Marks,
     /// The way in which the event arrives, for the totals.
     pub(crate) how: Entrance,
+    /// Whether a repair brings it. No entry is dropped for it then, and an expiry time that has
+    /// passed does not count.
+    pub(crate) is_repair: bool,
 }
 
 impl Queue {
@@ -35,7 +38,12 @@ impl Queue {
         at: Timestamp,
         arrival: Arrival,
     ) -> Result<u64, Fault> {
-        self.make_room(tables, at, u64::from(arrival.payload.len))?;
+        if !arrival.is_repair {
+            self.make_room(tables, at, u64::from(arrival.payload.len))?;
+        }
+        if self.rules.transactions.is_some() {
+            self.skip_to(self.rules.first_transaction);
+        }
         let sequence = self.row.tail;
         let delay_ms = arrival.delay_ms.unwrap_or(self.rules.delay_ms);
         let enqueued_at = arrival.accepted_at.unwrap_or(at);
@@ -46,7 +54,8 @@ impl Queue {
         entry.lane = self.lane(arrival.marks.lane);
         let due = enqueued_at.plus_ms(delay_ms);
         let ttl_ends = self.rules.ttl_ms.map(|ms| due.max(at).plus_ms(ms));
-        entry.expires_at = arrival.marks.expires_at.or(ttl_ends);
+        let counts = |expiry: &Timestamp| !arrival.is_repair || *expiry > at;
+        entry.expires_at = arrival.marks.expires_at.filter(counts).or(ttl_ends);
         if due > at {
             self.delay(tables, sequence, &mut entry, due);
         }

@@ -8,7 +8,7 @@ use millrace_model::{Fault, Tables, Timestamp, limit, row as form};
 use super::ends::End;
 use super::entry::Entry;
 use super::row::QueueRow;
-use super::{END, Queue, lanes};
+use super::{Coming, END, Queue, lanes};
 use crate::keys;
 use crate::scan::{damaged, each_row};
 
@@ -167,7 +167,10 @@ impl Queue {
                 "is ready in memory past the window",
             ),
             (sequence < self.row.tail, "is past the tail"),
-            (!self.is_missing(sequence), "has come before its turn"),
+            (
+                !self.is_missing(sequence) || self.gap().is_some_and(Coming::has_two_passes),
+                "has come before its turn",
+            ),
             (
                 leased.is_none_or(|leased| leased == entry),
                 "is leased in another way",

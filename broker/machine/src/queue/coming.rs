@@ -1,8 +1,10 @@
 //! A queue that moves to this group, while its entries are still arriving from the old group.
 
+mod urgent;
+
 use millrace_model::command::{Leaving, Moved};
 use millrace_model::outcome::Taken;
-use millrace_model::{Fault, Lane, PayloadRef, Revision, Tables, Timestamp, row as form};
+use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp, row as form};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
@@ -10,12 +12,13 @@ use super::entry::{Entry, Term};
 use super::row::QueueRow;
 use super::rules::Rules;
 use crate::keys;
+use urgent::Positions;
 
 /// The part of a moving queue that has not arrived yet.
 ///
-/// Invariants: `next <= until`, and nothing of what came with the move has a sequence from `next`
-/// to before `until`; the counts are 0 when they are equal. Entries from `until` on joined the
-/// queue here: they are not received before all others have come, so that the order stays.
+/// Invariants: `next <= until`, and only urgent entries from `next` to before `until` have come;
+/// the counts are 0 when the two are equal. Entries from `until` on joined the queue here: they are
+/// not received before earlier ready ones have come, so that the order stays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Coming {
     /// The revision that began the move.
@@ -34,10 +37,9 @@ pub(crate) struct Coming {
     pub(super) bytes: u64,
     /// The last key of the remembered requests that came.
     keys_after: Option<[u8; 16]>,
-    /// Acked entries from this sequence on are to come. Never set at format 1, and not written when
-    /// unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) acked_from: Option<u64>,
+    /// Never set at format 1, and not written when unset.
+    #[serde(skip_serializing_if = "Positions::is_unset")]
+    pub(super) positions: Positions,
 }
 
 /// Entries that arrive in one command.
@@ -57,6 +59,10 @@ impl Coming {
         self.ready + self.leased + self.delayed
     }
 
+    pub(crate) fn has_two_passes(&self) -> bool {
+        self.positions.urgent.is_some()
+    }
+
     /// Whether it is as the invariants say, in a queue whose next entry is `tail`.
     pub(super) fn agrees(&self, tail: u64) -> bool {
         let is_empty = self.next == self.until;
@@ -70,7 +76,10 @@ impl Coming {
             leased: 0,
             delayed: 0,
             bytes: 0,
-            acked_from: None,
+            positions: Positions {
+                acked_from: None,
+                urgent: self.positions.urgent.map(|_| self.until),
+            },
             ..self.clone()
         }
     }
@@ -118,6 +127,8 @@ impl Queue {
             purged_to: leaving.purged_to,
             ..QueueRow::default()
         };
+        let has_two_passes = rules.format.has(Feature::TwoPassMoves)
+            && (rules.kind.has_lanes() || leaving.delayed > 0);
         let mut queue = Self::with_row(leaving.queue, rules, row);
         queue.coming = Some(Box::new(Coming {
             revision,
@@ -128,9 +139,12 @@ impl Queue {
             delayed: leaving.delayed,
             bytes: leaving.bytes,
             keys_after: None,
-            acked_from: leaving.history.as_ref().and_then(|it| it.acked_from),
+            positions: Positions {
+                acked_from: leaving.history.as_ref().and_then(|it| it.acked_from),
+                urgent: has_two_passes.then_some(leaving.head),
+            },
         }));
-        queue.skip_gap();
+        queue.review_gap();
         queue
     }
 
@@ -140,18 +154,30 @@ impl Queue {
         // An older copy can bring back entries that had left.
         self.row.totals.rewound += coming.entries().saturating_sub(self.missing());
         self.coming = Some(Box::new(coming));
-        self.skip_gap();
-        if self.gap().is_none() {
-            self.delayed_behind = 0;
-        }
+        self.review_gap();
     }
 
-    /// Closes the gap if no more entries are expected.
-    fn skip_gap(&mut self) {
-        if let Some(coming) = &mut self.coming
-            && coming.entries() == 0
-        {
-            coming.drop_rest();
+    /// Ends the passes for which no more entries are expected.
+    fn review_gap(&mut self) {
+        let may_rest = self.rules.is_fifo();
+        let has_lanes = self.rules.kind.has_lanes();
+        if let Some(coming) = &mut self.coming {
+            let may_be_urgent = match has_lanes {
+                true => u64::from(may_rest) * coming.delayed,
+                false => coming.ready,
+            };
+            if coming.leased + may_be_urgent == 0 {
+                coming.positions.urgent = coming.positions.urgent.map(|_| coming.until);
+            }
+            if coming.entries() == 0 {
+                coming.drop_rest();
+            }
+        }
+        if self.barrier().is_none() {
+            self.delayed_behind = 0;
+        }
+        if self.gap().is_none() {
+            self.wake_all_lanes();
         }
     }
 
@@ -181,9 +207,13 @@ impl Queue {
     pub(crate) fn taken(&self, revision: Revision) -> Taken {
         match &self.coming {
             Some(coming) if coming.revision == revision && coming.next < coming.until => {
-                Taken::Entries { next: coming.next }
+                match self.urgent_from() {
+                    Some(next) => Taken::Urgent { next },
+                    None if coming.has_two_passes() => Taken::Rest { next: coming.next },
+                    None => Taken::Entries { next: coming.next },
+                }
             }
-            Some(coming) if coming.revision == revision => match coming.acked_from {
+            Some(coming) if coming.revision == revision => match coming.positions.acked_from {
                 Some(next) => Taken::Acked { next },
                 None => Taken::Keys {
                     after: coming.keys_after,
@@ -200,12 +230,36 @@ impl Queue {
 
     /// The end of the entries that may be received now.
     pub(super) fn reach(&self) -> u64 {
-        self.gap().map_or(self.row.tail, |coming| coming.next)
+        let Some(coming) = self.barrier() else {
+            return self.row.tail;
+        };
+        let urgent = self.urgent_from().filter(|_| !self.rules.kind.has_lanes());
+        urgent.unwrap_or(coming.next)
+    }
+
+    /// The gap, while entries that have joined here must wait for it.
+    fn barrier(&self) -> Option<&Coming> {
+        self.gap()
+            .filter(|_| self.rules.kind.has_lanes() || !self.has_urgent())
+    }
+
+    /// Gives the next entry at least this sequence, unless others wait behind a gap.
+    pub(super) fn skip_to(&mut self, sequence: u64) {
+        let tail = self.row.tail;
+        if tail >= sequence || self.gap().is_some_and(|it| it.until < tail) {
+            return;
+        }
+        if let Some(gap) = self.coming.as_mut().filter(|it| it.next < it.until) {
+            let urgent = &mut gap.positions.urgent;
+            *urgent = urgent.map(|next| if next == tail { sequence } else { next });
+            gap.until = sequence;
+        }
+        self.row.tail = sequence;
     }
 
     /// Ready entries that wait behind those that have not come.
     pub(super) fn held(&self) -> u64 {
-        self.gap().map_or(0, |coming| {
+        self.barrier().map_or(0, |coming| {
             self.row.tail - coming.until - self.delayed_behind
         })
     }
@@ -215,7 +269,7 @@ impl Queue {
         self.coming().map_or(0, Coming::entries)
     }
 
-    /// Whether an entry has not come yet.
+    /// Whether an entry may be yet to come.
     pub(super) fn is_missing(&self, sequence: u64) -> bool {
         self.gap()
             .is_some_and(|coming| (coming.next..coming.until).contains(&sequence))
@@ -223,7 +277,8 @@ impl Queue {
 
     /// Whether an entry joined behind those that come.
     pub(super) fn is_behind(&self, sequence: u64) -> bool {
-        self.gap().is_some_and(|coming| sequence >= coming.until)
+        self.barrier()
+            .is_some_and(|coming| sequence >= coming.until)
     }
 
     /// Takes in a chunk of entries. Skips those that arrived before, and ignores a chunk that
@@ -241,18 +296,19 @@ impl Queue {
             return Ok(());
         }
         assert!(chunk.until <= end, "what comes was there when it began");
+        if let Some(coming) = &mut self.coming {
+            coming.next = next.max(chunk.until);
+        }
+        // First, or the lanes of these entries would be dormant.
+        self.wake_lanes(tables)?;
         for (moved, payload) in chunk.entries.iter().zip(chunk.places) {
             if moved.sequence >= next {
                 self.take_one(tables, at, moved, *payload)?;
             }
         }
-        if let Some(coming) = &mut self.coming {
-            coming.next = next.max(chunk.until);
-        }
-        self.skip_gap();
+        self.review_gap();
         if self.gap().is_none() {
             assert_eq!(self.missing(), 0, "all that was announced has come");
-            self.delayed_behind = 0;
         }
         Ok(())
     }
@@ -333,7 +389,7 @@ impl Queue {
         let is_ready = entry.lease.is_none() && entry.due.is_none();
         if entry.lease.is_some() {
             self.leases.insert(sequence, entry);
-        } else if sequence >= self.row.fresh {
+        } else if sequence >= self.window.covered() {
             self.window.appended(sequence, &entry, is_ready);
         } else if is_ready {
             self.returned.insert(sequence);
@@ -368,7 +424,7 @@ impl Queue {
         let value = tables.get(&keys::numbered(keys::COMING, self.id.0))?;
         let coming = value.map(|value| form::decode("a queue that comes", &value));
         self.coming = coming.transpose()?.map(Box::new);
-        let behind = self.gap().map(|coming| coming.until);
+        let behind = self.barrier().map(|coming| coming.until);
         self.delayed_behind = behind.map_or(0, |from| self.delays.sequences(from).count() as u64);
         Ok(())
     }
@@ -386,7 +442,7 @@ impl Queue {
         let missing = self.missing();
         if let Some(coming) = &mut self.coming {
             coming.drop_rest();
-            coming.acked_from = None;
+            coming.positions.acked_from = None;
         }
         self.delayed_behind = 0;
         missing

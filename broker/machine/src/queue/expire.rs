@@ -9,6 +9,7 @@ use super::Queue;
 use super::entry::Entry;
 use super::settle::Dead;
 use crate::keys;
+use crate::scan::each_row;
 
 impl Queue {
     /// Does the work that is due at `at`, for at most `budget` entries. Returns the number of
@@ -29,6 +30,22 @@ impl Queue {
         work += self.trim(tables, at, budget - work)?;
         assert!(work <= budget, "a tick is bounded");
         Ok((work, dead))
+    }
+
+    /// How many entries have passed their retention or expiry time at `at`.
+    pub(crate) fn count_overdue(&self, tables: &dyn Tables, at: Timestamp) -> Result<u64, Fault> {
+        let [from, until] = [self.row.head, self.row.tail].map(|it| keys::entry(self.id, it));
+        let mut count = 0;
+        each_row(tables, &from, &until, |_, value| {
+            count += u64::from(self.has_outlived(at, &Entry::decode(value)?));
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
+    pub(super) fn has_outlived(&self, at: Timestamp, entry: &Entry) -> bool {
+        let retention = self.rules.retention_ms;
+        retention.is_some_and(|ms| entry.enqueued_at.plus_ms(ms) <= at) || entry.has_expired(at)
     }
 
     /// Ends leases of zero length right after their receive. Returns the dead letters.
@@ -100,7 +117,7 @@ impl Queue {
         budget: usize,
         dead: &mut Vec<Dead>,
     ) -> Result<usize, Fault> {
-        if self.gap().is_some() {
+        if !self.expires_entries() {
             return Ok(0);
         }
         let rule = self.rules.dead_letter;
@@ -151,7 +168,7 @@ impl Queue {
         at: Timestamp,
         budget: usize,
     ) -> Result<usize, Fault> {
-        let Some(retention_ms) = self.rules.retention_ms.filter(|_| self.gap().is_none()) else {
+        let Some(retention_ms) = self.rules.retention_ms.filter(|_| self.expires_entries()) else {
             return Ok(0);
         };
         self.read_late(tables)?;
@@ -245,13 +262,13 @@ impl Queue {
         tables: &dyn Tables,
         sequence: u64,
     ) -> Result<Result<Option<Entry>, Refusal>, Fault> {
-        if self.is_missing(sequence) || self.is_behind(sequence) {
+        let value = match (self.row.head..self.row.tail).contains(&sequence) {
+            true => tables.get(&keys::entry(self.id, sequence))?,
+            false => None,
+        };
+        if self.is_behind(sequence) || (value.is_none() && self.is_missing(sequence)) {
             return Ok(Err(Refusal::QueueMoving(self.id.into())));
         }
-        if !(self.row.head..self.row.tail).contains(&sequence) {
-            return Ok(Ok(None));
-        }
-        let value = tables.get(&keys::entry(self.id, sequence))?;
         let entry = value.map(|value| Entry::decode(&value)).transpose()?;
         Ok(Ok(entry))
     }

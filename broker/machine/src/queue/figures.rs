@@ -57,7 +57,7 @@ impl Queue {
             self.fill(tables)?;
         }
         let returned = self.returned.first().copied();
-        let first = returned.or(has_lanes.then_some(self.row.head));
+        let first = returned.or(self.arrived_head().filter(|_| has_lanes));
         let fresh = self.window.front();
         let fresh = fresh.map(|fresh| (fresh.sequence, fresh.enqueued_at));
         let fresh = fresh.filter(|(sequence, _)| first.is_none_or(|first| *sequence < first));
@@ -66,6 +66,11 @@ impl Queue {
             (fresh, _) => fresh,
         };
         Ok(())
+    }
+
+    /// The head, unless a move has yet to bring it.
+    fn arrived_head(&self) -> Option<u64> {
+        Some(self.row.head).filter(|head| !self.is_missing(*head))
     }
 
     /// When an entry was accepted. Reads no row if the entry is the one cached in `next`.
@@ -82,7 +87,7 @@ impl Queue {
             return Ok(());
         }
         let first = match self.rules.kind.has_lanes() {
-            true => Some(self.row.head),
+            true => self.arrived_head(),
             false => self.ready_from(tables, 0, 1)?.first().copied(),
         };
         if let Some(first) = first {

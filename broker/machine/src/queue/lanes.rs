@@ -14,6 +14,7 @@
 
 mod after;
 mod audit;
+mod dormant;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,8 @@ const PICKS_BY_TURN: u64 = 16;
 pub(super) struct Lanes {
     locks: BTreeMap<Lane, Lock>,
     held: u64,
+    /// How many of the open lanes are dormant.
+    dormant: u64,
     /// No open lane has an earlier turn. Only a hint, which keeps scans off the tombstones of
     /// turns: [`Turns::first`] stays behind once a lane has closed out of turn.
     turns_from: Cell<u64>,
@@ -129,6 +132,9 @@ impl Queue {
     pub(super) fn open_lanes(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
         if !self.rules.kind.has_lanes() {
             return Ok(());
+        }
+        if self.gap().is_some() {
+            self.lanes.dormant = self.dormant_lanes(tables, self.row.tail)?.len() as u64;
         }
         let from = keys::sequenced(keys::HELD, self.id.0, self.row.head);
         let until = keys::sequenced(keys::HELD, self.id.0, u64::MAX);
@@ -245,13 +251,23 @@ impl Queue {
     /// Gives a lane its turn behind all others, unless it has one. Its first entry that can be
     /// received is `first`.
     fn open_lane(&mut self, tables: &mut dyn Tables, lane: Lane, first: u64) -> Result<(), Fault> {
-        let turn = match self.opened(tables, lane)? {
+        let mut open = self.opened(tables, lane)?;
+        let first = open.map_or(first, |it| first.min(it.from));
+        let dormant_turn = self.dormant_turn(first);
+        let is_outdated =
+            |it: &mut Open| it.turn >= self.row.turns.next && Some(it.turn) != dormant_turn;
+        if let Some(outdated) = open.take_if(is_outdated) {
+            self.close_lane(tables, lane, outdated.turn);
+        }
+        let turn = match open {
             Some(open) if open.from <= first => return Ok(()),
             Some(open) => open.turn,
             None => {
                 let turns = &mut self.row.turns;
-                let turn = turns.next;
-                (turns.next, turns.open) = (turn + 1, turns.open + 1);
+                let turn = dormant_turn.unwrap_or(turns.next);
+                turns.next += u64::from(dormant_turn.is_none());
+                turns.open += 1;
+                self.lanes.dormant += u64::from(dormant_turn.is_some());
                 let key = keys::sequenced(keys::TURN, self.id.0, turn);
                 tables.insert(&key, lane.0.to_be_bytes().to_vec());
                 turn
@@ -276,6 +292,7 @@ impl Queue {
         let turns = &mut self.row.turns;
         assert!(turns.open > 0, "queue {} counts its open lanes", self.id);
         turns.open -= 1;
+        self.lanes.dormant -= u64::from(turn >= turns.next);
         if turns.first == turn {
             turns.first = turn + 1;
         }
@@ -299,6 +316,10 @@ impl Queue {
         };
         match self.first_waiting(tables, lane, open.from)? {
             Some(first) if first == open.from => {}
+            Some(from) if self.dormant_turn(from).is_some() => {
+                self.close_lane(tables, lane, open.turn);
+                self.open_lane(tables, lane, from)?;
+            }
             Some(from) => {
                 let open = Open { from, ..open };
                 tables.put(&keys::open_lane(self.id, lane), row::encode(&open));
@@ -324,7 +345,7 @@ impl Queue {
         for (key, value) in tables.scan(&from, &until, usize::MAX)? {
             let lane = keys::sequence(&key).ok_or_else(|| damaged("an open lane"))?;
             let open = Open::decode(&value)?;
-            if open.turn >= self.row.turns.first {
+            if (self.row.turns.first..self.row.turns.next).contains(&open.turn) {
                 return Ok(Some((Lane(lane), open)));
             }
         }
@@ -365,8 +386,8 @@ impl Queue {
         term: Term,
     ) -> Result<(), Fault> {
         let mut ahead = Ahead::default();
-        // Before a queue that moves here is whole, nobody knows what comes first.
-        while self.gap().is_none()
+        let reach = self.reach();
+        while !self.are_lanes_blocked()
             && handful.room() > 0
             && let Some((lane, open)) = self.giving_lane(tables, term.nonce, &mut ahead)?
         {
@@ -377,7 +398,7 @@ impl Queue {
                 let entry = self.read(tables, sequence)?;
                 // The first entry may go in any case: its lane may have been opened at format 1.
                 let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
-                if must_wait || !self.can_take(handful, &entry) {
+                if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
                     break;
                 }
                 tables.remove(&keys::waiting(self.id, lane, sequence));

@@ -29,6 +29,7 @@ mod window;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use millrace_model::intake::Vacancy;
 use millrace_model::totals::Exit;
 use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit, row as form};
 
@@ -38,7 +39,7 @@ pub(crate) use coming::{Chunk, Coming};
 pub(crate) use entry::Entry;
 pub(crate) use lanes::Open;
 pub(crate) use redrive::Availability;
-pub(crate) use rules::{Rules, Settings};
+pub(crate) use rules::{Conditions, Rules, Settings};
 pub(crate) use settle::Dead;
 
 use crate::keys;
@@ -321,14 +322,14 @@ impl Queue {
     /// satisfied.
     pub(crate) fn receivable(&self) -> Receivable {
         let left = self.leases_left();
-        // Before a queue with lanes that moves here is whole, nobody knows what comes first.
-        let left = if self.rules.kind.has_lanes() && self.gap().is_some() {
+        let is_blocked = self.are_lanes_blocked() || self.awake_lanes() == 0;
+        let left = if self.rules.kind.has_lanes() && is_blocked {
             0
         } else {
             left
         };
         if self.rules.is_fifo() {
-            Receivable::Keys(self.row.turns.open.min(left))
+            Receivable::Keys(self.awake_lanes().min(left))
         } else {
             Receivable::Entries(self.ready().min(left))
         }
@@ -351,23 +352,34 @@ impl Queue {
         self.leases.len() + self.coming().map_or(0, |coming| coming.leased)
     }
 
-    /// How many entries it may take in yet.
-    pub(crate) fn room(&self) -> u64 {
-        if self.is_closed_to_entries() {
-            return 0;
+    /// How far it is below its limits. A closed queue takes nothing.
+    pub(crate) fn vacancy(&self) -> Vacancy {
+        match self.is_closed_to_entries() {
+            true => Vacancy::default(),
+            false => self.vacancy_if_open(),
         }
-        if self.rules.drops_oldest {
-            return u64::MAX;
+    }
+
+    pub(crate) fn vacancy_if_open(&self) -> Vacancy {
+        let left = |most: Option<u64>, used| most.unwrap_or(u64::MAX).saturating_sub(used);
+        let coming = self
+            .coming()
+            .filter(|_| self.rules.format.has(Feature::SafeRepairs));
+        let entries = self.row.entries + self.missing();
+        Vacancy {
+            entries: left(self.rules.entries_max, entries),
+            bytes: left(
+                self.rules.bytes_max,
+                self.row.bytes + coming.map_or(0, |it| it.bytes),
+            ),
+            is_empty: entries == 0,
+            drops_oldest: self.rules.drops_oldest,
         }
-        if self
-            .rules
-            .bytes_max
-            .is_some_and(|most| self.row.bytes >= most)
-        {
-            return 0;
-        }
-        let most = self.rules.entries_max.unwrap_or(u64::MAX);
-        most.saturating_sub(self.row.entries + self.missing())
+    }
+
+    /// Whether ticks drop entries for their age. The oldest one may still be moving here.
+    fn expires_entries(&self) -> bool {
+        self.gap().is_none() && !self.rules.is_held
     }
 
     /// The refusal for an event that does not fit.
@@ -378,15 +390,14 @@ impl Queue {
     /// When a tick next has work here: a lease or delay ends, or an entry may expire or pass its
     /// retention.
     pub(crate) fn due(&self) -> Option<Timestamp> {
-        // The oldest entry may still be on its way here, so retention waits for the move.
-        let has_oldest = self.row.entries > 0 && self.gap().is_none();
+        let has_oldest = self.row.entries > 0 && self.expires_entries();
         let retention = self.rules.retention_ms.filter(|_| has_oldest);
         let late = self.late.next_at().unwrap_or(Timestamp::MAX);
         let oldest = self.row.oldest.min(late);
         let lists = [
             self.leases.first_end().map(|(at, _)| at),
             self.delays.ends.next_at(),
-            self.expiring.next_at().filter(|_| self.gap().is_none()),
+            self.expiring.next_at().filter(|_| self.expires_entries()),
             retention.map(|ms| oldest.plus_ms(ms)),
             self.acked_until(),
             self.row.timers.trim_at,
@@ -397,6 +408,7 @@ impl Queue {
 
     /// Drops everything at once.
     pub(crate) fn purge(&mut self) -> Purged {
+        self.wake_all_lanes();
         let (turns, acked) = (self.row.turns, self.row.acked);
         // See `commands/purged_ids.rs`.
         let is_exact = self.rules.format.has(Feature::ExactPurge) && self.coming.is_none();

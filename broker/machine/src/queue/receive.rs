@@ -96,9 +96,9 @@ impl Queue {
 
     /// Whether the time or the retention of an entry is over, although no tick has dropped it yet.
     pub(super) fn is_overdue(&self, at: Timestamp, entry: &Entry) -> bool {
-        let retention = self.rules.retention_ms;
-        let is_too_old = retention.is_some_and(|ms| entry.enqueued_at.plus_ms(ms) <= at);
-        (is_too_old || entry.has_expired(at)) && self.rules.format.has(Feature::ExpiryOnReceive)
+        self.has_outlived(at, entry)
+            && !self.rules.is_held
+            && self.rules.format.has(Feature::ExpiryOnReceive)
     }
 
     /// Whether a receive has the capacity for an entry. One that it drops takes no bytes.

@@ -2,9 +2,13 @@
 
 use millrace_model::partition::Partition;
 use millrace_model::queue::Overflow;
+use millrace_model::recovery::Recovery;
 use millrace_model::transaction::Transactions;
-use millrace_model::{Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, row};
+use millrace_model::{Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, row};
 use serde::{Deserialize, Serialize};
+
+use crate::catalog::version;
+use crate::recovery;
 
 /// The configuration row of a queue: JSON, so that configuration stays extensible.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,11 +30,30 @@ impl Settings {
     }
 }
 
+/// The state of a group on which the rules of all its queues depend.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Conditions {
+    pub(crate) format: FormatVersion,
+    pub(crate) recovery: Recovery,
+}
+
+impl Conditions {
+    pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
+        let format = version::open(tables)?;
+        let recovery = recovery::open(tables)?.at(format);
+        Ok(Self { format, recovery })
+    }
+}
+
 /// [`Settings`] in the units of the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rules {
     /// The format that the group has adopted, which selects among versions of a rule.
     pub(crate) format: FormatVersion,
+    /// Whether nothing expires, because the cluster is on hold.
+    pub(crate) is_held: bool,
+    /// See [`Recovery::first_transaction`].
+    pub(crate) first_transaction: u64,
     pub(crate) name: Name,
     pub(crate) kind: QueueKind,
     pub(crate) visibility_ms: u64,
@@ -53,6 +76,12 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
+    pub(crate) fn set_conditions(&mut self, Conditions { format, recovery }: Conditions) {
+        self.format = format;
+        self.is_held = recovery.is_held();
+        self.first_transaction = recovery.first_transaction();
+    }
+
     /// Whether entries with one key come one after the other.
     pub(crate) fn is_fifo(&self) -> bool {
         self.kind == QueueKind::Fifo
@@ -76,7 +105,7 @@ pub(crate) struct DeadLetterRule {
 }
 
 impl Rules {
-    pub(crate) fn new(settings: &Settings, format: FormatVersion) -> Self {
+    pub(crate) fn new(settings: &Settings, Conditions { format, recovery }: Conditions) -> Self {
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let config = &settings.config;
         let partitions = settings.partition.as_ref().map_or(1, |it| it.count());
@@ -84,6 +113,8 @@ impl Rules {
         let dead_letter = config.dead_letter.as_ref().zip(settings.dead_letter);
         Self {
             format,
+            is_held: recovery.is_held(),
+            first_transaction: recovery.first_transaction(),
             name: settings.name.clone(),
             transactions: config.transactions,
             rewind_ms: ms(config.rewind_seconds),

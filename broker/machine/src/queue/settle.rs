@@ -203,7 +203,7 @@ impl Queue {
         if rule.is_some_and(|rule| entry.receive_count >= rule.receives_max) {
             return self.die(tables, at, (sequence, &entry), (Death::Receives, None));
         }
-        if entry.has_expired(at) {
+        if entry.has_expired(at) && !self.rules.is_held {
             if rule.is_some_and(|rule| rule.takes_expired) {
                 return self.die(tables, at, (sequence, &entry), (Death::Expired, None));
             }

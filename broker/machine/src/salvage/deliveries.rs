@@ -116,9 +116,9 @@ impl Salvage<'_> {
             (cargo.deliver.source, 0, BTreeMap::<_, Vec<_>>::new());
         for item in cargo.deliver.items {
             let group = match &item.to {
-                CarriedTo::Queue { queue, .. } | CarriedTo::DeadLetter { queue, .. } => {
-                    catalog.queue(*queue).map(|it| it.group)
-                }
+                CarriedTo::Queue { queue, .. }
+                | CarriedTo::DeadLetter { queue, .. }
+                | CarriedTo::Repaired { queue, .. } => catalog.queue(*queue).map(|it| it.group),
                 CarriedTo::Parked { subscription, .. } => lists.get(subscription).copied(),
             };
             match group {

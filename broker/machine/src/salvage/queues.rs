@@ -1,6 +1,7 @@
 //! Leaves one complete copy of each queue, in the group that the catalog names.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use millrace_model::command::{Change, Part};
 use millrace_model::outcome::Taken;
@@ -9,7 +10,7 @@ use millrace_model::{Catalog, Fault, GroupId, Name, Outcome, QueueId, Revision, 
 use super::{Salvage, unexpected};
 use crate::moves::read_settings;
 use crate::queue::{Queue, Settings};
-use crate::{Machine, Portion, catalog};
+use crate::{Machine, Portion, catalog, keys};
 
 /// One group's copy of a queue. More advanced copies sort last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -175,14 +176,14 @@ impl Salvage<'_> {
             self.step(source.group, |it| it.queue_leaves(id, group, revision))?;
             if source.frozen_by == Some(revision) {
                 return self
-                    .copy_queue(id, source.group, group, revision)
+                    .copy_queue(id, (source.group, group), revision, false)
                     .map(|()| None);
             }
             let mut next = coming.next;
             while let Some(part) =
-                self.part(id, source.group, Taken::Entries { next }, coming.until)?
+                self.absent_entries(id, (source.group, group), next..coming.until)?
                 && let Part::Entries { entries, until, .. } = part.take_over.part
-                && !entries.is_empty()
+                && until > next
             {
                 entries
                     .iter()
@@ -199,25 +200,33 @@ impl Salvage<'_> {
             }
             Ok(())
         })?;
-        source.map_or(Ok(()), |it| self.copy_queue(id, it.group, group, revision))?;
+        source.map_or(Ok(()), |it| {
+            self.copy_queue(id, (it.group, group), revision, true)
+        })?;
         Ok(Some(missing))
     }
 
-    /// The next part of a frozen queue, without the entries from `end` on.
-    fn part(
+    /// The next entries of a frozen queue within `range`, without those that `to` has already.
+    fn absent_entries(
         &mut self,
         id: QueueId,
-        group: GroupId,
-        taken: Taken,
-        end: u64,
+        (from, to): (GroupId, GroupId),
+        range: Range<u64>,
     ) -> Result<Option<Portion>, Fault> {
-        let mut part = self.machine(group).next_part(id, taken)?;
+        let next = range.start;
+        let mut part = self.machine(from).next_part(id, Taken::Entries { next })?;
         if let Some(part) = &mut part
             && let Part::Entries { entries, until, .. } = &mut part.take_over.part
         {
-            entries.retain(|it| it.sequence < end);
-            part.places.truncate(entries.len());
-            *until = end.min(*until);
+            let found = std::mem::take(entries).into_iter();
+            for (entry, place) in found.zip(std::mem::take(&mut part.places)) {
+                let key = keys::entry(id, entry.sequence);
+                if entry.sequence < range.end && self.machine(to).tables.get(&key)?.is_none() {
+                    entries.push(entry);
+                    part.places.push(place);
+                }
+            }
+            *until = range.end.min(*until);
         }
         Ok(part)
     }
@@ -236,24 +245,26 @@ impl Salvage<'_> {
             Ok(())
         })?;
         self.step(from, |it| it.queue_leaves(id, to, revision))?;
-        self.copy_queue(id, from, to, revision)?;
+        self.copy_queue(id, (from, to), revision, false)?;
         self.report(
             "relocated",
             1,
             format!(
-                "Queue {} was taken from group {from}, and may lack what that group does.",
+                "The newest copy of queue {} was in group {from}. If that group is \
+                 incomplete, the queue is too.",
                 settings.name
             ),
         );
         self.drop_queue(id, from)
     }
 
+    /// With `is_substitute`, `from` has another copy than the one that began the move.
     fn copy_queue(
         &mut self,
         id: QueueId,
-        from: GroupId,
-        to: GroupId,
+        (from, to): (GroupId, GroupId),
         revision: Revision,
+        is_substitute: bool,
     ) -> Result<(), Fault> {
         let queue = self.machine(to).queues.get(id);
         let end = queue
@@ -261,7 +272,12 @@ impl Salvage<'_> {
             .and_then(Queue::coming)
             .map_or(u64::MAX, |it| it.until);
         let mut taken = queue.map_or(Taken::Begin, |it| it.taken(revision));
-        while let Some(part) = self.part(id, from, taken, end)? {
+        while let Some(part) = match taken {
+            Taken::Entries { next } | Taken::Rest { next } if is_substitute => {
+                self.absent_entries(id, (from, to), next..end)?
+            }
+            _ => self.machine(from).next_part(id, taken)?,
+        } {
             let places = self.survivors.copy(from, to, &part.places)?;
             taken = match self.step(to, |it| it.take_over(part.take_over, &places))? {
                 Outcome::TakenOver(next)

@@ -40,7 +40,8 @@ impl Salvage<'_> {
                     "relocated",
                     1,
                     format!(
-                        "Topic {name} was taken from group {from}, and may lack what that group does."
+                        "The newest copy of topic {name} was in group {from}. If that group is \
+                         incomplete, the topic is too."
                     ),
                 );
             }

@@ -168,6 +168,8 @@ fn taken(taken: &Taken) -> String {
         Taken::Waits => "to wait".to_owned(),
         Taken::Begin => "the beginning".to_owned(),
         Taken::Entries { next } => format!("entries from {next}"),
+        Taken::Urgent { next } => format!("urgent entries from {next}"),
+        Taken::Rest { next } => format!("other entries from {next}"),
         Taken::Acked { next } => format!("acked entries from {next}"),
         Taken::Keys { after: None } => "keys".to_owned(),
         Taken::Keys { after: Some(key) } => format!("keys after {}", key[15]),
@@ -235,6 +237,8 @@ pub(crate) fn figures<F: Figures>(figures: Option<F>) -> Vec<String> {
 /// An answer.
 pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
     match answer {
+        Answer::Vacancy(vacancy) => vec![format!("{vacancy:?}")],
+        Answer::Footprint(footprint) => vec![format!("{footprint:?}")],
         Answer::Handover(position) => vec![format!("{position:?}")],
         Answer::Refused(refusal) => vec![format!("refused {}", refused(refusal))],
         Answer::Component(bytes) => vec![format!("bytes {:?}", String::from_utf8_lossy(bytes))],
@@ -402,7 +406,10 @@ fn group_of(group: GroupId) -> String {
 pub(crate) fn news(news: &Adopt) -> Vec<String> {
     let mut lines = vec![format!("revision {}", news.revision)];
     lines.extend(news.changes.iter().map(|change| match change {
-        Change::TopicLeaves { .. } | Change::TopicLeft { .. } | Change::OfMovingTopic { .. } => {
+        Change::TopicLeaves { .. }
+        | Change::TopicLeft { .. }
+        | Change::OfMovingTopic { .. }
+        | Change::Recovery(_) => {
             format!("{change:?}")
         }
         Change::Queue {

@@ -69,7 +69,8 @@ impl Group {
             mut take_over,
             mut places,
         } = portion;
-        if let Part::Entries { until, entries, .. } = &mut take_over.part
+        if let Part::Entries { until, entries, .. } | Part::Urgent { until, entries, .. } =
+            &mut take_over.part
             && entries.len() > most
         {
             *until = entries[most].sequence;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalog, Moving};
+use super::{Catalog, Moving, Queue};
 use crate::access::Resource;
 use crate::account::Account;
 use crate::id::GroupId;
@@ -56,6 +56,18 @@ impl Movable {
         }
     }
 
+    /// The queue or partition; `None` for a topic, or if the catalog lacks it.
+    #[must_use]
+    pub fn queue<'c>(&self, catalog: &'c Catalog) -> Option<&'c Queue> {
+        let index = match self {
+            Self::Topic(_) => return None,
+            Self::Queue(_) => 0,
+            Self::Partition(_, index) => *index as usize,
+        };
+        let queue = catalog.queues.get(self.name())?.partitions().nth(index)?;
+        Some(queue)
+    }
+
     /// The group that serves it, and its move.
     ///
     /// # Errors
@@ -83,6 +95,17 @@ impl Movable {
             .nth(index as usize)
             .ok_or_else(|| Refusal::QueueNotFound(format!("{name}, partition {index}").into()))?;
         Ok((queue.group, queue.moving))
+    }
+}
+
+impl Catalog {
+    /// The resources that are moving. Needs the whole catalog.
+    pub fn moving(&self) -> impl Iterator<Item = (Movable, Moving)> {
+        let topics = self.placement.topic_moves().values();
+        let queues = self.placement.queue_moves().filter_map(|id| self.queue(id));
+        let queues = queues.map(|it| Movable::partition(it.name.clone(), it.partitioning.index));
+        let all = topics.cloned().map(Movable::Topic).chain(queues);
+        all.filter_map(|it| Some((it.clone(), it.place(self).ok()?.1?)))
     }
 }
 

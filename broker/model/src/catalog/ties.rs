@@ -8,10 +8,19 @@ use crate::name::Name;
 use crate::queue::Overflow;
 use crate::subscription::DestinationRef;
 
-/// Whether a full queue rejects publishes, which only a topic in its group can know.
-fn is_limited(queue: &Queue) -> bool {
-    let config = &queue.settings.config;
-    config.overflow == Overflow::Refuse && config.max_entries.or(config.max_bytes).is_some()
+impl Queue {
+    /// Whether it has `max_entries` or `max_bytes`.
+    #[must_use]
+    pub fn is_bounded(&self) -> bool {
+        let config = &self.settings.config;
+        config.max_entries.or(config.max_bytes).is_some()
+    }
+
+    /// Whether it rejects publishes when it is full, which ties it to its topics.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.settings.config.overflow == Overflow::Refuse && self.is_bounded()
+    }
 }
 
 /// The transitive closure of `next`, including `start`.
@@ -58,10 +67,10 @@ impl Catalog {
             Movable::Topic(_) => self
                 .reachable(name)
                 .into_iter()
-                .filter(|it| is_limited(it))
+                .filter(|it| it.is_limited())
                 .map(|it| Movable::Queue(it.name.clone()))
                 .collect(),
-            Movable::Queue(_) if self.queues.get(name).is_some_and(|it| is_limited(it)) => {
+            Movable::Queue(_) if self.queues.get(name).is_some_and(|it| it.is_limited()) => {
                 Vec::from_iter(closure(resource.clone(), |it| self.feeders(it)))
             }
             Movable::Queue(_) => Vec::new(),
@@ -104,9 +113,13 @@ impl Catalog {
     }
 
     /// The resource and those in its group that it exchanges events with. Separating them would
-    /// store each event twice.
+    /// store each event twice. A topic and a queue for which `is_idle` holds exchange next to none.
     #[must_use]
-    pub fn connected(&self, resource: Movable) -> BTreeSet<Movable> {
+    pub fn connected(
+        &self,
+        resource: Movable,
+        is_idle: impl Fn(&Name, &Name) -> bool,
+    ) -> BTreeSet<Movable> {
         let group = |it: &Movable| it.place(self).ok().map(|(group, _)| group);
         let home = group(&resource);
         closure(resource, |it| {
@@ -116,13 +129,19 @@ impl Catalog {
                 self.dead_letter_links(it),
             ]
             .concat();
-            next.retain(|it| group(it) == home);
+            next.retain(|other| match (it, other) {
+                _ if group(other) != home => false,
+                (Movable::Topic(topic), Movable::Queue(queue))
+                | (Movable::Queue(queue), Movable::Topic(topic)) => !is_idle(topic, queue),
+                _ => true,
+            });
             next
         })
     }
 
     /// The topics with a subscription that leads to the resource.
-    fn feeders(&self, resource: &Movable) -> Vec<Movable> {
+    #[must_use]
+    pub fn feeders(&self, resource: &Movable) -> Vec<Movable> {
         match resource {
             Movable::Topic(name) => self
                 .uses
@@ -163,6 +182,12 @@ impl Catalog {
                 DestinationRef::Topic(name) => Movable::Topic(name.clone()),
             })
             .collect()
+    }
+
+    /// The resource and the queues that dead-letter settings connect with it.
+    #[must_use]
+    pub fn family(&self, resource: Movable) -> BTreeSet<Movable> {
+        closure(resource, |it| self.dead_letter_links(it))
     }
 
     fn dead_letter_links(&self, resource: &Movable) -> Vec<Movable> {

@@ -109,6 +109,45 @@ pub enum CarriedTo {
         /// Where it died, and why.
         letter: Box<crate::letter::Letter>,
     },
+    /// Into a queue, by a repair: no other message is dropped for it.
+    Repaired {
+        /// The queue.
+        queue: QueueId,
+        /// See [`CarriedTo::Queue`].
+        delay_ms: Option<u64>,
+        /// What the queue must know of it.
+        marks: Marks,
+    },
+}
+
+impl CarriedTo {
+    /// The way into a queue, by a repair or for a new event.
+    #[must_use]
+    pub fn entry(queue: QueueId, delay_ms: Option<u64>, marks: Marks, is_repair: bool) -> Self {
+        if is_repair {
+            return Self::Repaired {
+                queue,
+                delay_ms,
+                marks,
+            };
+        }
+        Self::Queue {
+            queue,
+            delay_ms,
+            marks,
+        }
+    }
+
+    /// The queue, unless it goes into a parked list.
+    #[must_use]
+    pub fn queue(&self) -> Option<QueueId> {
+        match self {
+            Self::Queue { queue, .. }
+            | Self::DeadLetter { queue, .. }
+            | Self::Repaired { queue, .. } => Some(*queue),
+            Self::Parked { .. } => None,
+        }
+    }
 }
 
 /// Confirms how much of its outbox another group has taken in.

@@ -162,4 +162,6 @@ pub enum Change {
         /// The change of the topic, or of one of its subscriptions.
         change: Box<Change>,
     },
+    /// The cluster's state of recovery. Like its format, it comes with all changes.
+    Recovery(crate::recovery::Recovery),
 }

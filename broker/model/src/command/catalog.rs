@@ -415,4 +415,9 @@ pub enum CatalogCommand {
         /// The precondition.
         expect: Expect,
     },
+    /// Puts the cluster on hold, or ends that.
+    Hold {
+        /// Whether it is on hold from now on.
+        is_on: bool,
+    },
 }

@@ -61,6 +61,7 @@ impl CatalogCommand {
             | C::SetLayout(_)
             | C::RaisePartitions { .. }
             | C::EndRaise { .. }
+            | C::Hold { .. }
             | C::NoteAlarm(_)
             | C::EndTelling { .. }
             | C::Leave { .. }

@@ -70,6 +70,18 @@ pub enum Part {
         #[serde(with = "encoding::list")]
         entries: Vec<MovedAcked>,
     },
+    /// Entries of one queue that come before all others, in order.
+    Urgent {
+        /// The queue.
+        queue: QueueId,
+        /// All such entries from this sequence …
+        from: u64,
+        /// … to before this one.
+        until: u64,
+        /// The entries.
+        #[serde(with = "encoding::list")]
+        entries: Vec<Moved>,
+    },
 }
 
 /// A queue as it stood when it began to leave.

@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::log::Unavailable;
 use super::status::Status;
+use crate::catalog::Movable;
 use crate::fault::Fault;
 use crate::future::BoxFuture;
 use crate::id::GroupId;
-use crate::layout::{ClusterPlan, LayoutChange};
+use crate::layout::{ClusterPlan, LayoutChange, MoveRequest};
 
 /// Operations on the cluster as a whole.
 pub trait ClusterAdmin: Send + Sync + 'static {
@@ -37,6 +38,15 @@ pub trait ClusterAdmin: Send + Sync + 'static {
     /// [`ChangeError`] if the change is refused, or group 0 has no leader.
     fn plan(&self, change: Option<LayoutChange>)
     -> BoxFuture<'_, Result<ClusterPlan, ChangeError>>;
+
+    /// Decides whether a move may start, and returns what moves where. Changes nothing.
+    ///
+    /// # Errors
+    /// [`ChangeError::Conflict`] with the objection and its remedy.
+    fn admit_move(
+        &self,
+        request: MoveRequest,
+    ) -> BoxFuture<'_, Result<(Vec<Movable>, GroupId), ChangeError>>;
 }
 
 /// A byte stream whose chunks are produced on demand.

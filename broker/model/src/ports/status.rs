@@ -18,6 +18,10 @@ pub struct Status {
     pub is_removed: bool,
     /// Whether writes of events are refused for lack of space.
     pub storage_full: bool,
+    /// Whether the cluster is on hold.
+    pub is_held: bool,
+    /// Whether this node is about to put it on hold.
+    pub awaits_hold: bool,
     /// Its groups.
     pub groups: Vec<GroupStatus>,
     /// The format version of the cluster, as applied here.

@@ -364,6 +364,7 @@ impl Names for CatalogCommand {
             | C::SetLayout(_)
             | C::RaisePartitions { .. }
             | C::EndRaise { .. }
+            | C::Hold { .. }
             | C::Move { .. }
             | C::Leave { .. }
             | C::EndMove { .. }

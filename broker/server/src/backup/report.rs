@@ -1,11 +1,11 @@
-//! The report of an offline backup, as text.
+//! The reports of an offline backup and of a restore, as text.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 
 use millrace_cli::output::wrapped;
-use millrace_cluster::{SalvageReport, SalvagedGroup};
+use millrace_cluster::{Restored, SalvageReport, SalvagedGroup};
 use millrace_model::GroupId;
 
 /// Items of a list that are printed. The JSON report has all.
@@ -14,9 +14,20 @@ const SHOWN_MAX: usize = 20;
 pub(super) fn text(to: &Path, report: &SalvageReport) -> String {
     let mut lines = vec![format!("backup written to {}", to.display())];
     lines.extend(report.skipped.iter().map(|it| format!("skipped {it}")));
+    let damage = report.damage.iter().take(SHOWN_MAX);
+    lines.extend(damage.map(|it| format!("damage in {it}")));
+    // These findings name only groups, which may be complete.
+    let mut codes = report.findings.iter().map(|it| it.code);
+    let names_all = codes.any(|it| it.starts_with("deliveries_"));
     for group in &report.groups {
         lines.push(heading(group));
-        lines.extend(consequences(group).iter().map(|it| wrapped(it, "  ")));
+        let mut details = consequences(group);
+        if names_all || !group.complete {
+            for (kind, names) in [("topics", &group.topics), ("queues", &group.queues)] {
+                details.extend((!names.is_empty()).then(|| format!("{kind}: {}", list(names))));
+            }
+        }
+        lines.extend(details.iter().map(|it| wrapped(it, "  ")));
     }
     lines.extend(
         report
@@ -37,6 +48,35 @@ pub(super) fn text(to: &Path, report: &SalvageReport) -> String {
         to.join("report.json").display()
     ));
     lines.join("\n")
+}
+
+/// What the operator must know before the restored broker starts.
+pub(super) fn after_restore(restored: &Restored) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (what, counts) in [
+        ("messages in queues", &restored.expired_messages),
+        ("retained events in topics", &restored.expired_events),
+    ] {
+        let each = counts
+            .iter()
+            .map(|(name, count)| format!("{name} ({count})"));
+        let total: u64 = counts.values().sum();
+        lines.extend((total > 0).then(|| {
+            format!(
+                "Past their retention or expiry time: {total} {what}: {}.",
+                list(&each.collect())
+            )
+        }));
+    }
+    if restored.recovery.is_held() {
+        lines.push("The cluster stays on hold until `millrace cluster end-hold`.".to_owned());
+    } else if !lines.is_empty() {
+        lines.push("They are deleted when the broker starts, unless you add --hold.".to_owned());
+    }
+    if restored.recovery.was_replicated {
+        lines.push("The data has one copy until you add nodes with `serve --join`.".to_owned());
+    }
+    lines
 }
 
 fn heading(group: &SalvagedGroup) -> String {
@@ -68,10 +108,13 @@ fn consequences(group: &SalvagedGroup) -> Vec<String> {
     let since = group
         .until
         .map_or("the start".to_owned(), |it| it.to_string());
-    let alone = format!(
-        "Nodes {} could commit on their own.",
-        list(&group.absent_nodes)
-    );
+    let alone = match group.absent_nodes.is_empty() {
+        true => "Its log is damaged.".to_owned(),
+        false => format!(
+            "Nodes {} could commit on their own.",
+            list(&group.absent_nodes)
+        ),
+    };
     lines.push(if group.node.is_none() {
         "Its messages, retained events and plugin state are missing.".to_owned()
     } else if group.group == GroupId::CATALOG {
@@ -82,9 +125,6 @@ fn consequences(group: &SalvagedGroup) -> Vec<String> {
                      messages may be delivered again."
         )
     });
-    for (kind, names) in [("topics", &group.topics), ("queues", &group.queues)] {
-        lines.extend((!names.is_empty()).then(|| format!("{kind}: {}", list(names))));
-    }
     lines
 }
 

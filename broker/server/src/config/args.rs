@@ -292,11 +292,12 @@ pub(crate) struct ServeArgs {
     #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) allow_plaintext_peers: Option<bool>,
 
-    /// Fixed number of data groups in a new cluster, 1 to 32 [default: one per two cores]
+    /// Fixed number of data groups in a new cluster, 1 to 32 [default: automatic]
     ///
-    /// Without it, balancing is on and groups are added as nodes join. With it, every node holds
-    /// every group until `millrace cluster balance`, unless --balance is set. It is used only at
-    /// the first start, and must be the same on all initial members.
+    /// Without it, a single node has one group, and balancing starts and adds groups once there is
+    /// a second node. With it, every node holds every group until `millrace cluster balance`,
+    /// unless --balance is set. It is used only at the first start, and must be the same on all
+    /// initial members.
     #[arg(long, value_name = "N", setting(), help_heading = CLUSTER)]
     pub(crate) groups: Option<u32>,
 
@@ -307,6 +308,13 @@ pub(crate) struct ServeArgs {
     /// upgrade from format 1.
     #[arg(long, switch(), setting(), help_heading = CLUSTER)]
     pub(crate) balance: Option<bool>,
+
+    /// Start without expiry, pushes, schedules and links, until `millrace cluster end-hold`
+    ///
+    /// Use it for the first start after a restore. It applies to the whole cluster, and outlasts
+    /// restarts. Each start with it begins a hold.
+    #[arg(long, switch(), setting(), help_heading = CLUSTER)]
+    pub(crate) hold: Option<bool>,
 
     /// Highest format version for data and peer messages [default: the newest supported]
     ///

@@ -46,10 +46,7 @@ pub(super) async fn enrol(
         let tls = PeerTls::load(config.node, files).map_err(unusable)?;
         options.encryption.guard = Some(peers::guard(Arc::new(tls)));
     }
-    if config.cluster.contains(config.node) {
-        config.join = None;
-        return Ok(());
-    }
+    let listed = config.cluster.addresses().get(&config.node).cloned();
     options.check_encryption().map_err(Usage::new)?;
     let tokens = config
         .operator_tokens
@@ -59,16 +56,25 @@ pub(super) async fn enrol(
     let tokens = tokens.map_err(|why| anyhow!("operator_tokens: {why}"))?;
     let applicant = Applicant {
         member,
-        node,
+        node: listed.as_ref().map(|_| config.node).or(node),
+        address: listed
+            .clone()
+            .unwrap_or_else(|| config.advertised().to_string()),
+        shared_settings: Some(super::shared_settings::of(config)),
         encryption: options.encryption,
         credentials: tokens.map(Arc::new).map(credentials),
         format_version_max: newest,
     };
+    if listed.is_some() && !millrace_cluster::must_join(&config.data, &applicant).await? {
+        config.join = None;
+        return Ok(());
+    }
+    let address = applicant.address.clone();
     // The log starts later, because traces need the node number.
     let on_wait = |reason: &str| eprintln!("cannot join yet, retrying for a minute: {reason}");
     let enrolment = millrace_cluster::enrol(&config.data, applicant, on_wait).await?;
     (config.node, config.groups) = (enrolment.node, Some(enrolment.data_groups));
-    let own = format!("{}={}", config.node, config.advertised());
+    let own = format!("{}={address}", config.node);
     config.cluster = own
         .parse()
         .map_err(|why| Usage::new(format!("advertise: {why}")))?;

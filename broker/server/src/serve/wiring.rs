@@ -153,9 +153,11 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
     options.members = config.cluster.addresses().clone();
     options.data_groups = config.groups;
     options.balance = config.balance;
+    options.hold = config.hold;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     options.groups_led = u32::try_from(cores / 2).unwrap_or(1).max(1);
     options.join = config.join.as_ref().map(ToString::to_string);
+    options.shared_settings = Some(super::shared_settings::of(config));
     options.zone.clone_from(&config.zone);
     options.peer_listen = resolve("peer_listen", &config.peer_listen)?;
     options.encryption = certificates.encryption(config.allow_plaintext_peers);

@@ -2,9 +2,10 @@
 
 use std::sync::PoisonError;
 
+use millrace_model::command::CatalogCommand;
 use millrace_model::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
 use millrace_model::ports::{MemberChange, Status};
-use millrace_model::{Feature, limit};
+use millrace_model::{Feature, GroupId, Proposal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::pipeline::check_feature;
@@ -103,6 +104,32 @@ impl Admin<'_> {
                 .await?;
         }
         Ok(self.state.cluster.plan(change).await?)
+    }
+
+    /// Ends the cluster's hold, if it is on hold. Whoever may take backups may do that.
+    ///
+    /// # Errors
+    /// `forbidden`, or an availability error.
+    pub async fn end_hold(self, principal: Principal) -> Result<(), ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Backup, Resource::Cluster)
+            .await?;
+        let context = self.context.unscoped();
+        if context.fresh().await?.recovery.hold.is_none() {
+            return Ok(());
+        }
+        let note = CatalogCommand::Note {
+            actor: self.auth().actor(principal),
+            action: "cluster:end_hold".to_owned(),
+            resource: "cluster".to_owned(),
+        };
+        for command in [note, CatalogCommand::Hold { is_on: false }] {
+            let proposal = Proposal::bare(command.into());
+            context
+                .commit_any(GroupId::CATALOG, proposal, |_| Some(()))
+                .await??;
+        }
+        Ok(())
     }
 
     /// Makes the node report that it is not ready for this reason, or ends that with `None`.

@@ -93,7 +93,7 @@ impl Auth<'_> {
         }
     }
 
-    fn actor(self, principal: Principal) -> Actor {
+    pub(crate) fn actor(self, principal: Principal) -> Actor {
         let me = self.me(principal);
         Actor {
             user: me.user.map(|user| user.name.full(me.account)),

@@ -22,7 +22,7 @@ mod users;
 
 use std::sync::Arc;
 
-use millrace_model::NodeReports;
+use millrace_model::{ClusterAdmin, NodeReports};
 
 use crate::auth::AuthState;
 use crate::messaging::MessagingState;
@@ -36,6 +36,7 @@ pub struct CatalogState {
     auth: Arc<AuthState>,
     messaging: Arc<MessagingState>,
     reports: Arc<dyn NodeReports>,
+    cluster: Arc<dyn ClusterAdmin>,
 }
 
 impl CatalogState {
@@ -43,11 +44,13 @@ impl CatalogState {
         auth: &Arc<AuthState>,
         messaging: &Arc<MessagingState>,
         reports: &Arc<dyn NodeReports>,
+        cluster: &Arc<dyn ClusterAdmin>,
     ) -> Arc<Self> {
         Arc::new(Self {
             auth: Arc::clone(auth),
             messaging: Arc::clone(messaging),
             reports: Arc::clone(reports),
+            cluster: Arc::clone(cluster),
         })
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Moving, Queue};
 use millrace_model::command::CatalogCommand;
+use millrace_model::layout::{MoveCause, MoveRequest};
 use millrace_model::queue::QueueCounters;
 use millrace_model::{Catalog, Feature, GroupId, Name, Query};
 
@@ -34,6 +35,7 @@ impl CatalogApi<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `topic_not_found`, `single_group`, `unknown_group`, `move_in_progress`,
+    /// `cluster_conflict` if the target lacks the disk space,
     /// `groups_differ` if an open transaction needs the present group, or an availability error.
     pub async fn move_resource(
         self,
@@ -71,12 +73,19 @@ impl CatalogApi<'_> {
         {
             return Err(link.reserved().into());
         }
+        let request = |resources| MoveRequest {
+            resources,
+            to: Some(to),
+            cause: MoveCause::Operator,
+        };
         if catalog.layout.balancing.is_some() {
             return self
-                .commit_move(principal, with_ties(catalog, resource)?, to)
+                .commit_move(principal, request(with_ties(catalog, resource)?))
                 .await;
         }
         if let Movable::Queue(name) = resource {
+            let family = Vec::from_iter(catalog.family(resource.clone()));
+            self.state.cluster.admit_move(request(family)).await?;
             return match transaction_queue(catalog, lookup::queue(catalog, name.as_str())?) {
                 Some(open) => self.move_with(principal, name, to, open).await,
                 None => self.begin_move(principal, name, to).await,
@@ -103,7 +112,7 @@ impl CatalogApi<'_> {
             .into_iter()
             .chain(parts.map(|it| Movable::Queue(it.buffer)))
             .collect();
-        self.commit_move(principal, resources, to).await
+        self.commit_move(principal, request(resources)).await
     }
 
     async fn move_status(

@@ -105,17 +105,33 @@ impl NamedResource for Queue {
             name,
         } = change;
         api.authorize_queue_effects(principal, catalog, name, config)
-            .await?;
-        let target = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
-        let before = catalog
-            .queues
-            .get(name)
-            .and_then(|it| target(&it.settings.config));
-        if target(config) != before {
-            api.bring_together([name, target(config).as_ref().unwrap_or(name)])
-                .await?;
+            .await
+    }
+
+    /// The catalog checks the groups of a queue and its dead-letter queue last, so a request that
+    /// fails on them is otherwise valid.
+    async fn resolve(
+        change: Change<'_>,
+        command: &CatalogCommand,
+        refusal: &Refusal,
+    ) -> Result<bool, ServiceError> {
+        let CatalogCommand::PutQueue { name, config, .. } = command else {
+            return Ok(false);
+        };
+        let catalog = change.api.context.log().catalog();
+        let before = catalog.queues.get(name).map(|it| &it.settings.config);
+        let target = |it: &QueueConfig| it.dead_letter.as_ref().map(|it| it.queue.clone());
+        let is_placement = match refusal {
+            Refusal::AlreadyExists(_) => before.is_some_and(|it| it.kind == config.kind),
+            refusal => matches!(refusal, Refusal::MoveInProgress(_)),
+        };
+        if !is_placement || target(config) == before.and_then(target) {
+            return Ok(false);
         }
-        Ok(())
+        change
+            .api
+            .bring_together([name, target(config).as_ref().unwrap_or(name)])
+            .await
     }
 
     async fn take_effect(change: Change<'_>) {

@@ -16,6 +16,9 @@ use crate::auth::changes::CatalogEntry;
 use crate::base::lookup;
 use crate::{Context, Precondition, Principal, Put, ServiceError, Span};
 
+/// A put may first wait for a move, and then start one.
+const RESOLUTIONS_MAX: usize = 2;
+
 /// How the catalog stores a kind of resource.
 pub trait Stored: CatalogEntry + Send + Sync + 'static {
     /// The settings that a client provides.
@@ -88,6 +91,16 @@ pub trait NamedResource: Stored {
         _command: &mut CatalogCommand,
     ) -> impl Future<Output = ()> + Send {
         ready(())
+    }
+
+    /// Removes the cause of a refusal that is not the client's concern. Returns whether the command
+    /// should be tried again.
+    fn resolve(
+        _change: Change<'_>,
+        _command: &CatalogCommand,
+        _refusal: &Refusal,
+    ) -> impl Future<Output = Result<bool, ServiceError>> + Send {
+        ready(Ok(false))
     }
 
     /// Waits for what a stored change needs to take effect.
@@ -214,7 +227,15 @@ impl CatalogApi<'_> {
         let mut command = R::put_command(change, &catalog, config, expect)?;
         R::annotate(change, &catalog, &mut command).await;
         let auth = self.auth().with(&context);
-        let Put { thing, is_new } = auth.put::<R>(principal, command).await?;
+        let mut put = auth.put::<R>(principal, command.clone()).await;
+        for _ in 0..RESOLUTIONS_MAX {
+            match &put {
+                Err(ServiceError::Refused(it)) if R::resolve(change, &command, it).await? => {}
+                _ => break,
+            }
+            put = auth.put::<R>(principal, command.clone()).await;
+        }
+        let Put { thing, is_new } = put?;
         // Wait even if nothing changed: this may be the retry of an update whose response was lost.
         if R::GRANTS_RIGHTS && (!is_new || thing.create_revokes()) {
             auth.await_lease_expiry().await;

@@ -187,6 +187,11 @@ impl CatalogApi<'_> {
         let ends = ends.and_then(|it| Deployment::on_trial(it.id, &it.deployments));
         let score = self.score(ends).await;
         let changed = Movable::Topic(topic.clone());
+        let queues = config.to.iter().filter_map(|(_, to)| match to {
+            DestinationRef::Queue(name) => Some(name.clone()),
+            DestinationRef::Topic(_) => None,
+        });
+        let queues: Vec<_> = queues.collect();
         let command = CatalogCommand::PutSubscription {
             topic,
             name,
@@ -198,6 +203,9 @@ impl CatalogApi<'_> {
             expect,
         };
         let put = self.auth().put(principal, command).await?;
+        for queue in queues.iter().filter(|_| put.is_new) {
+            Box::pin(self.join_topic(changed.name(), queue)).await;
+        }
         self.await_ties(changed).await;
         Ok(put)
     }

@@ -13,6 +13,7 @@ use millrace_model::{
     SubscriptionId, Timestamp, state,
 };
 
+use super::vacancies::is_repair;
 use crate::{Context, ServiceError};
 
 /// The result of a command or query. The inner error is the group's refusal.
@@ -42,13 +43,32 @@ impl Context {
     }
 
     /// Commits any command; `read` takes what belongs to it from the outcome.
-    pub(crate) async fn commit_any<T>(
+    pub(crate) fn commit_any<T>(
         &self,
         group: GroupId,
         proposal: Proposal,
         read: fn(Outcome) -> Option<T>,
+    ) -> impl Future<Output = GroupResult<T>> {
+        let is_repair = is_repair(&proposal.command);
+        self.commit_as(group, proposal, is_repair, read)
+    }
+
+    /// As [`Self::commit_any`]. `is_repair` says whether the events were accepted before.
+    pub(crate) async fn commit_as<T>(
+        &self,
+        group: GroupId,
+        mut proposal: Proposal,
+        is_repair: bool,
+        read: fn(Outcome) -> Option<T>,
     ) -> GroupResult<T> {
-        let relay = self.fifo_relay(group, &proposal.command);
+        let (relay, bounded) = {
+            let addressed = self.addressed(group, &proposal.command);
+            let bounded = self.bounded_elsewhere(group, &addressed, is_repair);
+            (self.relay_of(group, addressed, &bounded), bounded)
+        };
+        if !bounded.is_empty() {
+            proposal.command = Box::pin(self.with_vacancies(&bounded, proposal.command)).await?;
+        }
         let committing = self.log().commit(group, readable(proposal)?);
         let result = match committing.await? {
             Outcome::Refused(refusal) => return Ok(Err(refusal)),
@@ -113,6 +133,7 @@ query_results! {
     Remembered => Option<Vec<Result<Accepted, Refusal>>>,
     State => Vec<state::Entry>,
     Trail => Vec<Linked>,
+    Vacancy => millrace_model::intake::Vacancy,
 }
 
 impl QueryResult for (Cursor, u64) {

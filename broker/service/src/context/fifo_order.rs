@@ -16,13 +16,17 @@ use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
 use crate::{Context, ServiceError};
 
+/// Deliveries, as queues with the groups that they are addressed to, and with whether a partition
+/// was chosen.
+pub(super) type Addressed = BTreeSet<(QueueId, GroupId, bool)>;
+
 impl Context {
-    /// What the response to `command` in group `home` must wait for. Call it before the commit.
-    pub(crate) fn fifo_relay(&self, home: GroupId, command: &Command) -> Option<Relay> {
+    /// The deliveries of `command` in group `home`. Empty if none of them can leave that group.
+    pub(super) fn addressed(&self, home: GroupId, command: &Command) -> Addressed {
         let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>, elsewhere: &Elsewhere| {
             let catalog = self.full_catalog();
             if elsewhere.is_empty() && catalog.placement.groups().all(|group| group == home) {
-                return None;
+                return Addressed::new();
             }
             let addressed = deliveries.flatten().map(|it| {
                 (
@@ -31,7 +35,7 @@ impl Context {
                     it.partition.is_some(),
                 )
             });
-            addressed_to(&catalog, home, addressed)
+            addressed.collect()
         };
         macro_rules! planned {
             ($command:expr, $event:ident => $plan:expr) => {
@@ -45,7 +49,7 @@ impl Context {
             Command::Publish(it) => planned!(it, event => event),
             Command::Transfer(it) => match &it.events {
                 Transferred::Publish(it) => planned!(it, event => event),
-                Transferred::Send(_) => None,
+                Transferred::Send(_) => Addressed::new(),
             },
             Command::Conclude(it) => planned!(it, concluded => concluded.event),
             Command::RedriveParked(it) => planned!(it, event => event),
@@ -58,16 +62,40 @@ impl Context {
                 let is_partitioned = it
                     .to
                     .is_some_and(|id| catalog.placement.partitions.contains_key(&id));
-                let addressed = it
-                    .to
+                it.to
                     .zip(it.group.or(is_partitioned.then_some(home)))
                     .map(|(id, group)| (id, group, false))
-                    .into_iter();
-                addressed_to(&catalog, home, addressed)
+                    .into_iter()
+                    .collect()
             }
-            Command::Keyed(it) => self.fifo_relay(home, it.command.as_deref()?),
-            _ => None,
+            Command::Keyed(it) => {
+                let inner = it.command.as_deref();
+                inner.map(|it| self.addressed(home, it)).unwrap_or_default()
+            }
+            _ => Addressed::new(),
         }
+    }
+
+    /// What the response to a command must wait for: its deliveries to FIFO queues, and to `bounded`
+    /// ones. Call it before the commit.
+    pub(super) fn relay_of(
+        &self,
+        home: GroupId,
+        addressed: Addressed,
+        bounded: &[Arc<Queue>],
+    ) -> Option<Relay> {
+        if addressed.is_empty() {
+            return None;
+        }
+        let catalog = self.full_catalog();
+        let queues = addressed.into_iter().filter_map(|(id, group, is_routed)| {
+            let queue = catalog.queue(id)?;
+            let may_pass =
+                queue.partitioning.raised_from.is_some() || (queue.is_partitioned() && !is_routed);
+            let is_direct = queue.moving.is_none() && queue.group == group && !may_pass;
+            (is_fifo(queue) || bounded.iter().any(|it| it.id == id)).then_some((queue, is_direct))
+        });
+        relay(home, queues)
     }
 
     /// Waits for the deliveries of an earlier publish to `topic` that is now repeated. Its plan is
@@ -112,7 +140,8 @@ impl Context {
                 let has_stayed = |queue: &Queue| {
                     queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
                 };
-                relay(home, queues.into_iter().map(|it| (it, has_stayed(it))))
+                let fifo = queues.into_iter().filter(|it| is_fifo(it));
+                relay(home, fifo.map(|it| (it, has_stayed(it))))
             };
             if let Some(relay) = relay {
                 self.log().relayed(home, relay).await?;
@@ -122,33 +151,14 @@ impl Context {
     }
 }
 
-/// The relay for deliveries, given as queues with the groups that they are addressed to, and with
-/// whether a partition was chosen.
-fn addressed_to(
-    catalog: &Catalog,
-    home: GroupId,
-    deliveries: impl Iterator<Item = (QueueId, GroupId, bool)>,
-) -> Option<Relay> {
-    let addressed: BTreeSet<_> = deliveries.collect();
-    let queues = addressed.into_iter().filter_map(|(id, group, is_routed)| {
-        let queue = catalog.queue(id)?;
-        let may_pass =
-            queue.partitioning.raised_from.is_some() || (queue.is_partitioned() && !is_routed);
-        Some((
-            queue,
-            queue.moving.is_none() && queue.group == group && !may_pass,
-        ))
-    });
-    relay(home, queues)
+fn is_fifo(queue: &Queue) -> bool {
+    queue.settings.config.kind == QueueKind::Fifo
 }
 
-/// The relay for the FIFO queues among `queues`, each with whether it is reached directly.
+/// The relay for `queues`, each with whether it is reached directly.
 fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>) -> Option<Relay> {
     let (mut direct, mut forwarded) = (Vec::new(), Vec::new());
     for (queue, is_direct) in queues {
-        if queue.settings.config.kind != QueueKind::Fifo {
-            continue;
-        }
         if !is_direct {
             forwarded.push(Arc::clone(queue));
         } else if queue.group != home {

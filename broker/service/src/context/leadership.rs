@@ -13,9 +13,17 @@ use crate::Context;
 pub struct Leadership {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) groups: BTreeSet<GroupId>,
+    /// Whether this node is about to put the cluster on hold.
+    pub(crate) awaits_hold: bool,
 }
 
 impl Leadership {
+    /// Whether pushes, schedules, links and the deletion of idle queues are suspended.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.awaits_hold || self.catalog.recovery.is_held()
+    }
+
     pub(crate) fn leads_catalog(&self) -> bool {
         self.groups.contains(&GroupId::CATALOG)
     }
@@ -58,6 +66,7 @@ impl Context {
         let led = status.groups.into_iter().filter(|it| it.leader == node);
         Leadership {
             catalog: self.full_catalog(),
+            awaits_hold: status.awaits_hold,
             groups: led.map(|group| group.id).collect(),
         }
     }

@@ -5,11 +5,13 @@ pub(crate) mod commit;
 pub(crate) mod fifo_order;
 pub(crate) mod idempotency;
 pub(crate) mod leadership;
+mod leases;
 pub(crate) mod locate;
 mod moves;
 pub(crate) mod part;
 mod plugins;
 mod scope;
+mod vacancies;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -27,7 +27,8 @@ type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
 impl Jobs<'_> {
     /// Deletes the idle queues of the groups that this node leads.
     pub fn run_idle_deletion(self, supervisor: &Supervisor) {
-        supervisor.spawn_while("idle_queues", Leadership::leads_data, self.owned(), run);
+        let is_wanted = |it: &Leadership| it.leads_data() && !it.is_held();
+        supervisor.spawn_while("idle_queues", is_wanted, self.owned(), run);
     }
 
     /// Deletes a queue, or tells when its time is over.

@@ -51,7 +51,15 @@ impl Jobs<'_> {
             .await?;
         let catalog = self.context.fresh().await?;
         if let Some((from, to)) = catalog.queues.get(queue).zip(order.to.as_ref()) {
-            self.catalog().bring_together([&from.name, to]).await?;
+            // A request that will be refused moves nothing.
+            to_same_kind(from, lookup::queue(&catalog, to.as_str())?)?;
+            let tasks = self.redrives(Principal::BROKER, queue).await?;
+            // The first call may only wait for a move that is under way.
+            for _ in 0..2 {
+                if !tasks.iter().any(RedriveTask::is_running) {
+                    self.catalog().bring_together([&from.name, to]).await?;
+                }
+            }
         }
         let started = self.context.locate(queue, |catalog, queue| async move {
             let to = order.to.as_ref();

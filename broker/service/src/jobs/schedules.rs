@@ -100,9 +100,11 @@ fn accepted(published: &Published) -> Result<(), ServiceError> {
 
 fn wanted(leadership: &Leadership) -> BTreeMap<(Name, Revision), Arc<Schedule>> {
     let all = leadership.catalog.schedules.values();
-    all.filter(|it| it.settings.config.enabled && leadership.leads_catalog())
-        .map(|it| ((it.name.clone(), it.settings.version), Arc::clone(it)))
-        .collect()
+    all.filter(|it| {
+        it.settings.config.enabled && leadership.leads_catalog() && !leadership.is_held()
+    })
+    .map(|it| ((it.name.clone(), it.settings.version), Arc::clone(it)))
+    .collect()
 }
 
 /// Publishes the events of a schedule, one after the other.

@@ -17,6 +17,7 @@ pub(crate) mod receive;
 pub(crate) mod repair;
 pub(crate) mod replan;
 pub(crate) mod retained;
+mod retries;
 pub(crate) mod rewind;
 pub(crate) mod scan;
 pub(crate) mod search;
@@ -51,6 +52,7 @@ pub struct MessagingState {
     watch: Arc<dyn Watch>,
     schemas: Schemas,
     rates: Rates,
+    recent_keys: retries::RecentKeys,
     partitions: partitions::Partitions,
     storage: StorageUsage,
     scans: Lane,
@@ -74,6 +76,7 @@ impl MessagingState {
             watch: Arc::clone(watch),
             schemas: Schemas::default(),
             rates: Rates::default(),
+            recent_keys: retries::RecentKeys::default(),
             partitions: partitions::Partitions::default(),
             storage: StorageUsage::default(),
             scans: Lane::default(),

@@ -3,6 +3,7 @@
 mod admit;
 mod commit;
 mod redact;
+mod repeat;
 mod rules;
 
 mod results;
@@ -18,6 +19,7 @@ use millrace_model::{
     Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,
 };
 
+use super::retries::may_hide_repeat;
 use super::transfer::{Origin, keep_order};
 use crate::auth::access::{Action, Resource};
 use crate::context::commit::GroupResult;
@@ -105,6 +107,18 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// A request whose results are on record, so that only the ids of its events matter.
+    fn of_ids(ids: Vec<Option<String>>) -> Self {
+        let denied = ServiceError::Bug;
+        let unchecked = |id| {
+            Err(Refused {
+                id,
+                denied: denied.clone(),
+            })
+        };
+        Self::sort(ids.into_iter().map(unchecked).collect())
+    }
+
     /// Separates the events that passed the checks from the refused ones, and keeps their order.
     pub(crate) fn sort(events: Vec<Result<CheckedEvent, Refused>>) -> Self {
         let mut passed = Vec::with_capacity(events.len());
@@ -134,7 +148,7 @@ impl Messaging<'_> {
     /// an unknown topic costs nothing.
     ///
     /// # Errors
-    /// `topic_not_found`, `invalid_name`, `account_full`, or an availability error.
+    /// `topic_not_found`, `invalid_name`, or an availability error.
     pub async fn topic_for_events(
         self,
         principal: Principal,
@@ -143,7 +157,6 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Publish, Resource::Topic(name))
             .await?;
-        self.check_storage()?;
         self.context.topic(name).await
     }
 
@@ -169,7 +182,40 @@ impl Messaging<'_> {
         published
     }
 
+    /// Publishes events, unless an earlier request with the same key has.
     pub(super) async fn publish_events(
+        self,
+        topic: &Arc<Topic>,
+        events: Vec<Result<Incoming, Refused>>,
+        how: (Options, Option<&Origin>),
+        explain: bool,
+        permit: &mut Permit,
+    ) -> Result<Published, ServiceError> {
+        let key = how.0.deduplication;
+        let id = |event: &Result<Incoming, Refused>| match event {
+            Ok(incoming) => Some(incoming.event.id.clone()),
+            Err(refused) => refused.id.clone(),
+        };
+        let ids: Vec<_> = events.iter().filter(|_| key.is_some()).map(id).collect();
+        if let Some(key) = key
+            && (self.state.recent_keys.insert(key) || self.needs_early_lookup(topic))
+            && let Some(results) = Box::pin(self.earlier_publish(topic, key)).await?
+        {
+            return Published::new(Request::of_ids(ids), results);
+        }
+        match (
+            self.publish_anew(topic, events, how, explain, permit).await,
+            key,
+        ) {
+            (Err(error), Some(key)) if may_hide_repeat(&error) => {
+                let results = Box::pin(self.publish_before_refusal(topic, key)).await?;
+                Published::new(Request::of_ids(ids), results.ok_or(error)?)
+            }
+            (published, _) => published,
+        }
+    }
+
+    async fn publish_anew(
         self,
         topic: &Arc<Topic>,
         events: Vec<Result<Incoming, Refused>>,
@@ -177,6 +223,7 @@ impl Messaging<'_> {
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
+        self.check_storage()?;
         self.context
             .take_bytes(events.iter().flatten().map(Incoming::bytes))?;
         let config = &topic.settings.config;
@@ -188,9 +235,6 @@ impl Messaging<'_> {
         };
         let events = events.into_iter().map(|event| taken(event?));
         let mut events: Vec<_> = events.collect();
-        if let Some(results) = self.earlier_publish(topic, options).await? {
-            return Published::new(Request::sort(events), results);
-        }
         let (limited, rate) = (
             Limited::Published(topic.id),
             config.max_published_per_second,
@@ -231,31 +275,6 @@ impl Messaging<'_> {
             self.state.metrics.refused(error.code(), events);
             self.context.router().note_refused(topic.id, events);
         }
-    }
-
-    /// The results of an earlier request with the same idempotency key, if there was one. They are
-    /// read before any check that may decide differently by now: a schema, a plugin, a limit.
-    async fn earlier_publish(
-        self,
-        topic: &Topic,
-        options: Options,
-    ) -> Result<Option<Vec<EventResult>>, ServiceError> {
-        let Some(key) = options.deduplication else {
-            return Ok(None);
-        };
-        let scope = KeyScope::Topic(topic.id);
-        let mut results = self
-            .earlier_results(topic.group, scope, key, false)
-            .await??;
-        if results.is_none()
-            && let Some(from) = topic.arriving_from()
-        {
-            results = self.earlier_results(from, scope, key, false).await??;
-        }
-        if results.is_some() {
-            Box::pin(self.context.await_repeated_publish(topic)).await?;
-        }
-        Ok(results)
     }
 
     /// The recorded results of a request, one for each event, if `group` has them. With `has_left`,

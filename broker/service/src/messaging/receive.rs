@@ -94,7 +94,7 @@ impl<'a> Messaging<'a> {
         request: ReceiveRequest,
         left: impl Fn() -> L,
     ) -> impl Future<Output = Result<Received, ServiceError>> {
-        let nonce = self.context.entropy().number() & !Receive::AGAIN;
+        let nonce = self.context.nonce();
         self.receive_with(nonce, binding, principal, queue, request, left)
     }
 
@@ -115,6 +115,7 @@ impl<'a> Messaging<'a> {
             .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         request.check()?;
+        let nonce = self.context.recovery().mark(nonce);
         let leased = self.context.locate(queue, |_, queue| async move {
             let (receive, _) = request.of(&queue, nonce);
             let messages = self.leased_before(&queue, receive).await?;

@@ -5,12 +5,14 @@ use std::time::Duration;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::cursor::Start;
 use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents};
-use millrace_model::{GroupId, Query, Refusal, Timestamp, Unavailable};
+use millrace_model::{Feature, GroupId, Query, Refusal, Timestamp, Unavailable};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
+use crate::base::backoff::wait;
 use crate::base::lookup;
+use crate::context::locate::MOVE_MAX;
 use crate::limits::memory::{Listed, cut};
 use crate::{Messaging, Principal, ServiceError};
 
@@ -34,6 +36,15 @@ pub enum EventSelection<'a> {
         /// Only smaller sequences.
         before: u64,
     },
+}
+
+/// One of the two groups of a moving topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    /// It has all events up to the start of the move.
+    Old,
+    /// It has the newest events.
+    New,
 }
 
 /// The checksum by which a topic finds an event again.
@@ -72,8 +83,46 @@ impl Messaging<'_> {
     /// The first and the last sequence that a topic keeps.
     pub(crate) async fn retained_range(self, topic: &Topic) -> Result<(u64, u64), ServiceError> {
         let none = EventsWanted::From(u64::MAX);
-        let page = self.retained_page(topic, none, 1).await?;
-        Ok((page.first, page.last))
+        let (group, old) = self.page_so_far(topic, none, 1, Side::Old).await?;
+        if group == topic.group && topic.moving.is_none() {
+            return Ok((old.first, old.last));
+        }
+        let (_, new) = self.page_so_far(topic, none, 1, Side::New).await?;
+        Ok((old.first.min(new.first), new.last))
+    }
+
+    /// A page from one side of a moving topic, with its group. It does not wait for the copy.
+    pub(crate) async fn page_so_far(
+        self,
+        topic: &Topic,
+        wanted: EventsWanted,
+        limit: u32,
+        side: Side,
+    ) -> Result<(GroupId, KeptEvents), ServiceError> {
+        if !self.context.format().has(Feature::MoveQueries) {
+            return self.located_page(topic, wanted, limit).await;
+        }
+        let group_of = |it: &Topic| {
+            it.arriving_from()
+                .filter(|_| side == Side::Old)
+                .unwrap_or(it.group)
+        };
+        let (until, mut attempt, mut group) = (Instant::now() + MOVE_MAX, 0, group_of(topic));
+        loop {
+            let query = Query::EventsSoFar {
+                topic: topic.id,
+                wanted,
+                limit,
+            };
+            match self.context.read(group, query).await? {
+                Err(Refusal::TopicMoving) if Instant::now() < until => {}
+                page => return Ok((group, page?)),
+            }
+            attempt += 1;
+            wait(attempt).await;
+            let catalog = self.context.fresh().await?;
+            group = group_of(&lookup::topic(&catalog, topic.name.as_str())?.topic);
+        }
     }
 
     /// Up to `limit` retained events, without their payloads.
@@ -109,16 +158,24 @@ impl Messaging<'_> {
         Ok((group, self.context.read(group, query).await??))
     }
 
-    /// The newest events that a topic keeps, up to `count` of them, oldest first.
+    /// The newest events that a topic keeps, up to `count` of them, oldest first. During a move
+    /// these are the last ones before it.
     pub(crate) async fn newest_events(
         self,
         topic: &Topic,
         count: u32,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let (_, last) = self.retained_range(topic).await?;
-        let from = (last + 1).saturating_sub(count.into());
-        self.read_retained(topic, EventsWanted::From(from), count)
-            .await
+        let none = EventsWanted::From(u64::MAX);
+        let (_, end) = self.page_so_far(topic, none, 1, Side::Old).await?;
+        let wanted = EventsWanted::From((end.last + 1).saturating_sub(count.into()));
+        let (group, page) = self.page_so_far(topic, wanted, count, Side::Old).await?;
+        match self.with_events(group, wanted, page).await {
+            // The events were dropped meanwhile, by the end of a move or by retention.
+            Err(ServiceError::Unavailable(Unavailable::Fault(_))) => {
+                self.read_retained(topic, wanted, count).await
+            }
+            listed => listed,
+        }
     }
 
     /// Shows one event that a topic keeps.

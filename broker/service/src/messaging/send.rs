@@ -1,6 +1,7 @@
 //! Sends events to a queue.
 
 mod partitioned;
+mod repeat;
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use millrace_model::{
 };
 use tracing::Instrument as _;
 
+use super::retries::{may_hide_repeat, unknown};
 use super::transfer::{Origin, keep_order};
 use crate::auth::access::{Action, Resource};
 use crate::base::spans;
@@ -43,7 +45,7 @@ impl Messaging<'_> {
     /// unknown queue costs nothing.
     ///
     /// # Errors
-    /// `queue_not_found`, `invalid_name`, `account_full`, or an availability error.
+    /// `queue_not_found`, `invalid_name`, or an availability error.
     pub async fn queue_for_events(
         self,
         principal: Principal,
@@ -52,7 +54,6 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Send, Resource::Queue(name))
             .await?;
-        self.check_storage()?;
         self.context.queue(name).await
     }
 
@@ -84,11 +85,8 @@ impl Messaging<'_> {
         (options, origin): (Options, Option<&Origin>),
         check: &Check<'_>,
     ) -> Result<Published, ServiceError> {
-        self.context
-            .take_bytes(events.iter().flatten().map(Incoming::bytes))?;
+        let bytes = events.iter().flatten().map(Incoming::bytes).sum();
         let config = &queue.settings.config;
-        let (limited, rate) = (Limited::Sent(queue.id), config.max_sent_per_second);
-        self.state.rates.take(limited, rate, events.len())?;
         let delay = (self.context.clock().now(), options.delay_ms);
         let events = events.into_iter().map(|event| {
             let event = event?.fits(config.kind)?.in_time(queue, delay)?;
@@ -106,16 +104,49 @@ impl Messaging<'_> {
             check,
             options,
         };
-        let results = self
-            .context
-            .locate(queue.name.as_str(), |_, queue| sending.commit(queue));
-        let results = results.await?;
-        self.state.metrics.sent(&results);
+        let recall = |key, refusal: Option<ServiceError>| {
+            Box::pin(async move {
+                let recall = |_, queue| sending.recall(queue, key, refusal.as_ref());
+                self.context.locate(queue.name.as_str(), recall).await
+            })
+        };
+        if let Some(key) = options.deduplication
+            && self.state.recent_keys.insert(key)
+            && let Some(results) = recall(key, None).await?
+        {
+            return Published::new(request, results);
+        }
+        let results = match (sending.send_anew(queue, bytes).await, options.deduplication) {
+            (Err(error), Some(key)) if may_hide_repeat(&error) => recall(key, Some(error.clone()))
+                .await
+                .map_err(unknown)?
+                .ok_or(error)?,
+            (results, _) => results?,
+        };
         Published::new(request, results)
     }
 }
 
 impl Sending<'_> {
+    /// Charges the limits for the request, whose events have `bytes`, and commits it.
+    async fn send_anew(
+        self,
+        queue: &Queue,
+        bytes: usize,
+    ) -> Result<Vec<EventResult>, ServiceError> {
+        let Messaging { context, state } = self.messaging;
+        self.messaging.check_storage()?;
+        context.take_bytes([bytes].into_iter())?;
+        let rate = queue.settings.config.max_sent_per_second;
+        state
+            .rates
+            .take(Limited::Sent(queue.id), rate, self.request.slots.len())?;
+        let results = context.locate(queue.name.as_str(), |_, queue| self.commit(queue));
+        let results = results.await?;
+        state.metrics.sent(&results);
+        Ok(results)
+    }
+
     /// Commits the events that passed the checks in the queue's current group. Returns one result
     /// for each event of the request.
     async fn commit(self, queue: Arc<Queue>) -> GroupResult<Vec<EventResult>> {
@@ -199,18 +230,16 @@ impl Sending<'_> {
         queue: &Queue,
         key: DeduplicationKey,
     ) -> GroupResult<Option<Vec<EventResult>>> {
-        let (messaging, scope) = (self.messaging, KeyScope::Queue(queue.id));
-        let recorded_in = |group, has_left| messaging.earlier_results(group, scope, key, has_left);
-        if let Some(moving) = queue.moving.filter(|moving| moving.leaves) {
-            let left = recorded_in(moving.from, true).await?;
-            if !matches!(left, Ok(None)) {
-                return Ok(left);
+        match queue.moving.filter(|it| it.leaves) {
+            _ if self.request.passed.stored.is_empty() => self.recorded(queue, key).await,
+            Some(moving) => {
+                let scope = KeyScope::Queue(queue.id);
+                self.messaging
+                    .earlier_results(moving.from, scope, key, true)
+                    .await
             }
+            None => Ok(Ok(None)),
         }
-        if !self.request.passed.stored.is_empty() {
-            return Ok(Ok(None));
-        }
-        recorded_in(queue.group, false).await
     }
 }
 

@@ -205,9 +205,13 @@ impl Messaging<'_> {
             self.context.queue(name).await?,
             BTreeMap::<_, Vec<_>>::new(),
         );
+        let recovery = self.context.recovery();
         for item in open {
             batches
-                .entry(queue.partition_with(item.1.sequence).id)
+                .entry((
+                    queue.partition_with(item.1.sequence).id,
+                    recovery.predates(item.1.nonce),
+                ))
                 .or_default()
                 .push(item);
         }
@@ -286,7 +290,9 @@ impl Messaging<'_> {
             let receipts = open.iter().map(|(_, it)| queue.partition_receipt(*it));
             let queue = queue.partition_with(open[0].1.sequence);
             let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
-            settle.is_late = settling.is_late();
+            // A late settlement trusts the sequence, which a restore may have given to another message.
+            settle.is_late =
+                settling.is_late() && !self.context.recovery().predates(open[0].1.nonce);
             settle.reason = settling.reason().cloned();
             if !catalog.has(Feature::UncountedReturn) {
                 // Never a reject, which deletes the message if the dead-letter queue has just been

@@ -87,7 +87,14 @@ impl Messaging<'_> {
             let held = &held;
             async move {
                 check_same(&queue, id, sequence)?;
-                let ready = self.all_ready(principal, (&catalog, &queue), held).await?;
+                let ready = match self.all_ready(principal, (&catalog, &queue), held).await {
+                    Err(ServiceError::Refused(
+                        it @ (Refusal::TopicMoving | Refusal::QueueMoving(_)),
+                    )) => {
+                        return Ok(Err(it));
+                    }
+                    ready => ready?,
+                };
                 let proposal = proposal(&catalog, &queue, sequence, ready);
                 let answer = self.context.commit(queue.group, proposal).await?;
                 Ok(answer.map_err(|refusal| unless_arriving(&queue, refusal)))
@@ -233,16 +240,30 @@ impl Messaging<'_> {
                 let incoming = incoming.map_err(|refused| refused.denied)?;
                 let taken = checked(catalog, &message.to, incoming)?;
                 let stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
-                Ok(to_queue(catalog, queue, taken, stamp))
+                let ready = to_queue(catalog, queue, taken, stamp);
+                // Only the queue's own group, with all its keys, recognizes a repeated event.
+                let is_apart = queue.group != home.group || queue.moving.is_some();
+                if is_apart && self.is_balanced() && ready.0.event.options.once.is_some() {
+                    return Err(moving(name.as_str()).into());
+                }
+                Ok(ready)
             }
             Destination::Topic(name) => {
                 let topic = &lookup::topic(catalog, name.as_str())?.topic;
+                if topic.group != home.group && self.is_balanced() {
+                    return Err(Refusal::TopicMoving.into());
+                }
                 if topic.group != home.group {
                     return Err(groups_differ(topic, home, home.group));
                 }
                 self.to_topic(catalog, name, event).await
             }
         }
+    }
+
+    /// Whether the controller brings the resources of a transaction together.
+    fn is_balanced(self) -> bool {
+        self.context.full_catalog().layout.balancing.is_some()
     }
 
     async fn to_topic(

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::catalog::Movable;
 use millrace_model::command::Receive;
-use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::layout::{ClusterPlan, LayoutChange, MoveRequest};
 use millrace_model::ports::{
     CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
 };
@@ -156,6 +157,17 @@ impl ClusterAdmin for DryRunLog {
 
     fn plan(&self, _: Option<LayoutChange>) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
         Box::pin(ready(Err(ChangeError::Conflict(CATALOG_ONLY.to_owned()))))
+    }
+
+    /// Nothing is copied, so any of the resources' groups will do.
+    fn admit_move(
+        &self,
+        request: MoveRequest,
+    ) -> BoxFuture<'_, Result<(Vec<Movable>, GroupId), ChangeError>> {
+        let (catalog, resources) = (self.catalog(), request.resources);
+        let home = resources.first().and_then(|it| it.place(&catalog).ok());
+        let to = request.to.or(home.map(|(group, _)| group));
+        Box::pin(ready(Ok((resources, to.unwrap_or(GroupId::DATA)))))
     }
 
     fn change_members(&self, _: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {

@@ -47,15 +47,18 @@ impl Supervisor {
     #[must_use]
     pub fn new(context: &Context, registry: &mut Registry) -> Self {
         let context = context.unscoped();
-        let shared = Mutex::new(None::<(Instant, BTreeSet<GroupId>)>);
+        let shared = Mutex::new(None::<(Instant, BTreeSet<GroupId>, bool)>);
         let leadership = move || {
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-            shared.take_if(|(at, _)| at.elapsed() >= SHARED_FOR);
-            let (_, groups) =
-                shared.get_or_insert_with(|| (Instant::now(), context.leadership().groups));
+            shared.take_if(|(at, ..)| at.elapsed() >= SHARED_FOR);
+            let (_, groups, awaits_hold) = shared.get_or_insert_with(|| {
+                let now = context.leadership();
+                (Instant::now(), now.groups, now.awaits_hold)
+            });
             Leadership {
                 catalog: context.full_catalog(),
                 groups: groups.clone(),
+                awaits_hold: *awaits_hold,
             }
         };
         Self::polling(leadership, registry)

@@ -11,7 +11,9 @@ use millrace_model::{Fault, GroupId};
 use crate::disk;
 use crate::log::shared::{Shared, call_all};
 use crate::log::threads::Threads;
-use crate::log::{GroupLog, LogError, LogMetrics, LogOptions, SegmentId, recovery};
+use crate::log::{
+    GroupLog, LogDamage, LogError, LogMetrics, LogOptions, SegmentId, recovery, salvage,
+};
 
 /// A disk has room for a while with so many free segments, whatever its size.
 const SEGMENTS_COMFORTABLE: u64 = 4;
@@ -69,6 +71,26 @@ impl Log {
         let dir = dir.as_ref();
         let lock = recovery::lock(dir)?;
         let opened = recovery::open(dir, &options)?;
+        Self::start(dir, options, lock, opened)
+    }
+
+    /// Opens a copy of a damaged log, which may then have gaps. It changes the files.
+    ///
+    /// # Errors
+    /// `InUse`, `Io`, `Options`, or that a newer broker wrote it.
+    pub fn salvage(dir: &Path, options: LogOptions) -> Result<(Self, LogDamage), LogError> {
+        options.check()?;
+        let lock = recovery::lock(dir)?;
+        let (opened, damage) = salvage::open(dir, &options)?;
+        Ok((Self::start(dir, options, lock, opened)?, damage))
+    }
+
+    fn start(
+        dir: &Path,
+        options: LogOptions,
+        lock: recovery::Lock,
+        opened: recovery::Opened,
+    ) -> Result<Self, LogError> {
         let active_left = opened.start.tail.left();
         let shared = Arc::new(Shared::new(dir.to_path_buf(), options, opened.state));
         shared.tell_space(&shared.lock(), active_left);

@@ -41,6 +41,8 @@ pub struct LogOptions {
     pub full_retry: Duration,
     /// Sees the time of each fdatasync, for a histogram.
     pub on_sync: Option<SyncObserver>,
+    /// For salvage: makes what stands in for a payload of this length that cannot be read.
+    pub substitute: Option<fn(u32) -> bytes::Bytes>,
 }
 
 impl LogOptions {
@@ -94,6 +96,7 @@ impl Default for LogOptions {
             queue_bytes: 64 << 20,
             full_retry: Duration::from_secs(1),
             on_sync: None,
+            substitute: None,
         }
     }
 }

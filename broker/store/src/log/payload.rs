@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::{GroupId, PayloadRef};
+use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::log::index::Place;
 use crate::log::read::{self, Fill};
@@ -69,6 +69,23 @@ impl GroupLog {
             self.resolve_cached(source, from, to)
         });
         found.ok()
+    }
+
+    /// The result of reading `places` together. In a log that was opened for salvage, a failure is
+    /// replaced by what `one` can read of them, and substitutes for the rest.
+    pub(crate) fn or_substitutes(
+        &self,
+        read: Result<Vec<Bytes>, Fault>,
+        places: &[PayloadRef],
+        one: impl Fn(PayloadRef) -> Result<Bytes, Fault>,
+    ) -> Result<Vec<Bytes>, Fault> {
+        let Some(substitute) = self.shared.options.substitute.filter(|_| read.is_err()) else {
+            return read;
+        };
+        let each = places
+            .iter()
+            .map(|it| one(*it).unwrap_or_else(|_| substitute(it.len)));
+        Ok(each.collect())
     }
 
     /// Where the entries of `places` are to be had.

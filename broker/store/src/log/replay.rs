@@ -19,9 +19,26 @@ pub(crate) struct Replay {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
     stream: Checkpoint,
     last_segment: Option<SegmentId>,
+    is_lenient: bool,
 }
 
 impl Replay {
+    /// For a damaged log, whose gaps are no errors.
+    pub(crate) fn lenient() -> Self {
+        Self {
+            is_lenient: true,
+            ..Self::default()
+        }
+    }
+
+    /// Takes in what is left of the next segment of a damaged log.
+    pub(crate) fn survivors(&mut self, file: &SegmentFile, records: &[Found]) {
+        for found in records {
+            // Only a checkpoint can fail here, and the records around it say the same.
+            let _ = self.record(file, found, false);
+        }
+    }
+
     /// Takes in the records of the next segment.
     pub(crate) fn segment(&mut self, file: &SegmentFile, scan: &Scan) -> Result<(), LogError> {
         // Between segments that do not follow each other, others were given back: their records are
@@ -48,7 +65,10 @@ impl Replay {
         let group = self.groups.entry(header.group).or_default();
         match header.kind {
             Kind::Entry => {
-                if point
+                if self.is_lenient {
+                    // The record of a truncation may be lost.
+                    group.index.truncate_after(header.id.index.checked_sub(1));
+                } else if point
                     .last
                     .is_some_and(|last| last.index + 1 != header.id.index)
                 {
@@ -131,11 +151,8 @@ impl Replay {
             .eq(written.groups.iter().map(blank))
     }
 
-    /// The state at the end of the stream, in the segment `end`.
-    pub(crate) fn finish(
-        mut self,
-        end: &SegmentFile,
-    ) -> Result<(BTreeMap<GroupId, GroupState>, Checkpoint), LogError> {
+    /// The state at the end of the stream, gaps and all.
+    pub(crate) fn finish_leniently(mut self) -> (BTreeMap<GroupId, GroupState>, Checkpoint) {
         for (id, point) in &mut self.stream.groups {
             let group = self.groups.entry(*id).or_default();
             // The committed position stands in the stream before the entries that it names, and
@@ -144,6 +161,18 @@ impl Replay {
             (group.vote, group.committed) = (point.vote.clone(), point.committed);
             (group.purged, group.last, group.purged_durably) =
                 (point.purged, point.last, point.purged);
+        }
+        (self.groups, self.stream)
+    }
+
+    /// The state at the end of the stream, in the segment `end`.
+    pub(crate) fn finish(
+        self,
+        end: &SegmentFile,
+    ) -> Result<(BTreeMap<GroupId, GroupState>, Checkpoint), LogError> {
+        let (groups, stream) = self.finish_leniently();
+        for (id, point) in &stream.groups {
+            let group = &groups[id];
             let purged = point.purged.map(|purged| purged.index);
             let Some(last) = point.last.map(|last| last.index) else {
                 continue;
@@ -155,7 +184,7 @@ impl Replay {
                 return Err(Damage::new(&end.path, 0, reason).into());
             }
         }
-        Ok((self.groups, self.stream))
+        Ok((groups, stream))
     }
 }
 

@@ -77,7 +77,11 @@ impl Scan {
     }
 }
 
-fn next(file: &SegmentFile, buffer: &[u8], at: u32) -> Result<(Found, u32), &'static str> {
+pub(crate) fn next(
+    file: &SegmentFile,
+    buffer: &[u8],
+    at: u32,
+) -> Result<(Found, u32), &'static str> {
     let rest = buffer.get(at as usize..).unwrap_or_default();
     let header = Header::decode(rest, file.salt, at).ok_or("no valid record header")?;
     let record = rest

@@ -87,6 +87,11 @@ impl SnapshotSource {
     }
 
     fn payloads(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
+        self.log
+            .or_substitutes(self.all(places), places, |it| self.payload(it))
+    }
+
+    fn all(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
         if places.iter().all(|place| place.index > self.floor) {
             match self.log.payloads(places) {
                 Err(LogError::Missing { .. }) => {}

@@ -27,6 +27,12 @@ impl Payloads {
     /// A payload is in neither place (its last reference is gone), is damaged, or cannot be read.
     pub fn read(&self, places: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
         let floor = self.tables.floor();
+        let read = self.all(places, floor);
+        self.log
+            .or_substitutes(read, places, |it| self.one(it, floor))
+    }
+
+    fn all(&self, places: &[PayloadRef], floor: u64) -> Result<Vec<Bytes>, Fault> {
         if places.iter().all(|place| place.index > floor) {
             match self.log.payloads(places) {
                 Err(LogError::Missing { .. }) => {}

@@ -28,6 +28,8 @@ pub struct TableOptions {
     pub sync_log_bytes: u64,
     /// Age after which rows that are in fjall are synced, 10 s.
     pub sync_age: Duration,
+    /// Off only for salvage, where rows may refer to lost payloads. No payload is freed then.
+    pub counts_references: bool,
     /// Shortest time from one sync to the next, unless a flush asks for it, 2 s.
     pub sync_pause: Duration,
     /// fjall's block cache, 16 MiB.
@@ -44,6 +46,7 @@ impl TableOptions {
     pub fn new(segments: Arc<dyn Segments>) -> Self {
         Self {
             segments,
+            counts_references: true,
             flush_bytes: 8 << 20,
             flush_bytes_max: 16 << 20,
             flush_age: Duration::from_secs(1),

@@ -27,6 +27,9 @@ pub(crate) fn settle(
     references: &mut Vec<(PayloadRef, i64)>,
     seq: u64,
 ) -> Result<(), Fault> {
+    if !store.options.counts_references {
+        references.clear();
+    }
     let (mut inside, mut outside) = (BTreeMap::new(), BTreeMap::new());
     let mut last: Option<(u64, Option<SegmentId>)> = None;
     for (payload, change) in references.drain(..) {

@@ -19,6 +19,8 @@ pub(crate) struct Cluster {
     node: u64,
     /// The cluster format version applied on this node. Features of newer versions are disabled.
     format_version: u16,
+    /// Whether expiry, pushes, schedules and links are suspended by `serve --hold`.
+    on_hold: bool,
     /// The format versions that the members support, as known to this node.
     nodes: Vec<Node>,
     /// Its groups.
@@ -123,10 +125,16 @@ pub(crate) async fn show(call: Call) -> Reply {
     let cluster = Cluster {
         node: status.node,
         format_version: status.version.0,
+        on_hold: status.is_held,
         nodes: status.nodes.into_iter().map(node).collect(),
         groups: status.groups.into_iter().map(group).collect(),
     };
     Ok(ok(&cluster))
+}
+
+pub(crate) async fn end_hold(call: Call) -> Reply {
+    call.service().admin().end_hold(call.principal).await?;
+    Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
 /// Adds a node: 202, since it catches up before it has a vote.

@@ -2,8 +2,10 @@
 
 use super::MemoryLedger;
 use bytes::Bytes;
+use millrace_model::GroupId;
 use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
-use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::catalog::Movable;
+use millrace_model::layout::{ClusterPlan, LayoutChange, MoveRequest};
 use millrace_model::link::Activity;
 use millrace_model::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
@@ -36,6 +38,14 @@ impl ClusterAdmin for MemoryLedger {
     }
 
     /// A node alone: it can add nobody, and hand over to nobody.
+    fn admit_move(
+        &self,
+        request: MoveRequest,
+    ) -> BoxFuture<'_, Result<(Vec<Movable>, GroupId), ChangeError>> {
+        let to = request.to.unwrap_or(GroupId::DATA);
+        Box::pin(async move { Ok((request.resources, to)) })
+    }
+
     fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
         let answer = match change {
             MemberChange::Add { node: 2, .. } => Ok(()),

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_machine::{Machine, Survivors};
+use millrace_machine::{Discrepancy, Machine, Survivors};
 use millrace_model::{
     Batch, Catalog, Command, Fault, GroupId, PayloadRef, Proposal, Tables, Timestamp,
 };
@@ -15,11 +15,10 @@ use millrace_store::spill::Payloads;
 use millrace_store::tables::{GroupTables, TableStore};
 use openraft::EntryPayload;
 
-use super::source::Source;
+use super::source::{Source, lost_event};
 use crate::backup::folder::{BackupError, BackupWriter};
 use crate::bad_entry::{self, BadEntry};
 use crate::group::check_whole;
-use crate::offline::entries_after;
 use crate::types::{self, Body, Entry, Membership};
 use crate::{codec, position};
 
@@ -32,6 +31,8 @@ pub(super) struct Replica {
     /// The node that it comes from; `None` for a lost group.
     pub(super) node: Option<u64>,
     pub(super) bad_entry: Option<BadEntry>,
+    /// Whether its log may have had further entries, which damage has destroyed.
+    pub(super) is_cut: bool,
     log: GroupLog,
 }
 
@@ -39,11 +40,33 @@ impl Replica {
     fn open(group: GroupId, log: &Log, tables: &TableStore) -> Result<Self, Fault> {
         let tables = tables.group(group)?;
         check_whole(&tables, log)?;
+        Self::of_tables(tables, log)
+    }
+
+    /// Opens what a damaged directory has of a group. Damaged tables are rebuilt from the log, unless
+    /// that has been truncated.
+    fn open_leniently(group: GroupId, source: &Source, spare: &TableStore) -> Result<Self, Fault> {
+        let purged = source.log.group(group).purged().map_or(0, |it| it.index);
+        let open = |tables: &TableStore| {
+            let replica = Self::of_tables(tables.group(group)?, &source.log)?;
+            replica.machine.digest()?;
+            if replica.machine.tables().applied() < purged {
+                let reason = "they are damaged, and the log no longer has their entries";
+                return Err(Fault::damage("read the tables", reason));
+            }
+            Ok(replica)
+        };
+        open(&source.tables).or_else(|fault| open(spare).map_err(|_| fault))
+    }
+
+    fn of_tables(tables: GroupTables, log: &Log) -> Result<Self, Fault> {
+        let group = tables.id();
         let (_, membership) = position::read(|name| tables.system(name))?;
         Ok(Self {
             machine: Machine::open(group, tables)?,
             membership: membership.membership().clone(),
             bad_entry: None,
+            is_cut: false,
             node: None,
             log: log.group(group),
         })
@@ -66,21 +89,56 @@ impl Replica {
             let mut replica = Self {
                 bad_entry,
                 node: Some(source.identity.node),
-                ..Self::open(group, &source.log, &source.tables)?
+                ..match &source.lenient {
+                    Some(it) => Self::open_leniently(group, source, &it.spare)?,
+                    None => Self::open(group, &source.log, &source.tables)?,
+                }
             };
-            bad_entry = replica.apply_log()?;
+            bad_entry = replica.apply_log(source.lenient.is_some())?;
             if bad_entry.is_none() {
+                replica.is_cut |= source
+                    .lenient
+                    .as_ref()
+                    .is_some_and(|it| it.damage.may_lack_end);
+                // Rows may refer to lost entries, whose indexes must not get other payloads.
+                while replica.log.last().map_or(0, |it| it.index)
+                    < replica.machine.tables().applied()
+                {
+                    replica.append(Vec::new())?;
+                }
                 return Ok(replica);
             }
         }
     }
 
+    /// Deletes the messages whose events could not be read.
+    pub(super) fn drop_lost(&mut self) -> Result<Vec<Discrepancy>, Fault> {
+        let payloads = Payloads::new(self.log.clone(), self.machine.tables().handle());
+        let is_lost = |it: PayloadRef| {
+            payloads
+                .read(&[it])
+                .is_ok_and(|read| read[0] == lost_event(it.len))
+        };
+        let findings = self.machine.drop_lost(&is_lost)?;
+        let index = self.machine.tables().applied();
+        commit(self.machine.tables_mut(), index)?;
+        Ok(findings)
+    }
+
     /// Returns a bad entry that was not known yet. The replica must then be opened again.
-    fn apply_log(&mut self) -> Result<Option<BadEntry>, Fault> {
+    fn apply_log(&mut self, is_lenient: bool) -> Result<Option<BadEntry>, Fault> {
         let group = self.machine.tables().id();
         let applied = position::applied(self.machine.tables())?.map(|it| it.index);
-        for entry in entries_after(&self.log, applied) {
-            let Entry { log_id, payload } = entry?;
+        let log = self.log.clone();
+        let first = applied.map_or(0, |it| it + 1);
+        for index in first..log.last().map_or(0, |it| it.index + 1) {
+            let Entry { log_id, payload } = match read_entry(&log, index) {
+                Err(_) if is_lenient => {
+                    self.is_cut = true;
+                    break;
+                }
+                entry => entry?,
+            };
             match payload {
                 _ if self
                     .bad_entry
@@ -216,6 +274,13 @@ impl Survivors for Replicas {
         let tables = replica.machine.tables_mut();
         commit(tables, replica.log.last().map_or(0, |it| it.index))
     }
+}
+
+fn read_entry(log: &GroupLog, index: u64) -> Result<Entry, Fault> {
+    let failed = |error: &dyn std::fmt::Display| Fault::new("read the log", error);
+    let record = log.read(index..=index, 0).map_err(|it| failed(&it))?.pop();
+    let record = record.ok_or_else(|| failed(&format_args!("entry {index} is missing")))?;
+    codec::to_entry(record).map_err(|it| failed(&it))
 }
 
 /// Fails on a full disk, where a broker would wait.

@@ -5,9 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_model::{Fault, FormatVersion, GroupId};
-use millrace_store::log::Log;
-use millrace_store::tables::TableStore;
+use millrace_store::log::{Log, LogDamage, LogOptions};
+use millrace_store::tables::{TableOptions, TableStore};
 
 use crate::backup::folder::BackupError;
 use crate::identity::{self, Identity};
@@ -27,6 +28,22 @@ pub(super) struct Source {
     pub(super) identity: Identity,
     pub(super) tables: TableStore,
     pub(super) log: Arc<Log>,
+    /// Set if the directory is read leniently.
+    pub(super) lenient: Option<Lenient>,
+}
+
+pub(super) struct Lenient {
+    pub(super) damage: LogDamage,
+    /// Empty tables, into which a complete log can be replayed.
+    pub(super) spare: TableStore,
+}
+
+/// Stands in for an event that cannot be read, at the same length.
+pub(super) fn lost_event(len: u32) -> Bytes {
+    let event = r#"{"specversion":"1.0","id":"0","source":"/","type":"lost"}"#;
+    let mut bytes = Vec::from(event);
+    bytes.resize(len as usize, b' ');
+    bytes.into()
 }
 
 /// Checks that the directories belong to stopped nodes of one cluster, and that `to` is elsewhere.
@@ -72,7 +89,11 @@ pub(super) fn lock_all(dirs: &[PathBuf], to: &Path) -> Result<Vec<Original>, Bac
 impl Original {
     /// Copies the directory to `work` and opens it. Damage is returned as the inner error, so that
     /// the caller can skip this directory.
-    pub(super) fn open_copy(self, work: &Path) -> Result<Result<Source, Fault>, BackupError> {
+    pub(super) fn open_copy(
+        self,
+        work: &Path,
+        is_lenient: bool,
+    ) -> Result<Result<Source, Fault>, BackupError> {
         for part in ["log", "tables"]
             .into_iter()
             .filter(|it| self.dir.join(it).exists())
@@ -84,21 +105,60 @@ impl Original {
                 )
             })?;
         }
+        if is_lenient {
+            return Ok(Ok(self.open_leniently(work)?));
+        }
         match node::open(&ClusterOptions::new(work, self.identity.node), true) {
             Ok((log, tables)) => Ok(Ok(Source {
                 identity: self.identity,
                 tables,
                 log,
+                lenient: None,
             })),
             Err(fault) if fault.is_damage() => Ok(Err(fault)),
             Err(fault) => {
-                Err(Fault::new(&format!("open the copy of {}", self.dir.display()), fault).into())
+                // The tables report some damage as an ordinary error.
+                Err(BackupError::Source(format!(
+                    "open the copy of {}: {fault}; if the directory is damaged, add --salvage",
+                    self.dir.display()
+                )))
             }
         }
     }
 }
 
+impl Original {
+    fn open_leniently(self, work: &Path) -> Result<Source, Fault> {
+        let options = LogOptions {
+            substitute: Some(lost_event),
+            ..LogOptions::default()
+        };
+        let opened = Log::salvage(&work.join("log"), options);
+        let (log, mut damage) = opened.map_err(|it| Fault::new("open the copy of the log", it))?;
+        let log = Arc::new(log);
+        let options = || TableOptions {
+            counts_references: false,
+            ..TableOptions::new(Arc::clone(&log) as _)
+        };
+        let tables = TableStore::open(work.join("tables"), options()).or_else(|fault| {
+            damage.places.push(fault.to_string());
+            TableStore::create(work.join("empty"), options())
+        })?;
+        let spare = TableStore::create(work.join("spare"), options())?;
+        Ok(Source {
+            identity: self.identity,
+            tables,
+            log,
+            lenient: Some(Lenient { damage, spare }),
+        })
+    }
+}
+
 impl Source {
+    pub(super) fn damage(&self) -> &[String] {
+        self.lenient.as_ref().map_or(&[], |it| &it.damage.places)
+    }
+
     /// The term and index of the last entry of a group; `None` without a replica.
     pub(super) fn last(&self, group: GroupId) -> Option<(u64, u64)> {
         let is_held = self

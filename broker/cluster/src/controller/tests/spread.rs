@@ -6,7 +6,8 @@ use millrace_model::layout::NodeHealth;
 use millrace_model::{GroupId, Name};
 
 use super::{GIB, cluster};
-use crate::controller::spread::{BUSY, Bundle, Growable, Resources, next_step, warning};
+use crate::controller::obstacles::retirement as warning;
+use crate::controller::spread::{BUSY, Bundle, Growable, Pin, Resources, next_step};
 use crate::controller::state::State;
 
 fn loaded(loads: impl IntoIterator<Item = u64>) -> Resources {
@@ -33,7 +34,7 @@ fn converge(state: &State, all: &mut Resources) -> Vec<u64> {
             .iter_mut()
             .filter(|it| resources.contains(&it.members[0]))
         {
-            assert!(!bundle.is_pinned);
+            assert!(bundle.pin.is_none());
             bundle.group = to;
         }
     }
@@ -54,7 +55,7 @@ fn load_spreads_until_no_move_helps() {
     for groups in [2, 3, 9, 32] {
         for count in [9, 40, 500] {
             let mut all = loaded((0..count).map(|it| BUSY + it * it % 7 * BUSY));
-            all.bundles[3].is_pinned = true;
+            all.bundles[3].pin = Some(Pin::Resting);
             let loads = converge(&cluster(9, groups, 3), &mut all);
             let (least, most) = (loads.iter().min().unwrap(), loads.iter().max().unwrap());
             assert!(most * 4 <= (least + 5 * BUSY) * 5, "{loads:?}");

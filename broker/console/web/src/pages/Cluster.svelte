@@ -87,6 +87,7 @@
     <p>{group.halted}</p>
   </div>
 {/each}
+{#if shown.data?.on_hold}<p class="notice">{text.onHold}</p>{/if}
 {#each reasons.data ?? [] as reason (reason)}<p class="notice">{reason}</p>{/each}
 <State of={shown} height={240}>
   {#snippet children(cluster)}

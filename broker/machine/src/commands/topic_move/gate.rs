@@ -55,6 +55,9 @@ impl Machine<dyn Tables> {
             Query::Events { topic, .. } | Query::Decisions { topic, .. } => {
                 moves.phase(*topic).is_some()
             }
+            Query::EventsSoFar { topic, .. } => moves
+                .phase(*topic)
+                .is_some_and(|it| !it.accepts_events() && !matches!(it, Phase::Leaving(_))),
             Query::Made(it) => moves.phase(it.topic).is_some(),
             Query::Parked { subscription, .. }
             | Query::State { subscription, .. }

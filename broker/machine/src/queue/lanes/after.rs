@@ -20,12 +20,13 @@ impl Queue {
         handful: &mut Handful,
         (term, after): (Term, u64),
     ) -> Result<(), Fault> {
-        if self.gap().is_some() {
+        if self.are_lanes_blocked() {
             return Ok(());
         }
         let mut heads = self.heads_after(tables, after)?;
         while handful.room() > 0
             && let Some((sequence, lane)) = heads.pop_first()
+            && sequence < self.reach()
         {
             let entry = self.read(tables, sequence)?;
             if !self.can_take(handful, &entry) {

@@ -128,9 +128,19 @@ impl Queue {
                 "lanes {open:?} are open, {turns:?} and {listed:?} are listed"
             ));
         }
+        let dormant = listed
+            .values()
+            .flatten()
+            .filter(|turn| **turn >= turns.next);
+        if dormant.count() as u64 != self.lanes.dormant {
+            violations.push("the count of dormant lanes is wrong".to_owned());
+        }
         for (lane, turn) in listed {
             let row = self.opened(tables, lane)?;
             let first = open.get(&lane).copied().unwrap_or(0);
+            if self.dormant_turn(first) != turn.filter(|it| *it >= turns.next) {
+                violations.push(format!("lane {lane} is dormant, or not, against the move"));
+            }
             if !row.is_some_and(|row| Some(row.turn) == turn && row.from <= first) {
                 violations.push(format!("lane {lane} has the turn {turn:?}, and {row:?}"));
             }

@@ -33,7 +33,7 @@ impl Naive {
         for event in events() {
             let own = vec![places[0]; event.payloads as usize];
             let plan = (&event.deliveries[..], &event.parked[..]);
-            if let Err(refusal) = after.follow(&full, plan, &conclude.elsewhere, &own) {
+            if let Err(refusal) = after.follow((&full, false), plan, &conclude.elsewhere, &own) {
                 return Outcome::Refused(refusal);
             }
         }
@@ -83,7 +83,7 @@ impl Naive {
         let accept = |group: &mut Self| {
             let plan = (&deliveries[..], &event.parked[..]);
             let next = here.map_or(0, |queue| group.queues[&queue].next);
-            group.follow(&BTreeSet::new(), plan, &conclude.elsewhere, places)?;
+            group.follow((&BTreeSet::new(), false), plan, &conclude.elsewhere, places)?;
             let direct = deliveries.first().filter(|_| topic.is_none());
             let (at, topic) = (
                 group.at,

@@ -3,7 +3,7 @@
 use millrace_machine::Cargo;
 use millrace_model::command::{CarriedTo, Deliver, Delivered, Delivery, Elsewhere, Park, Redrive};
 use millrace_model::totals::Entrance;
-use millrace_model::{GroupId, Outcome, PayloadRef, Refusal, Timestamp};
+use millrace_model::{Feature, GroupId, Outcome, PayloadRef, Refusal, Timestamp};
 
 use super::{Naive, missing};
 
@@ -26,17 +26,13 @@ impl Naive {
     /// Takes out of a plan what goes elsewhere, and lets it wait.
     pub(super) fn hand_on(
         &mut self,
-        (deliveries, parks): (&[Delivery], &[Park]),
+        ((deliveries, parks), is_repair): ((&[Delivery], &[Park]), bool),
         elsewhere: &Elsewhere,
         places: &[PayloadRef],
     ) -> (Vec<Delivery>, Vec<Park>) {
         let (mut here, mut parked) = (vec![], vec![]);
         for delivery in deliveries {
-            let to = CarriedTo::Queue {
-                queue: delivery.queue,
-                delay_ms: delivery.delay_ms,
-                marks: delivery.marks,
-            };
+            let to = CarriedTo::entry(delivery.queue, delivery.delay_ms, delivery.marks, is_repair);
             match elsewhere.queue(delivery.queue) {
                 Some(group) => self.wait(group, places[delivery.payload as usize], to),
                 None => here.push(*delivery),
@@ -79,11 +75,12 @@ impl Naive {
             let Some(queue) = redrive.to else {
                 return false;
             };
-            let to = CarriedTo::Queue {
+            let to = CarriedTo::entry(
                 queue,
-                delay_ms: Some(0),
-                marks: entry.marks(),
-            };
+                Some(0),
+                entry.marks(),
+                own.format.has(Feature::SafeRepairs),
+            );
             own.wait(group, entry.payload, to);
             true
         })
@@ -103,6 +100,7 @@ impl Naive {
             let at = carried.accepted_at.min(self.at);
             match &carried.to {
                 CarriedTo::DeadLetter { .. } => unreachable!("the model has no partitions"),
+                CarriedTo::Repaired { .. } => unreachable!("no step brings a repair"),
                 CarriedTo::Queue {
                     queue,
                     delay_ms,

@@ -22,8 +22,8 @@ use millrace_model::outcome::{Accepted, ParkedRedriven};
 use millrace_model::query::ParkedEvent;
 use millrace_model::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    Command, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId, Refusal,
-    Revision, Stamp, SubscriptionId, Timestamp, TopicId,
+    Command, Feature, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId,
+    Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 
 pub(crate) use groups::carried;
@@ -87,6 +87,7 @@ impl Naive {
             | Command::Transfer(_)
             | Command::Confirm(_)
             | Command::Keyed(_)
+            | Command::Within(_)
             | Command::Close(_)
             | Command::Advance(_)
             | Command::Replay(_)
@@ -164,6 +165,7 @@ impl Naive {
                 self.format = *version;
             }
             Change::QueueLeaves { .. }
+            | Change::Recovery(_)
             | Change::TopicLeaves { .. }
             | Change::TopicLeft { .. }
             | Change::OfMovingTopic { .. }
@@ -205,7 +207,7 @@ impl Naive {
             }
             results.push(self.once(scope, &event.options, |group| {
                 let (plan, full) = ((&deliveries[..], &event.parked[..]), group.full());
-                group.follow(&full, plan, &publish.elsewhere, own)?;
+                group.follow((&full, false), plan, &publish.elsewhere, own)?;
                 let topic = group.topics.entry(publish.topic).or_default();
                 Ok(Accepted {
                     sequence: topic.accept(group.at, own[0]),
@@ -232,20 +234,30 @@ impl Naive {
     /// take nothing.
     fn follow(
         &mut self,
-        full: &BTreeSet<QueueId>,
+        (full, is_repair): (&BTreeSet<QueueId>, bool),
         plan: (&[Delivery], &[Park]),
         elsewhere: &Elsewhere,
         places: &[PayloadRef],
     ) -> Result<(), Refusal> {
         let mut after = self.clone();
-        let (deliveries, parks) = after.hand_on(plan, elsewhere, places);
+        let (deliveries, parks) = after.hand_on((plan, is_repair), elsewhere, places);
+        let largest = places.iter().map(|it| it.len).max().unwrap();
         for delivery in deliveries {
             let queue = after.queues.get_mut(&delivery.queue).unwrap();
             let payload = places[delivery.payload as usize];
             if full.contains(&delivery.queue) {
                 return Err(Refusal::QueueFull(queue.name.clone()));
             }
-            let how = (delivery.marks, Entrance::Delivered);
+            let mut marks = delivery.marks;
+            if is_repair {
+                let done = queue.next - self.queues[&delivery.queue].next;
+                let before = &self.queues[&delivery.queue];
+                if before.would_drop(done + 1, largest) {
+                    return Err(Refusal::QueueFull(queue.name.clone()));
+                }
+                marks.expires_at = marks.expires_at.filter(|it| *it > self.at);
+            }
+            let how = (marks, Entrance::Delivered);
             queue.append(self.at, payload, delivery.delay_ms, how)?;
         }
         for park in parks {
@@ -414,7 +426,12 @@ impl Naive {
                 .map(|at| parks.remove(at));
             let plan = (&event.deliveries[..], &parks[..]);
             let full = self.full();
-            let followed = self.follow(&full, plan, elsewhere, &own);
+            let followed = self.follow(
+                (&full, self.format.has(Feature::SafeRepairs)),
+                plan,
+                elsewhere,
+                &own,
+            );
             if followed.is_err() {
                 outcome.parked += 1;
                 continue;

@@ -124,6 +124,11 @@ impl Queue {
                 || self.bytes() + u64::from(bytes) > bytes_max.unwrap_or(u64::MAX))
     }
 
+    /// Whether a repair leaves out `count` messages of this size, because others would be dropped.
+    pub(super) fn would_drop(&self, count: u64, bytes: u32) -> bool {
+        self.format.has(Feature::SafeRepairs) && self.overflows(count, bytes * count as u32)
+    }
+
     /// The oldest entries go until there is room for one more, or ticks take over.
     fn make_room(&mut self, at: Timestamp, bytes: u32) {
         let mut left = match self.trim_at {

@@ -75,7 +75,10 @@ impl Naive {
         let to = redrive.to.or(entry.letter.as_ref().map(|it| it.queue));
         let target = to.and_then(|to| Some((to, self.queues.get(&to)?)));
         let has_room = target.is_some_and(|(to, it)| {
-            !(it.has_all_entries() || it.has_all_bytes() || cursor.full.contains(&to))
+            !(it.has_all_entries()
+                || it.has_all_bytes()
+                || it.would_drop(1, entry.payload.len)
+                || cursor.full.contains(&to))
         });
         if !has_room && redrive.group.is_none() {
             cursor.has_leftovers = true;
@@ -107,12 +110,7 @@ impl Naive {
         let queue = self.queues.get_mut(&redrive.queue).unwrap();
         queue.remove(entry.sequence, Exit::Redriven);
         if let Some(group) = redrive.group {
-            let (queue, delay_ms) = (to, Some(0));
-            let to = CarriedTo::Queue {
-                queue,
-                delay_ms,
-                marks,
-            };
+            let to = CarriedTo::entry(to, Some(0), marks, self.format.has(Feature::SafeRepairs));
             self.wait(group, entry.payload, to);
         } else {
             let target = self.queues.get_mut(&to).unwrap();

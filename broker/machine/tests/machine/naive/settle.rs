@@ -261,7 +261,9 @@ impl Naive {
                 .max_entries
                 .filter(|_| queue.config.overflow == Overflow::Refuse);
             let is_full = most.is_some_and(|most| queue.entries.len() as u64 >= most)
-                || queue.has_all_bytes();
+                || queue.has_all_bytes()
+                || queue.would_drop(1, entry.payload.len)
+                || next.is_some();
             if !comes(&entry) {
                 queue.acked.push(entry);
             } else if is_full && queue.format.has(Feature::BoundedRewind) {

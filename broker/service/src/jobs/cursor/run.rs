@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_lane::Tenant;
+use millrace_model::Proposal;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::Advance;
+use millrace_model::command::{Advance, Paired as _};
 use millrace_model::cursor::{Cursor, Obstacle};
 use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
@@ -224,7 +225,16 @@ impl Jobs<'_> {
         if *upto < cursor.next && *obstacle == cursor.obstacle && !may_make_room {
             return Ok(rest(obstacle.as_ref()));
         }
-        match self.context.commit(here.route.topic.group, step).await? {
+        let (group, is_replay) = (here.route.topic.group, cursor.replay.is_some());
+        let step = Proposal {
+            command: step.command.into(),
+            payloads: step.payloads,
+        };
+        match self
+            .context
+            .commit_as(group, step, is_replay, Advance::told)
+            .await?
+        {
             Ok(reached) => {
                 known.was_in_vain = reached.step == cursor.step;
                 if !events.is_empty() {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::command::Transferred;
 use millrace_model::command::{EventOptions, Paired, Publish, Routed};
-use millrace_model::router::Plan;
+use millrace_model::router::{Plan, PlanError};
 use millrace_model::trace::SPANS;
 use millrace_model::{GroupId, KeyScope, Proposal, Refusal, limit};
 use tokio::time::Instant;
@@ -58,16 +58,10 @@ impl Publishing<'_> {
         if results.iter().any(|event| event.result.is_ok()) {
             return Ok(results);
         }
-        if self.options.deduplication.is_none() {
+        let Some(key) = self.options.deduplication else {
             return Ok(results);
-        }
-        // The local catalog may predate a move of the topic.
-        let catalog = self.messaging.context.fresh().await?;
-        let topic = catalog
-            .topics
-            .get(&self.topic.name)
-            .map_or(self.topic, |it| &it.topic);
-        let recalled = self.messaging.earlier_publish(topic, self.options).await?;
+        };
+        let recalled = Box::pin(self.messaging.publish_before_refusal(self.topic, key)).await?;
         Ok(recalled.unwrap_or(results))
     }
 
@@ -91,7 +85,15 @@ impl Publishing<'_> {
             let events = Arc::clone(&own.request.passed.events);
             let mut request = self.messaging.plan_request(&catalog, route, events);
             request.explain = self.explain;
-            let plans = self.messaging.plan(request).instrument(span).await?;
+            let plans = match self.messaging.plan(request).instrument(span).await {
+                // The request's own outdated plan has spent that fuel.
+                Err(ServiceError::Planning(PlanError::FuelSpent(_)))
+                    if (2..limit::PLAN_ATTEMPTS_MAX).contains(&attempt) =>
+                {
+                    continue;
+                }
+                plans => plans?,
+            };
             let changed = admitted.iter().flat_map(|request| &request.passed.stored);
             let changed = changed.map(Bytes::len).sum::<usize>();
             permit.grow_to(body_bytes + changed + plans.iter().map(size::memory).sum::<usize>())?;

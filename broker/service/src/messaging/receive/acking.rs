@@ -1,7 +1,7 @@
 //! A receive that carries the acknowledgements of the previous one.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Receive, Settle};
+use millrace_model::command::Settle;
 use millrace_model::outcome::Settled;
 use millrace_model::{Feature, Outcome, Receipt, limit, partition};
 
@@ -75,17 +75,19 @@ impl Messaging<'_> {
             || receipts
                 .iter()
                 .any(|it| partition::of_sequence(it.sequence) > 0);
+        let recovery = self.context.recovery();
         let is_simple = format.has(Feature::SettleAndReceive)
             && !is_partitioned
             && queue.moving.is_none()
             && config.max_received_per_second.is_none()
-            && config.transactions.is_none();
+            && config.transactions.is_none()
+            && !receipts.iter().any(|it| recovery.predates(it.nonce));
         if !is_simple {
             return Ok(None);
         }
         let mut settle = Settle::all(queue.id, receipts.iter().copied(), how.verb(format));
         settle.is_late = how.is_late();
-        let (receive, wait) = request.of(queue, self.context.entropy().number() & !Receive::AGAIN);
+        let (receive, wait) = request.of(queue, self.context.nonce());
         let (outcome, messages) = self
             .context
             .log()

@@ -102,7 +102,7 @@ impl Messaging<'_> {
         request: ReceiveRequest,
         after: Option<u64>,
     ) -> Result<Leased, ServiceError> {
-        let nonce = self.context.entropy().number() & !Receive::AGAIN;
+        let nonce = self.context.nonce();
         let (id, stays) = (queue.id, std::future::pending::<()>);
         let stays = &stays;
         let leased = self

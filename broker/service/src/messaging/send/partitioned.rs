@@ -20,17 +20,17 @@ use crate::messaging::publish::{EventResult, Slot};
 use crate::messaging::transfer::Origin;
 
 /// An event that has passed the checks.
-struct Item {
+pub(super) struct Item {
     /// Its position among those events.
     at: usize,
-    options: EventOptions,
+    pub(super) options: EventOptions,
     marks: Marks,
     /// `None` if any partition will do.
     key: Option<u64>,
     /// Whether its deduplication key is derived from the request's idempotency key.
-    has_request_key: bool,
+    pub(super) has_request_key: bool,
     /// The partition to try next; `None` when the result is final.
-    next: Option<u32>,
+    pub(super) next: Option<u32>,
     result: Result<Accepted, ServiceError>,
 }
 
@@ -78,7 +78,10 @@ impl Sending<'_> {
     }
 
     /// The results of a batch that was remembered as a whole while the queue had one partition.
-    async fn results_before_raise(self, queue: &Queue) -> GroupResult<Option<Vec<EventResult>>> {
+    pub(super) async fn results_before_raise(
+        self,
+        queue: &Queue,
+    ) -> GroupResult<Option<Vec<EventResult>>> {
         let (context, count) = (self.messaging.context, self.request.slots.len());
         let Some(key) = self
             .options
@@ -101,7 +104,7 @@ impl Sending<'_> {
         Ok(results.map(|it| it.filter(|it| it.len() == count)))
     }
 
-    fn items(self, queue: &Queue) -> Vec<Item> {
+    pub(super) fn items(self, queue: &Queue) -> Vec<Item> {
         let (config, events) = (&queue.settings.config, &self.request.passed.events);
         let rules = DeduplicationRules::of_queue(config);
         let window_ms = self.options.window_ms.unwrap_or(rules.window_ms);

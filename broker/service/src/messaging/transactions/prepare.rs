@@ -97,7 +97,9 @@ impl Messaging<'_> {
             let event = event.ok_or_else(|| ServiceError::bug("an event is stored as JSON"))?;
             held.push((to, event));
         }
-        check_groups(&topics, home)?;
+        if !self.is_balanced() {
+            check_groups(&topics, home)?;
+        }
         check_capacity(&catalog, home, &held)?;
         let holder = holder(queue, &held)?;
         Ok(Draft { holder, topics })

@@ -10,7 +10,7 @@ use millrace_model::delivered::{self, Difference, Message};
 use millrace_model::output::{Destination, Original, Output};
 use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
 use millrace_model::router::{BacktestRequest, Compared};
-use millrace_model::{Event, Query, QueueId, limit};
+use millrace_model::{Event, GroupId, Query, QueueId, limit};
 
 use crate::rollout::wrong_messages::{Comparison, Search, WrongMessages};
 use crate::{Rollout, ServiceError};
@@ -105,7 +105,9 @@ impl Rollout<'_> {
             from,
             limit,
         };
-        let made = self.context.read(route.topic.group, Query::Made(wanted));
+        let made = self
+            .context
+            .read(self.group_now(route), Query::Made(wanted));
         let MadeEvents { events, .. } = made.await??;
         Ok(Forecast {
             catalog,
@@ -118,6 +120,13 @@ impl Rollout<'_> {
             wrong: WrongMessages::default(),
             is_refused: false,
         })
+    }
+
+    /// The group of a topic, which may have moved since the backtest began.
+    fn group_now(self, route: &TopicRoute) -> GroupId {
+        let catalog = self.context.log().catalog();
+        let now = catalog.topics.get(&route.topic.name);
+        now.map_or(route.topic.group, |it| it.topic.group)
     }
 
     /// Adds one event that the backtest has compared.
@@ -158,7 +167,7 @@ impl Rollout<'_> {
         if forecast.is_refused {
             return Ok(None);
         }
-        let (group, subscription) = (forecast.route.topic.group, forecast.candidate);
+        let (group, subscription) = (self.group_now(forecast.route), forecast.candidate);
         for (event, place) in std::mem::take(&mut forecast.parked) {
             let after = place.checked_sub(1);
             let next = self

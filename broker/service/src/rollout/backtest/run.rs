@@ -104,7 +104,9 @@ impl Rollout<'_> {
             let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
             match compared {
                 Ok(more) => (found, attempt) = (more, 0),
-                Err(denied @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
+                Err(
+                    denied @ ServiceError::Refused(Refusal::QueueMoving(_) | Refusal::TopicMoving),
+                ) => {
                     drop(pause);
                     let obstacle = Obstacle {
                         code: denied.code().to_owned(),

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::DeploymentRef;
 use crate::catalog::deployable::Deployable;
+use crate::messaging::retained::Side;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// How often the score of a deployment is looked at for whoever follows it.
@@ -152,8 +153,8 @@ impl Rollout<'_> {
     /// next one; `None` when that is not known any more, or the group does not answer.
     async fn first_event(self, topic: &Topic, revision: Revision) -> Option<u64> {
         let wanted = EventsWanted::Following(revision);
-        let page = self.messaging().retained_page(topic, wanted, 1);
-        let page = page.await.ok()?;
+        let page = self.messaging().page_so_far(topic, wanted, 1, Side::New);
+        let (_, page) = page.await.ok()?;
         let first = page.events.first().map(|event| event.sequence);
         let sequence = first.unwrap_or(page.last + 1);
         // The event before it tells that this one is the first.

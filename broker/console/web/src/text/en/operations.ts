@@ -87,6 +87,8 @@ export const cluster = {
   cpuWhat: 'of one core',
   sync: 'Disk sync',
   syncWhat: 'each publish waits for one sync',
+  onHold:
+    'The cluster is on hold: nothing expires, and pushes, schedules and links wait. Resume with millrace cluster end-hold.',
   move: 'Move queue or topic',
   moveWhy:
     'Publishing and receiving continue during a move. Queues that share a dead-letter queue move together.',

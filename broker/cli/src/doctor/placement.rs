@@ -1,0 +1,33 @@
+//! The warnings of the placement controller.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::finding::{Finding, Severity};
+use crate::client::{Client, Endpoint};
+use crate::response::decode;
+
+#[derive(Deserialize)]
+struct Plan {
+    balancing: Option<Value>,
+    warnings: Vec<String>,
+}
+
+/// Older brokers and formats have no plan, and so no findings.
+pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+    let response = client.get(Endpoint::of(["v1", "cluster", "plan"])).await;
+    let Some(plan) = response.ok().and_then(|it| decode::<Plan>(&it).ok()) else {
+        return Vec::new();
+    };
+    let findings = plan.warnings.into_iter().filter_map(|warning| {
+        let (code, severity) = match warning.as_str() {
+            it if it.starts_with("too few replicas") => ("too_few_replicas", Severity::Warn),
+            // The others are about what balancing would do.
+            _ if plan.balancing.is_none() => return None,
+            it if it.contains("was silent recently") => ("placement", Severity::Info),
+            _ => ("placement", Severity::Warn),
+        };
+        Some(Finding::new(severity, code, warning, ""))
+    });
+    findings.collect()
+}

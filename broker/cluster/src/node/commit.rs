@@ -1,0 +1,97 @@
+//! Commits a command in a group that this node leads.
+
+use std::sync::Arc;
+
+use millrace_model::command::{CatalogCommand, Change, Part, TopicStage};
+use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable};
+
+use super::Node;
+use crate::catalog;
+use crate::route::Route;
+
+impl Node {
+    /// Whether the disk is so full that commands with payloads are refused. Receives, acks and
+    /// changes of leases still pass.
+    pub(crate) fn is_full(&self) -> bool {
+        self.log.space().full || self.tables.is_short()
+    }
+
+    /// Whether a full disk refuses a command. No move begins then. One that has begun may use half
+    /// of the log's reserve, since consumers can free only what has arrived.
+    fn lacks_space(&self, proposal: &Proposal) -> bool {
+        let (is_copy, is_start) = match &proposal.command {
+            Command::TakeOver(it) => (true, matches!(it.part, Part::Ask(_))),
+            Command::TakeTopic(it) => (true, matches!(it.stage, TopicStage::Ask(_))),
+            _ => (false, false),
+        };
+        if (proposal.payloads.is_empty() && !is_start) || !self.is_full() {
+            return false;
+        }
+        #[cfg(simulation)]
+        if millrace_store::simulation::STALLS_MOVES.load(std::sync::atomic::Ordering::Relaxed) {
+            return true;
+        }
+        let reserved = u64::from(self.options.log.segment_bytes / 2);
+        !is_copy || is_start || self.tables.is_short() || self.log.space().free_bytes < reserved
+    }
+
+    /// Proposed at once, so that no future carries a command.
+    ///
+    /// # Errors
+    /// [`Unavailable`]; [`Unavailable::NoQuorum`] says that it was not appended, and never will be.
+    pub(crate) fn commit_here(
+        &self,
+        group: GroupId,
+        proposal: Proposal,
+    ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
+        // An audit record precedes operations on one group, which must not wait for the others.
+        let changes_catalog = match &proposal.command {
+            Command::Catalog(it) => !matches!(**it, CatalogCommand::Note { .. }),
+            _ => false,
+        };
+        let before = changes_catalog.then(|| self.catalog.load().revision);
+        let proposed = if self.lacks_space(&proposal) {
+            Err(Unavailable::StorageFull)
+        } else {
+            self.group(group).map(|group| group.propose(proposal))
+        };
+        async move {
+            let outcome = proposed?.await?;
+            if let Some(before) = before.filter(|_| !matches!(outcome, Outcome::Refused(_))) {
+                // Boxed, to keep the future small for commands that do not change the catalog.
+                Box::pin(self.await_adoption(before)).await?;
+            }
+            Ok(outcome)
+        }
+    }
+
+    /// Waits until the catalog's changes since `before` are in force in the data groups.
+    async fn await_adoption(&self, before: Revision) -> Result<(), Unavailable> {
+        let revision = self.catalog.load().revision;
+        let mut routes = self.data_routes();
+        routes.retain(|it| {
+            // A request that changed nothing may be the retry of one that the group has missed.
+            let after = if revision == before {
+                *it.adopted.borrow()
+            } else {
+                before
+            };
+            it.halted_at().is_none()
+                && (self.objection(&it.status()).is_none() || self.concerns(it, after))
+        });
+        catalog::adopted(routes, revision, self.options.commit_timeout).await
+    }
+
+    /// Whether a change after revision `after` affects a topic or queue of a group.
+    fn concerns(&self, group: &Arc<Route>, after: Revision) -> bool {
+        let is_general = |it: &Change| matches!(it, Change::Format { .. } | Change::Recovery(_));
+        let news = self
+            .meta
+            .applier()
+            .call(|it| it.machine.news(after, group.id()));
+        let catalog = self.catalog();
+        let mut routes = catalog.topics.values();
+        !news.is_ok_and(|it| it.changes.iter().all(is_general))
+            || routes.any(|it| it.topic.group == group.id() && it.since > after)
+    }
+}

@@ -1,0 +1,79 @@
+//! Whether this node can serve, and which groups are unavailable through it.
+
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use millrace_model::GroupId;
+use millrace_model::ports::GroupStatus;
+use tokio::time::Instant;
+
+use super::Node;
+use crate::membership::Doubt;
+
+/// How long a starting node that has the catalog waits for the leaders of all data groups.
+const START_MAX: Duration = Duration::from_secs(10);
+
+impl Node {
+    /// Why this node is not ready to serve; `groups` are its groups as they stand. A load balancer
+    /// needs a node for the other groups, so an unavailable data group counts only if all are.
+    pub(crate) fn reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
+        if let Some(reason) = self.membership().waits_for() {
+            return vec![reason];
+        }
+        let objections = groups
+            .iter()
+            .filter_map(|it| Some((it.id, self.objection(it)?)));
+        let (unavailable, mut reasons): (Vec<_>, Vec<_>) = objections.unzip();
+        let can_serve =
+            !unavailable.contains(&GroupId::CATALOG) && unavailable.len() + 1 < groups.len();
+        if can_serve && self.has_started(&unavailable) {
+            reasons.clear();
+        }
+        reasons.extend(self.balancing_objection());
+        let awaits_hold = self.awaits_hold.load(Ordering::Relaxed);
+        reasons.extend(awaits_hold.then(|| "--hold: the hold is not in force yet".to_owned()));
+        reasons
+    }
+
+    /// Whether the node has met all leaders once, or has waited long enough for them.
+    fn has_started(&self, unavailable: &[GroupId]) -> bool {
+        let now = Instant::now();
+        let mut end = self
+            .start_ends
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let end = end.get_or_insert(now + START_MAX);
+        let has_halted = |id: &GroupId| self.routes[id.0 as usize].halted_at().is_some();
+        if unavailable.iter().all(has_halted) {
+            *end = now;
+        }
+        *end <= now
+    }
+
+    /// Why nothing of `group` can be served through this node.
+    pub(super) fn objection(&self, group: &GroupStatus) -> Option<String> {
+        let id = group.id;
+        if let Some(index) = self.routes[id.0 as usize].halted_at() {
+            return Some(format!("group {id} has halted at log entry {index}"));
+        }
+        let Some(leader) = group.leader else {
+            return Some(format!("group {id} has no leader with a majority"));
+        };
+        if leader == self.options.node {
+            return None;
+        }
+        if !self.peers.reaches(leader) {
+            return Some(format!(
+                "node {leader} leads group {id} and cannot be reached"
+            ));
+        }
+        let doubt = self.membership().members.doubt();
+        match doubt.filter(|_| id == GroupId::CATALOG)? {
+            Doubt::Unconfirmed => Some(format!("node {leader} has not confirmed this node yet")),
+            Doubt::NoMajority(node) => {
+                (node == leader).then(|| format!("group {id} has no leader with a majority"))
+            }
+        }
+    }
+}

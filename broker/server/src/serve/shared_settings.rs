@@ -1,0 +1,68 @@
+//! The settings that must be equal on all nodes, as a join compares them.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use millrace_cluster::SharedSettings;
+use millrace_trust::text;
+
+use crate::config::Config;
+
+/// Files are read for each join, since they can change while a node runs.
+#[derive(Debug)]
+struct Settings {
+    shared_secrets: Option<PathBuf>,
+    identity_providers: Option<PathBuf>,
+    plugin_keys: Option<PathBuf>,
+    push_allow: Vec<String>,
+}
+
+pub(super) fn of(config: &Config) -> Arc<dyn SharedSettings> {
+    Arc::new(Settings {
+        shared_secrets: config.shared_secrets.clone(),
+        identity_providers: config.identity_providers.clone(),
+        plugin_keys: config.plugin_keys.clone(),
+        push_allow: config.push_allow.iter().map(ToString::to_string).collect(),
+    })
+}
+
+impl SharedSettings for Settings {
+    fn values(&self) -> Vec<(&'static str, Vec<String>)> {
+        let mut networks = self.push_allow.clone();
+        networks.sort();
+        networks.dedup();
+        let one = |parts: Vec<String>| Vec::from_iter((!parts.is_empty()).then(|| parts.join(" ")));
+        let content = |file: Option<&Path>| {
+            one(lines(file))
+                .iter()
+                .map(|it| it.split_whitespace().collect())
+                .collect()
+        };
+        vec![
+            ("--shared-secrets", lines(self.shared_secrets.as_deref())),
+            (
+                "--identity-providers",
+                content(self.identity_providers.as_deref()),
+            ),
+            ("--plugin-keys", content(self.plugin_keys.as_deref())),
+            ("--push-allow", one(networks)),
+        ]
+    }
+}
+
+/// The lines of a file that are neither empty nor comments, however it was saved.
+fn lines(file: Option<&Path>) -> Vec<String> {
+    let read = |file: &Path| {
+        let bytes = text::read_bytes(file).ok()?;
+        let decoded = text::decode(&file.display(), &bytes).ok();
+        decoded.or_else(|| String::from_utf8(bytes).ok())
+    };
+    let content = file.and_then(read).unwrap_or_default();
+    let lines = content
+        .lines()
+        .map(|it| it.trim_start_matches(text::BOM).trim());
+    lines
+        .filter(|it| !it.is_empty() && !it.starts_with('#'))
+        .map(str::to_owned)
+        .collect()
+}

@@ -1,0 +1,19 @@
+//! The nonces of leases, which tell receipts from before a restore apart from later ones.
+
+use millrace_model::command::Receive;
+use millrace_model::recovery::Recovery;
+
+use crate::Context;
+
+impl Context {
+    pub(crate) fn recovery(&self) -> Recovery {
+        let catalog = self.full_catalog();
+        catalog.recovery.at(catalog.version)
+    }
+
+    /// The nonce of a receive without a name.
+    pub(crate) fn nonce(&self) -> u64 {
+        self.recovery()
+            .mark(self.entropy().number() & !Receive::AGAIN)
+    }
+}

@@ -1,0 +1,104 @@
+//! Keeps commands within the limits of queues in other groups.
+//!
+//! A delivery that has entered an outbox can no longer be refused. So the command takes along the
+//! vacancies of such queues, and its response waits for its deliveries, which the next command then
+//! counts. Concurrent commands see the same vacancy.
+
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use millrace_model::catalog::Queue;
+use millrace_model::command::Within;
+use millrace_model::intake::Vacancy;
+use millrace_model::{Command, Feature, GroupId, Query, QueueId, Refusal};
+use tokio::time::Instant;
+
+use super::fifo_order::Addressed;
+use super::locate::{MOVE_MAX, moving};
+use crate::base::backoff::wait;
+use crate::{Context, ServiceError};
+
+/// Whether all events of a command were accepted before. A cursor's step may be either.
+pub(super) fn is_repair(command: &Command) -> bool {
+    match command {
+        Command::RedriveParked(_)
+        | Command::Redo(_)
+        | Command::RedriveStep(_)
+        | Command::RedriveSelected(_) => true,
+        Command::Keyed(it) => it.command.as_deref().is_some_and(is_repair),
+        _ => false,
+    }
+}
+
+impl Context {
+    /// The addressed queues whose limits group `home` may not know. For new events these are only
+    /// those that balancing keeps with their topics, and that a move has separated for now.
+    pub(super) fn bounded_elsewhere(
+        &self,
+        home: GroupId,
+        addressed: &Addressed,
+        is_repair: bool,
+    ) -> Vec<Arc<Queue>> {
+        if addressed.is_empty() {
+            return Vec::new();
+        }
+        let catalog = self.full_catalog();
+        if !catalog.has(Feature::SafeRepairs) {
+            return Vec::new();
+        }
+        let is_tied = |queue: &Queue| {
+            let is_whole = catalog
+                .whole_queue(queue.id)
+                .is_some_and(|it| !it.is_partitioned());
+            catalog.layout.balancing.is_some() && queue.is_limited() && is_whole
+        };
+        let queues = addressed.iter().filter_map(|(id, ..)| catalog.queue(*id));
+        queues
+            .filter(|it| it.group != home || it.moving.is_some())
+            .filter(|it| {
+                if is_repair {
+                    it.is_bounded()
+                } else {
+                    is_tied(it)
+                }
+            })
+            .cloned()
+            .collect()
+    }
+
+    pub(super) async fn with_vacancies(
+        &self,
+        queues: &[Arc<Queue>],
+        command: Command,
+    ) -> Result<Command, ServiceError> {
+        let vacancies = try_join_all(queues.iter().map(|it| self.vacancy(Arc::clone(it)))).await?;
+        Ok(Command::Within(Within {
+            vacancies: vacancies.into_iter().flatten().collect(),
+            command: Box::new(command),
+        }))
+    }
+
+    /// `None` if the queue has been deleted.
+    async fn vacancy(
+        &self,
+        mut queue: Arc<Queue>,
+    ) -> Result<Option<(QueueId, String, Vacancy)>, ServiceError> {
+        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        loop {
+            match self.read(queue.group, Query::Vacancy(queue.id)).await? {
+                Ok(vacancy) => return Ok(Some((queue.id, queue.name.to_string(), vacancy))),
+                Err(Refusal::QueueMoving(_) | Refusal::QueueNotFound(_)) => {}
+                Err(refusal) => return Err(refusal.into()),
+            }
+            if Instant::now() >= until {
+                return Err(moving(queue.name.as_str()).into());
+            }
+            attempt += 1;
+            wait(attempt).await;
+            match self.unscoped().fresh().await?.queue(queue.id) {
+                Some(now) => queue = Arc::clone(now),
+                None => return Ok(None),
+            }
+        }
+    }
+}

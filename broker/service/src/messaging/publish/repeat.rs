@@ -1,0 +1,94 @@
+//! Finds the results of an earlier publish with the same idempotency key.
+
+use std::collections::BTreeSet;
+
+use millrace_model::catalog::Topic;
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{DeduplicationKey, KeyScope, QueueKind};
+
+use crate::messaging::retries::unknown;
+use crate::{EventResult, Messaging, ServiceError};
+
+impl Messaging<'_> {
+    /// Whether a retry must be recognized before its plugins run or its command is committed: a
+    /// trial would score it twice, or the first attempt's events may still be between groups.
+    pub(super) fn needs_early_lookup(self, topic: &Topic) -> bool {
+        if topic.moving.is_some() || !topic.left.is_empty() {
+            return true;
+        }
+        let (catalog, name) = (
+            self.context.full_catalog(),
+            topic.name.full(self.context.account()),
+        );
+        let is_spread = catalog.placement.groups().nth(1).is_some();
+        let (mut next, mut seen) = (Vec::from_iter(catalog.topics.get(&name)), BTreeSet::new());
+        while let Some(route) = next.pop() {
+            let configs = route.subscriptions.values().map(|it| &it.settings.config);
+            if route.topic.settings.config.admission_canary.is_some() {
+                return true;
+            }
+            for config in configs {
+                if config.canary.is_some() {
+                    return true;
+                }
+                for (_, to) in config.to.iter() {
+                    match to {
+                        DestinationRef::Topic(name) if seen.insert(name) => {
+                            next.extend(catalog.topics.get(name));
+                        }
+                        DestinationRef::Queue(name) if is_spread => {
+                            let queue = catalog.queues.get(name).into_iter();
+                            let fifo =
+                                queue.filter(|it| it.settings.config.kind == QueueKind::Fifo);
+                            let mut parts = fifo.flat_map(|it| it.partitions());
+                            if parts.any(|it| {
+                                it.group != topic.group
+                                    || it.moving.is_some()
+                                    || !it.left.is_empty()
+                            }) {
+                                return true;
+                            }
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
+        false
+    }
+
+    /// The results of an earlier request with this key, if there was one.
+    pub(super) async fn earlier_publish(
+        self,
+        topic: &Topic,
+        key: DeduplicationKey,
+    ) -> Result<Option<Vec<EventResult>>, ServiceError> {
+        let scope = KeyScope::Topic(topic.id);
+        let mut results = self
+            .earlier_results(topic.group, scope, key, false)
+            .await??;
+        if results.is_none()
+            && let Some(from) = topic.arriving_from()
+        {
+            results = self.earlier_results(from, scope, key, false).await??;
+        }
+        if results.is_some() {
+            Box::pin(self.context.await_repeated_publish(topic)).await?;
+        }
+        Ok(results)
+    }
+
+    /// The same before a refusal, where the local catalog must not predate a move of the topic.
+    pub(super) async fn publish_before_refusal(
+        self,
+        topic: &Topic,
+        key: DeduplicationKey,
+    ) -> Result<Option<Vec<EventResult>>, ServiceError> {
+        let catalog = self.context.fresh().await.map_err(unknown)?;
+        let topic = catalog
+            .topics
+            .get(&topic.name)
+            .map_or(topic, |it| &it.topic);
+        self.earlier_publish(topic, key).await.map_err(unknown)
+    }
+}
