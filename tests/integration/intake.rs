@@ -190,7 +190,7 @@ impl Cell<'_> {
         }
     }
 
-    fn offer_new(&self, event: Value) {
+    fn offer_new(&self, event: &Value) {
         let to = match self.way {
             Way::Send => self.queue("target"),
             Way::Publish => format!("topics/{}", self.name("topic")),
@@ -203,7 +203,7 @@ impl Cell<'_> {
             }
         };
         let path = format!("{to}/messages");
-        self.try_post(&path, "application/cloudevents+json", &event);
+        self.try_post(&path, "application/cloudevents+json", event);
     }
 
     /// Offers the events, and waits until no more of them can follow.
@@ -216,7 +216,7 @@ impl Cell<'_> {
         let is_stuck = |task: &Value| task["obstacle"]["code"] == "queue_full";
         match self.way {
             Way::Send | Way::Publish | Way::Commit => {
-                self.offered().for_each(|it| self.offer_new(it));
+                self.offered().for_each(|it| self.offer_new(&it));
             }
             Way::Schedule => {
                 let mut event = self.event("offered", 0);
@@ -333,27 +333,67 @@ fn check_row(way: Way) {
     cells.iter().for_each(Cell::check);
 }
 
-macro_rules! rows {
-    ($($test:ident: $way:ident,)*) => {$(
-        #[test]
-        fn $test() {
-            check_row(Way::$way);
-        }
-    )*};
+#[test]
+fn sends_follow_the_rules_of_their_queue() {
+    check_row(Way::Send);
 }
 
-rows! {
-    sends_follow_the_rules_of_their_queue: Send,
-    publishes_follow_the_rules_of_their_queue: Publish,
-    commits_follow_the_rules_of_their_queue: Commit,
-    schedules_follow_the_rules_of_their_queue: Schedule,
-    dead_letters_enter_a_full_queue: DeadLetter,
-    a_redrive_moves_what_fits: Redrive,
-    a_selective_redrive_moves_what_fits: SelectiveRedrive,
-    a_background_redrive_moves_what_fits: BackgroundRedrive,
-    a_parked_redrive_moves_what_fits: ParkedRedrive,
-    a_rewind_restores_what_fits: Rewind,
-    a_replay_delivers_what_fits: Replay,
-    a_redo_delivers_what_fits: Redo,
-    an_import_copies_what_fits: Import,
+#[test]
+fn publishes_follow_the_rules_of_their_queue() {
+    check_row(Way::Publish);
+}
+
+#[test]
+fn commits_follow_the_rules_of_their_queue() {
+    check_row(Way::Commit);
+}
+
+#[test]
+fn schedules_follow_the_rules_of_their_queue() {
+    check_row(Way::Schedule);
+}
+
+#[test]
+fn dead_letters_enter_a_full_queue() {
+    check_row(Way::DeadLetter);
+}
+
+#[test]
+fn a_redrive_moves_what_fits() {
+    check_row(Way::Redrive);
+}
+
+#[test]
+fn a_selective_redrive_moves_what_fits() {
+    check_row(Way::SelectiveRedrive);
+}
+
+#[test]
+fn a_background_redrive_moves_what_fits() {
+    check_row(Way::BackgroundRedrive);
+}
+
+#[test]
+fn a_parked_redrive_moves_what_fits() {
+    check_row(Way::ParkedRedrive);
+}
+
+#[test]
+fn a_rewind_restores_what_fits() {
+    check_row(Way::Rewind);
+}
+
+#[test]
+fn a_replay_delivers_what_fits() {
+    check_row(Way::Replay);
+}
+
+#[test]
+fn a_redo_delivers_what_fits() {
+    check_row(Way::Redo);
+}
+
+#[test]
+fn an_import_copies_what_fits() {
+    check_row(Way::Import);
 }

@@ -5,6 +5,7 @@
 
 mod admission;
 mod automatic;
+mod disks;
 mod edit;
 mod inventory;
 mod leader_spread;

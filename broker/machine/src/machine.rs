@@ -100,9 +100,11 @@ impl<T: Tables + 'static> Machine<T> {
             recovery: crate::recovery::open(&tables)?,
             vacancies: BTreeMap::new(),
             catalog: CatalogState::open(&tables, state.revision)?,
-            queues: Queues::open(&tables, Conditions::open(&tables)?, |id| {
-                moves.is_elsewhere(id)
-            })?,
+            queues: Queues::open(
+                &tables,
+                Conditions::open(&tables, version::open(&tables)?)?,
+                |id| moves.is_elsewhere(id),
+            )?,
             topics: Topics::open(&tables, &cursors)?,
             parked: ParkedLists::open(&tables)?,
             deduplications: Deduplications::open(&tables, &state)?,

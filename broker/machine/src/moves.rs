@@ -138,7 +138,10 @@ impl Moves {
 
 fn open_frozen(tables: &dyn Tables, id: QueueId) -> Result<Queue, Fault> {
     let settings = read_settings(tables, id)?;
-    let rules = Rules::new(&settings, Conditions::open(tables)?);
+    let rules = Rules::new(
+        &settings,
+        Conditions::open(tables, crate::catalog::version::open(tables)?)?,
+    );
     Queue::open(tables, id, rules)
 }
 

@@ -3,6 +3,7 @@
 
 mod links;
 mod movable;
+mod moves;
 mod placement;
 mod queue;
 mod sizes;
@@ -10,6 +11,7 @@ mod ties;
 mod uses;
 
 pub use movable::Movable;
+pub use moves::{MoveCause, MoveRequest};
 pub use placement::Placement;
 pub use queue::{Moving, Partitioning, Queue};
 pub use sizes::{Size, Sizes};

@@ -3,7 +3,6 @@
 //! The layout states the intent, and each group's Raft membership the fact. The `cluster` crate
 //! closes the difference.
 
-mod moves;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +12,6 @@ use utoipa::ToSchema;
 
 use crate::{GroupId, Timestamp};
 
-pub use moves::{MoveCause, MoveRequest};
 pub use plan::{
     ClusterPlan, Disk, NodeHealth, PlacementStep, PlannedGroup, PlannedNode, ResourceMove,
     StepAction,

@@ -2,14 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::Receive;
 use crate::time::Timestamp;
 use crate::version::{Feature, FormatVersion};
 
 /// The bits of a lease's nonce that identify the restore after which it was given.
-const RESTORE_BITS: u64 = 0xff_ffff << 32;
-
-const _: () = assert!(RESTORE_BITS & Receive::AGAIN == 0);
+pub(crate) const RESTORE_BITS: u64 = 0xff_ffff << 32;
 
 /// Transaction ids count from 2026, at this many for each millisecond. That fits into the sequences
 /// of a partition for 34 years.

@@ -29,7 +29,8 @@ fn account(broker: &Broker) -> Caller {
 /// Lowers the limit below what the account holds.
 fn fill(broker: &Broker, shop: &Caller) {
     set_limit(broker, 1);
-    let send = || shop.post("/v1/queues/missing/messages", &json!(1));
+    shop.put("/v1/queues/probe", &json!({}));
+    let send = || shop.post("/v1/queues/probe/messages", &json!(1));
     eventually("account_full", SOON, || send().status == 429);
 }
 

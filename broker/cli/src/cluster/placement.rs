@@ -308,15 +308,9 @@ fn print(out: Output, response: &Value) -> Result<()> {
     let steps: Vec<_> = plan.steps.iter().map(|it| step_row(it, "")).collect();
     out.headed_rows(heading, &steps, &STEP_COLUMNS[1..], response)?;
     if let Some(copies) = plan.copies() {
-        let copies = if copies == 1 {
-            "1 copy".to_owned()
-        } else {
-            format!("{copies} copies")
-        };
-        out.done(
-            &format!("Each data group has at least {copies} on running nodes."),
-            response,
-        )?;
+        let noun = if copies == 1 { "copy" } else { "copies" };
+        let sentence = format!("Each data group has at least {copies} {noun} on running nodes.");
+        out.done(&sentence, response)?;
     }
     plan.warnings
         .iter()

@@ -3,115 +3,29 @@
 //! It measures what would be copied, picks the side that moves, and checks the target's disks and
 //! how long consumers would wait.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use millrace_machine::Machine;
-use millrace_model::catalog::Movable;
+use millrace_model::catalog::{Movable, MoveCause, MoveRequest};
 use millrace_model::command::CatalogCommand;
-use millrace_model::layout::{ClusterPlan, Disk, MoveCause, MoveRequest};
 use millrace_model::ports::ChangeError;
 use millrace_model::query::Footprint;
 use millrace_model::{
     Answer, Catalog, Feature, GroupId, Outcome, Query, Tables, Timestamp, Unavailable,
 };
 
-use super::state::{State, reserve};
+use super::disks::{Disks, mib};
+use super::inventory::Footprints;
+use super::spread::STALLING_BYTES_MAX;
 use crate::node::Node;
 use crate::request;
-
-/// Consumers would wait too long for a larger copy.
-pub(super) const STALLING_BYTES_MAX: u64 = 32 << 20;
-
-/// The log keeps this much of a disk from events, although it counts as free.
-const UNUSABLE_BYTES: u64 = 256 << 20;
 
 /// The effort of moving an empty resource, in bytes.
 const RESOURCE_BYTES: u64 = 64 << 10;
 
 const QUERIES_AT_ONCE: usize = 16;
-
-pub(super) type Footprints = BTreeMap<Movable, Footprint>;
-
-/// The disks that hold each group.
-#[derive(Debug, Default)]
-pub(super) struct Disks {
-    nodes: BTreeMap<u64, Disk>,
-    groups: BTreeMap<GroupId, BTreeSet<u64>>,
-}
-
-impl Disks {
-    pub(super) fn of_state(state: &State) -> Self {
-        let disk = |node| Disk {
-            free: state.free(node),
-            ..node.disk
-        };
-        let groups = state.groups.iter();
-        Self {
-            nodes: state.nodes.iter().map(|(id, it)| (*id, disk(it))).collect(),
-            groups: groups.map(|(id, it)| (*id, it.nodes.clone())).collect(),
-        }
-    }
-
-    pub(super) fn of_plan(plan: ClusterPlan) -> Self {
-        let groups = plan.groups.into_iter();
-        Self {
-            nodes: plan.nodes.iter().map(|it| (it.node, it.disk)).collect(),
-            groups: groups
-                .map(|it| (GroupId(it.group), BTreeSet::from_iter(it.nodes)))
-                .collect(),
-        }
-    }
-
-    /// At format 1 a node knows only its own disk, which holds all groups.
-    pub(super) fn of_node(node: &Node) -> Self {
-        let (own, routes) = (node.options().node, node.data_routes());
-        Self {
-            nodes: [(own, node.log().disk().unwrap_or_default())].into(),
-            groups: routes.iter().map(|it| (it.id(), [own].into())).collect(),
-        }
-    }
-
-    /// Counts a copy that is under way.
-    fn promise(&mut self, group: GroupId, bytes: u64) {
-        for node in self.groups.get(&group).into_iter().flatten() {
-            if let Some(disk) = self.nodes.get_mut(node) {
-                disk.free = disk.free.saturating_sub(bytes);
-            }
-        }
-    }
-
-    /// Whether a disk of `group` refuses events, or is about to.
-    pub(super) fn is_full(&self, group: GroupId) -> bool {
-        let nodes = self.groups.get(&group).into_iter().flatten();
-        let mut disks = nodes.filter_map(|node| self.nodes.get(node));
-        disks.any(|it| it.free < UNUSABLE_BYTES.min(it.size / 4))
-    }
-
-    /// Why `group` cannot take a copy of `bytes`. Disks that have not been reported do not count.
-    pub(super) fn shortage(&self, group: GroupId, bytes: u64) -> Option<String> {
-        let nodes = self.groups.get(&group)?.iter();
-        let mut disks = nodes.filter_map(|node| Some((node, self.nodes.get(node)?)));
-        disks.find_map(|(node, disk)| {
-            let margin = reserve(*disk).max(UNUSABLE_BYTES.min(disk.size / 4));
-            let needed = bytes.saturating_add(margin.min(bytes.saturating_mul(16)));
-            (disk.size > 0 && disk.free < needed).then(|| {
-                format!(
-                    "a move to group {group} copies {} MiB, for which node {node} needs {} MiB \
-                     free but has {} MiB: consume or purge messages, or add disk space",
-                    mib(bytes),
-                    mib(needed),
-                    disk.free >> 20
-                )
-            })
-        })
-    }
-}
-
-fn mib(bytes: u64) -> u64 {
-    bytes.div_ceil(1 << 20)
-}
 
 /// Measures the resources of a request, and those that are moving already.
 pub(super) async fn measure(

@@ -15,11 +15,12 @@ use millrace_model::query::Footprint;
 use millrace_model::{Catalog, Feature, GroupId, QueueKind, Revision, limit};
 use tokio::time::Instant;
 
-use super::admission::Footprints;
 use super::spread::{BUSY, Bundle, Growable, Resources, STORED_PER_LOAD};
 use super::state::State;
 use crate::node::Node;
 use crate::platform;
+
+pub(super) type Footprints = BTreeMap<Movable, Footprint>;
 
 /// The pause after a scan, for each resource of the catalog.
 const SCAN_REST: Duration = Duration::from_micros(50);

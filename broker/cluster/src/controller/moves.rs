@@ -1,16 +1,14 @@
 //! Starts moves of topics and queues, and adds them to the plan.
 
-use millrace_model::catalog::Movable;
+use millrace_model::catalog::{Movable, MoveCause, MoveRequest};
 use millrace_model::command::CatalogCommand;
-use millrace_model::layout::{
-    ClusterPlan, Layout, MoveCause, MoveRequest, PlacementStep, StepAction,
-};
+use millrace_model::layout::{ClusterPlan, Layout, PlacementStep, StepAction};
 use millrace_model::ports::ChangeError;
 use millrace_model::{Command, Feature, GroupId, Outcome, Proposal, Unavailable, limit};
 
-use super::admission::{self, Disks};
+use super::disks::Disks;
 use super::state::State;
-use super::{Controller, obstacles, report, spread, unavailable};
+use super::{Controller, admission, obstacles, report, spread, unavailable};
 
 /// Smaller moves need no survey of the disks: no move begins on a full one.
 const TRIVIAL_BYTES: u64 = 1 << 20;

@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use millrace_model::catalog::Movable;
 use millrace_model::{Catalog, GroupId, limit};
 
-use super::admission::{Disks, move_command};
+use super::admission::move_command;
+use super::disks::Disks;
 use super::spread::{self, BUSY, Bundle, Pin, Resources, STEP_BYTES_MAX};
 use super::state::State;
 

@@ -8,8 +8,11 @@ use millrace_model::command::CatalogCommand;
 use millrace_model::layout::{NodeHealth, PlacementStep, StepAction};
 use millrace_model::{GroupId, Name, limit};
 
-use super::admission::Disks;
+use super::disks::Disks;
 use super::state::{State, step};
+
+/// Consumers would wait too long for a larger copy.
+pub(super) const STALLING_BYTES_MAX: u64 = 32 << 20;
 
 /// Resources stay in their groups below this total load, in bytes a second.
 pub(super) const BUSY: u64 = 1 << 20;

@@ -149,6 +149,14 @@ async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_
     // The log was not purged yet: a crash here is made good at the next start.
     follower.lane.stop();
     drop(follower);
+    // This follower has been put together by hand.
+    crate::identity::IdentityFile::restored(
+        to.path(),
+        (1, Default::default()),
+        millrace_model::FormatVersion::MAX,
+        1,
+    )
+    .unwrap();
     let reports = check(&options(&to)).unwrap();
     assert_eq!(reports[0].violations, Vec::<String>::new());
     assert_eq!((reports[0].digest, reports[0].rows), (sent, rows));

@@ -68,8 +68,11 @@ impl Machine<dyn Tables> {
         let mut digester = Digester::default();
         let mut rows = 0;
         each_row(&self.tables, keys::FIRST, keys::END, |key, value| {
-            digester.row(key, value);
-            rows += 1;
+            // Left out, so that a restored directory has the digests of its original.
+            if key != keys::RECOVERY {
+                digester.row(key, value);
+                rows += 1;
+            }
             Ok(())
         })?;
         Ok((digester.finish(), rows))

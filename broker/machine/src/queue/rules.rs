@@ -7,7 +7,6 @@ use millrace_model::transaction::Transactions;
 use millrace_model::{Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, row};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::version;
 use crate::recovery;
 
 /// The configuration row of a queue: JSON, so that configuration stays extensible.
@@ -38,8 +37,7 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    pub(crate) fn open(tables: &dyn Tables) -> Result<Self, Fault> {
-        let format = version::open(tables)?;
+    pub(crate) fn open(tables: &dyn Tables, format: FormatVersion) -> Result<Self, Fault> {
         let recovery = recovery::open(tables)?.at(format);
         Ok(Self { format, recovery })
     }

@@ -24,6 +24,8 @@ pub struct Receive {
     pub nonce: u64,
 }
 
+const _: () = assert!(crate::recovery::RESTORE_BITS & Receive::AGAIN == 0);
+
 impl Receive {
     /// The bit that marks a nonce which may be used twice.
     pub const AGAIN: u64 = 1 << 63;

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::log::Unavailable;
 use super::status::Status;
-use crate::catalog::Movable;
+use crate::catalog::{Movable, MoveRequest};
 use crate::fault::Fault;
 use crate::future::BoxFuture;
 use crate::id::GroupId;
-use crate::layout::{ClusterPlan, LayoutChange, MoveRequest};
+use crate::layout::{ClusterPlan, LayoutChange};
 
 /// Operations on the cluster as a whole.
 pub trait ClusterAdmin: Send + Sync + 'static {

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use millrace_model::catalog::{Movable, Moving, Queue};
+use millrace_model::catalog::{Movable, MoveCause, MoveRequest, Moving, Queue};
 use millrace_model::command::CatalogCommand;
-use millrace_model::layout::{MoveCause, MoveRequest};
 use millrace_model::queue::QueueCounters;
 use millrace_model::{Catalog, Command, GroupId, Name, Proposal, Refusal, limit};
 use tokio::time::Instant;

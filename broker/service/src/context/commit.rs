@@ -13,7 +13,6 @@ use millrace_model::{
     SubscriptionId, Timestamp, state,
 };
 
-use super::vacancies::is_repair;
 use crate::{Context, ServiceError};
 
 /// The result of a command or query. The inner error is the group's refusal.
@@ -93,6 +92,18 @@ impl Context {
             Answer::Refused(refusal) => Ok(Err(refusal)),
             answer => T::of(answer).map(Ok).ok_or_else(wrong),
         }
+    }
+}
+
+/// Whether all events of a command were accepted before. A cursor's step may be either.
+fn is_repair(command: &Command) -> bool {
+    match command {
+        Command::RedriveParked(_)
+        | Command::Redo(_)
+        | Command::RedriveStep(_)
+        | Command::RedriveSelected(_) => true,
+        Command::Keyed(it) => it.command.as_deref().is_some_and(is_repair),
+        _ => false,
     }
 }
 

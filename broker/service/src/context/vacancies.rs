@@ -18,18 +18,6 @@ use super::locate::{MOVE_MAX, moving};
 use crate::base::backoff::wait;
 use crate::{Context, ServiceError};
 
-/// Whether all events of a command were accepted before. A cursor's step may be either.
-pub(super) fn is_repair(command: &Command) -> bool {
-    match command {
-        Command::RedriveParked(_)
-        | Command::Redo(_)
-        | Command::RedriveStep(_)
-        | Command::RedriveSelected(_) => true,
-        Command::Keyed(it) => it.command.as_deref().is_some_and(is_repair),
-        _ => false,
-    }
-}
-
 impl Context {
     /// The addressed queues whose limits group `home` may not know. For new events these are only
     /// those that balancing keeps with their topics, and that a move has separated for now.

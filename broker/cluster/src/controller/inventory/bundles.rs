@@ -6,8 +6,7 @@ use millrace_model::catalog::Movable;
 use millrace_model::{Catalog, Name, limit};
 
 use super::Inventory;
-use crate::controller::admission::STALLING_BYTES_MAX;
-use crate::controller::spread::{Bundle, Pin};
+use crate::controller::spread::{Bundle, Pin, STALLING_BYTES_MAX};
 
 impl Inventory {
     pub(super) fn bundles(

@@ -1,6 +1,6 @@
 //! Requests to move topics and queues, for the decision that starts every move.
 
-use crate::catalog::Movable;
+use super::Movable;
 use crate::id::GroupId;
 
 /// Who wants a move. That decides which objections count.
