@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Client, Cluster, LoopDisk, Setting};
+use millrace_tests::{Answer, Client, Cluster, Groups, LoopDisk, Setting, scene};
 use serde_json::json;
 
 use crate::trial::Trial;
@@ -108,6 +108,37 @@ fn a_leader_without_room_refuses_writes_and_serves_the_rest() {
     let healed = trial.heals();
     println!("room again: healed after {healed:.2?}");
     trial.end();
+}
+
+#[test]
+fn a_leader_refuses_events_before_its_followers_have_no_space_for_acks() {
+    let _alone = alone();
+    let disks = (1..=3).map(|node| (node, LoopDisk::make(DISK_MEBIBYTES)));
+    let setting = Setting {
+        disks: disks.collect(),
+        groups: Groups::Fixed(1),
+        ..Setting::default()
+    };
+    let mut cluster = Cluster::start_on(3, setting);
+    let leader = cluster.wait("a leader", |it| it.leader(1));
+    let client = cluster.client(leader);
+    client.put("/v1/queues/bulk", &json!({})).expect(201);
+    for _ in 0..3 * BEFORE {
+        bulk(&client).expect(200);
+    }
+    for follower in (1..=3).filter(|it| *it != leader) {
+        cluster.disk(follower).fill();
+    }
+    let mut responses = (0..BULK_EVENTS).map(|_| {
+        // The leader asks its followers once a second.
+        std::thread::sleep(Duration::from_millis(20));
+        bulk(&client)
+    });
+    let refusal = responses.find(|it| it.status != 200);
+    refusal.expect("a refusal").refused(507, "storage_full");
+    let messages = scene::receive(&client, "bulk", 2);
+    let acked = scene::settle(&client, "bulk", "ack", &messages, json!({}));
+    assert_eq!(acked.with(200).json()["acked"], 2);
 }
 
 /// A load on three nodes with a small disk each, and a queue for the bulk.

@@ -96,14 +96,12 @@ fn a_move_that_the_disk_cannot_hold_is_refused() {
     let disk = TmpDisk::mount(DISK_MEBIBYTES);
     let broker = backlog(&disk);
     let client = broker.client();
-    let ballast = disk.path().join("ballast");
-    fill(&ballast);
-    let file = File::options().write(true).open(&ballast).unwrap();
-    let len = file.metadata().unwrap().len();
-    file.set_len(len.saturating_sub(150 << 20)).unwrap();
+    let mut ballast = File::create(disk.path().join("ballast")).unwrap();
+    // The broker gives up spare files as the space shrinks.
     eventually("the plan sees the disk", Duration::from_secs(60), || {
+        let _ = ballast.write_all(&vec![0; 1 << 20]);
         let free = client.get("/v1/cluster/plan").json()["nodes"][0]["disk"]["free"].as_u64();
-        free.unwrap() <= 150 << 20
+        free.unwrap() <= 100 << 20
     });
     let response = client.post("/v1/cluster/move", &json!({"queue": "q", "group": 2}));
     let problem = response.refused(409, "cluster_conflict");
@@ -121,6 +119,16 @@ fn consumers_drain_a_queue_whose_disk_fills_during_its_move() {
     client.post("/v1/cluster/move", &request).expect(202);
     let ballast = disk.path().join("ballast");
     fill(&ballast);
+    eventually(
+        "the metric agrees with the 507",
+        Duration::from_secs(60),
+        || {
+            client
+                .get("/metrics")
+                .text()
+                .contains("\nmillrace_log_full 1")
+        },
+    );
     let mut consumed = 0;
     eventually("all are consumed", Duration::from_secs(120), || {
         consumed += count(&client);

@@ -105,7 +105,8 @@ fn a_repeated_redrive_or_rewind_moves_nothing_more() {
     // A full queue stops the rewind after one message. The retry goes on from there.
     (0..4).for_each(|_| drop(send(&client, "q", &json!("filler"))));
     let rewind = || post("q/rewind", json!({"sequence": 1}));
-    rewind().refused(429, "queue_full");
+    let problem = rewind().refused(429, "queue_full");
+    assert!(problem.to_string().contains("restored 1 "), "{problem}");
     let roomy = json!({"rewind_seconds": 600});
     client.put("/v1/queues/q", &roomy).expect(200);
     assert_eq!(rewind().with(200).json()["rewound"], 3);

@@ -334,6 +334,28 @@ fn check_row(way: Way) {
 }
 
 #[test]
+fn concurrent_redrives_share_the_space_of_a_queue_in_another_group() {
+    let broker = Broker::start_with(Broker::stop_shuffling);
+    let client = broker.client();
+    let cell = Cell {
+        client: &client,
+        way: Way::Redrive,
+        rule: Rule::DropOldest,
+        group: 2,
+    };
+    queue(&client, &cell.name("target"));
+    move_to(&client, ("queue", &cell.name("target")), 2);
+    cell.prepare();
+    cell.impose_rule();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| cell.offer());
+        }
+    });
+    cell.check();
+}
+
+#[test]
 fn sends_follow_the_rules_of_their_queue() {
     check_row(Way::Send);
 }

@@ -57,6 +57,7 @@ pub(crate) fn judge(scene: &Scene) -> Vec<String> {
         wrong.extend(scene.posted_out_of_turn());
         wrong.extend(scene.misfollowed());
         wrong.extend(scene.misplaced());
+        wrong.extend(scene.dropped_by_redrives());
     }
     wrong
 }

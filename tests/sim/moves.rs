@@ -6,7 +6,7 @@ use millrace_service::{ParkedList, ParkedRedrive, ParkedSelection, RedriveReques
 
 use crate::client::{CLIENT, Client, below, name, pause};
 use crate::places::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
-use crate::scene::Phase;
+use crate::scene::{Phase, Scene};
 
 /// Most parked events that one request plans anew.
 const REDRIVEN_MAX: u32 = 20;
@@ -16,6 +16,16 @@ pub(crate) fn list(catalog: &Catalog) -> (GroupId, SubscriptionId) {
     let route = &catalog.topics[&name(TOPIC)];
     let subscription = &route.subscriptions[&name(SUBSCRIPTION)];
     (route.topic.group, subscription.id)
+}
+
+impl Scene {
+    /// Only redrives fill [`AGAIN`], so each of its entries must have been received.
+    pub(crate) fn dropped_by_redrives(&self) -> Option<String> {
+        let entries = self.entries.borrow();
+        let received = entries.keys().filter(|(queue, _)| queue == AGAIN);
+        let (_, missing) = received.zip(1..).find(|((_, it), next)| it != next)?;
+        Some(format!("a redrive has dropped entry {missing} of {AGAIN}"))
+    }
 }
 
 impl Client {

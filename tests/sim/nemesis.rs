@@ -10,6 +10,7 @@ use millrace_store::simulation::{self, Loss};
 use turmoil::Sim;
 
 use crate::client::{below, percent};
+use crate::finite::Disks;
 use crate::growth::Risk;
 use crate::node::{FULL_DISK_BYTES, host};
 use crate::scene::{Phase, Scene};
@@ -262,6 +263,10 @@ impl Nemesis {
     fn replace(&mut self, sim: &mut Sim<'_>, node: u64) {
         let is_member = self.scene.members.borrow().contains(&node);
         if self.replacing.is_some() || !is_member || self.scene.change.borrow().is_some() {
+            return;
+        }
+        // A new node whose disk is full before it has the data could never take over.
+        if self.scene.disks.get() != Disks::Ample {
             return;
         }
         let risk = self.scene.growth.borrow().risk;

@@ -81,7 +81,6 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     if (is_finite && !grows) || matches!(plant, Some(Plant::Stall | Plant::Drain)) {
         scene.disks.set(Disks::Finite);
     }
-    simulation::STALLS_MOVES.store(plant == Some(Plant::Stall), Ordering::Relaxed);
     simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
     simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
     scene.tell(format!(
@@ -172,6 +171,8 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
         .into_iter()
         .for_each(|what| scene.report_wrong(what));
     nemesis.step(sim, now_ms);
+    let stalls = scene.plant.get() == Some(Plant::Stall) && scene.disks.get().are_full();
+    simulation::STALLS_MOVES.store(stalls, Ordering::Relaxed);
     match scene.phase.get() {
         Phase::Setup if now_ms > SETUP_MS_MAX => {
             scene.report_wrong("no catalog was made");

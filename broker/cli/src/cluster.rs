@@ -105,7 +105,10 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
             client
                 .delete(Endpoint::of(["v1", "cluster", "hold"]))
                 .await?;
-            return out.done("the cluster is not on hold", &json!({ "on_hold": false }));
+            return out.done(
+                "expiry, pushes, schedules and links are running",
+                &json!({ "on_hold": false }),
+            );
         }
         ClusterVerb::Move(args) => return moving::run(&mut client, out, args).await,
     }

@@ -211,6 +211,8 @@ impl Cluster {
         if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
             self.lock_tasks().spawn(hold::run(Arc::clone(&self.node)));
         }
+        self.lock_tasks()
+            .spawn(Arc::clone(&self.node).watch_space());
         Ok(())
     }
 

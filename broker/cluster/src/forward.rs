@@ -96,6 +96,18 @@ pub(crate) enum Request {
     PushAttempts(QueueId),
     /// The links that the node runs.
     Links,
+    /// What the node's disk can take. Since format 3.
+    Space,
+}
+
+/// What a disk can take. Each variant includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Space {
+    /// Commands without events.
+    Settlements,
+    /// Events that another group has accepted. They may use half of the log's reserve.
+    Copies,
+    Events,
 }
 
 /// The answer. Variants are only ever added at the end.
@@ -140,6 +152,7 @@ pub(crate) enum Reply {
     PushAttempts(PushHistory),
     /// Their activities, as JSON.
     Links(Vec<u8>),
+    Space(Space),
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

@@ -46,7 +46,7 @@ fn log(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         page.one(gauge("millrace_disk_free_ratio", "Free share of the disk that holds the log, 0 to 1."), 1.0 - used as f64 / 1e6)?;
     }
     page.one(gauge("millrace_log_free_bytes", "Bytes that can be written to the log without a new segment."), space.free_bytes)?;
-    page.one(gauge("millrace_log_full", "1 if the disk has no space for another log segment and publishes are rejected, otherwise 0."), u64::from(space.full))?;
+    page.one(gauge("millrace_log_full", "1 if the disk has no space for the log or the tables and publishes are rejected, otherwise 0."), u64::from(node.is_full()))?;
     let syncs = node.log().metrics().syncs().read();
     page.time(time("millrace_log_sync_duration_seconds", "Duration of fdatasync calls on the log."), &syncs)?;
     page.one(counter("millrace_log_syncs", "Deprecated: the count of millrace_log_sync_duration_seconds."), syncs.count)?;

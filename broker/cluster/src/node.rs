@@ -4,9 +4,10 @@ mod commit;
 mod groups;
 mod lanes;
 mod readiness;
+mod space;
 mod storage;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -28,6 +29,7 @@ use tokio::time::Instant;
 
 use crate::apply::View;
 use crate::fence::Fence;
+use crate::forward::Space;
 use crate::group::Group;
 use crate::leadership::Leader;
 use crate::membership::MembershipView;
@@ -65,6 +67,8 @@ pub(crate) struct Node {
     pub(crate) awaits_balancing: AtomicBool,
     /// The same for `hold`.
     pub(crate) awaits_hold: AtomicBool,
+    /// The other members whose disks take no events.
+    short_peers: ArcSwap<BTreeMap<u64, Space>>,
     /// When a data group without a leader no longer keeps this node unready.
     start_ends: std::sync::Mutex<Option<Instant>>,
 }
@@ -121,6 +125,7 @@ impl Node {
         routes[0].set_replica(Some(Arc::clone(&meta)));
         let node = Self {
             awaits_balancing: AtomicBool::new(options.balance),
+            short_peers: ArcSwap::default(),
             awaits_hold: AtomicBool::new(options.hold),
             start_ends: std::sync::Mutex::default(),
             is_new: peers.membership.own.cluster_now().is_none(),

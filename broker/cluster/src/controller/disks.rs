@@ -45,7 +45,7 @@ impl Disks {
     pub(super) fn of_node(node: &Node) -> Self {
         let (own, routes) = (node.options().node, node.data_routes());
         Self {
-            nodes: [(own, node.log().disk().unwrap_or_default())].into(),
+            nodes: [(own, node.disk())].into(),
             groups: routes.iter().map(|it| (it.id(), [own].into())).collect(),
         }
     }

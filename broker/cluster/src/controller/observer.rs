@@ -325,7 +325,7 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
     NodeSurvey {
         zone: node.options().zone.clone(),
         groups_led: node.options().groups_led,
-        disk: node.log().disk().unwrap_or_default(),
+        disk: node.disk(),
         led,
     }
 }

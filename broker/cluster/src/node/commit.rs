@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::command::{CatalogCommand, Change, Part, TopicStage};
+use millrace_model::command::{CatalogCommand, Change};
 use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable};
 
 use super::Node;
@@ -10,31 +10,6 @@ use crate::catalog;
 use crate::route::Route;
 
 impl Node {
-    /// Whether the disk is so full that commands with payloads are refused. Receives, acks and
-    /// changes of leases still pass.
-    pub(crate) fn is_full(&self) -> bool {
-        self.log.space().full || self.tables.is_short()
-    }
-
-    /// Whether a full disk refuses a command. No move begins then. One that has begun may use half
-    /// of the log's reserve, since consumers can free only what has arrived.
-    fn lacks_space(&self, proposal: &Proposal) -> bool {
-        let (is_copy, is_start) = match &proposal.command {
-            Command::TakeOver(it) => (true, matches!(it.part, Part::Ask(_))),
-            Command::TakeTopic(it) => (true, matches!(it.stage, TopicStage::Ask(_))),
-            _ => (false, false),
-        };
-        if (proposal.payloads.is_empty() && !is_start) || !self.is_full() {
-            return false;
-        }
-        #[cfg(simulation)]
-        if millrace_store::simulation::STALLS_MOVES.load(std::sync::atomic::Ordering::Relaxed) {
-            return true;
-        }
-        let reserved = u64::from(self.options.log.segment_bytes / 2);
-        !is_copy || is_start || self.tables.is_short() || self.log.space().free_bytes < reserved
-    }
-
     /// Proposed at once, so that no future carries a command.
     ///
     /// # Errors
@@ -50,7 +25,7 @@ impl Node {
             _ => false,
         };
         let before = changes_catalog.then(|| self.catalog.load().revision);
-        let proposed = if self.lacks_space(&proposal) {
+        let proposed = if self.lacks_space(group, &proposal) {
             Err(Unavailable::StorageFull)
         } else {
             self.group(group).map(|group| group.propose(proposal))

@@ -94,6 +94,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::Report => bare(Reply::Report(Box::new(
             node_reports::own_report(node).await,
         ))),
+        Request::Space => bare(Reply::Space(node.space())),
         Request::Links => bare(node_reports::own_links(node)),
         Request::PushAttempts(queue) => bare(Reply::PushAttempts(
             node.options().push_status.history(queue),

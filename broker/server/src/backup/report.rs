@@ -74,7 +74,9 @@ pub(super) fn after_restore(restored: &Restored) -> Vec<String> {
         lines.push("They are deleted when the broker starts, unless you add --hold.".to_owned());
     }
     if restored.recovery.was_replicated {
-        lines.push("The data has one copy until you add nodes with `serve --join`.".to_owned());
+        let copies = "The data has one copy until you start this node with `--cluster`, and add \
+                      others with `--join`.";
+        lines.push(copies.to_owned());
     }
     lines
 }

@@ -65,6 +65,10 @@ impl Context {
             let bounded = self.bounded_elsewhere(group, &addressed, is_repair);
             (self.relay_of(group, addressed, &bounded), bounded)
         };
+        let _guards = match is_repair && !bounded.is_empty() {
+            true => Box::pin(self.lock_for_repair(&bounded)).await,
+            false => Vec::new(),
+        };
         if !bounded.is_empty() {
             proposal.command = Box::pin(self.with_vacancies(&bounded, proposal.command)).await?;
         }

@@ -65,6 +65,7 @@ struct Node {
     default_scope: AccountScope,
     /// The scopes of the other accounts that requests have named.
     scopes: RwLock<BTreeMap<Account, Arc<AccountScope>>>,
+    repair_locks: vacancies::RepairLocks,
     /// Becomes true once, when the node stops.
     stopping: watch::Sender<bool>,
 }
@@ -89,6 +90,7 @@ impl Context {
             admission,
             default_scope,
             scopes: RwLock::default(),
+            repair_locks: vacancies::RepairLocks::default(),
             stopping: watch::Sender::new(false),
         });
         let budgets = Arc::new(Budgets {

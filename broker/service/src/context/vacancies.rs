@@ -2,8 +2,9 @@
 //!
 //! A delivery that has entered an outbox can no longer be refused. So the command takes along the
 //! vacancies of such queues, and its response waits for its deliveries, which the next command then
-//! counts. Concurrent commands see the same vacancy.
+//! counts. Repairs through one node take turns; other concurrent commands see the same vacancy.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
@@ -11,6 +12,7 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::Within;
 use millrace_model::intake::Vacancy;
 use millrace_model::{Command, Feature, GroupId, Query, QueueId, Refusal};
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::fifo_order::Addressed;
@@ -18,7 +20,23 @@ use super::locate::{MOVE_MAX, moving};
 use crate::base::backoff::wait;
 use crate::{Context, ServiceError};
 
+const LOCKS: usize = 32;
+
+/// Each lock covers the queues whose ids have the same remainder.
+#[derive(Default)]
+pub(super) struct RepairLocks([Mutex<()>; LOCKS]);
+
 impl Context {
+    /// Waits until no other repair through this node can fill these queues.
+    pub(super) async fn lock_for_repair(&self, queues: &[Arc<Queue>]) -> Vec<MutexGuard<'_, ()>> {
+        let ordered: BTreeSet<_> = queues.iter().map(|it| it.id.0 as usize % LOCKS).collect();
+        let mut guards = Vec::new();
+        for index in ordered {
+            guards.push(self.budgets.node.repair_locks.0[index].lock().await);
+        }
+        guards
+    }
+
     /// The addressed queues whose limits group `home` may not know. For new events these are only
     /// those that balancing keeps with their topics, and that a move has separated for now.
     pub(super) fn bounded_elsewhere(

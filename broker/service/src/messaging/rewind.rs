@@ -2,6 +2,7 @@
 
 use millrace_model::command::Rewind;
 use millrace_model::outcome::Rewound;
+use millrace_model::refusal::Declined;
 use millrace_model::{Refusal, Timestamp, partition};
 
 use crate::auth::access::{Action, Resource};
@@ -47,20 +48,25 @@ impl Messaging<'_> {
         let mut rewound = 0;
         for index in indexes {
             let from = from.max(partition::first_sequence(index) - 1);
-            rewound += self
+            let (moved, is_complete) = self
                 .rewind_partition((queue, index), since, from, key)
                 .await?;
+            rewound += moved;
+            if !is_complete {
+                return Err(stopped(queue, rewound));
+            }
         }
         Ok(rewound)
     }
 
+    /// Returns how many messages it has restored, and whether all did fit.
     async fn rewind_partition(
         self,
         (queue, index): (&str, u32),
         since: Timestamp,
         mut from: u64,
         key: Option<IdempotencyKey>,
-    ) -> Result<u64, ServiceError> {
+    ) -> Result<(u64, bool), ServiceError> {
         let (mut rewound, mut until) = (0, None);
         loop {
             self.check_storage()?;
@@ -86,15 +92,31 @@ impl Messaging<'_> {
             };
             rewound += step.moved;
             let Some((next, end)) = step.next else {
-                return Ok(rewound);
+                return Ok((rewound, true));
             };
             // Only a full queue keeps a step from advancing.
             if next == from {
-                return Err(Refusal::QueueFull(queue.to_owned()).into());
+                return Ok((rewound, false));
             }
             (from, until) = (next, Some(end));
         }
     }
+}
+
+/// Unlike other refusals, this one follows a partial effect.
+fn stopped(queue: &str, rewound: u64) -> ServiceError {
+    let detail = format!(
+        "queue {queue:?} is full, after the rewind has restored {rewound} messages: raise its \
+         limit, or consume and retry with the same Idempotency-Key. A new rewind also restores \
+         what was acked meanwhile"
+    );
+    let declined = Declined {
+        code: "queue_full".to_owned(),
+        detail,
+        pointer: None,
+        errors: Vec::new(),
+    };
+    Refusal::Declined(Box::new(declined)).into()
 }
 
 fn recorded_step(record: &[u64]) -> Result<Rewound, ServiceError> {

@@ -314,7 +314,7 @@ pub(crate) fn off() -> io::Error {
 /// A planted violation: a replica that returns to a node elects itself before its fence.
 pub static IGNORES_FENCES: AtomicBool = AtomicBool::new(false);
 
-/// A planted violation: a full disk refuses the parts of a move that has begun.
+/// A planted violation: disks that have run out refuse the parts of a move that has begun.
 pub static STALLS_MOVES: AtomicBool = AtomicBool::new(false);
 
 /// A planted violation: nodes delete a retiring group before it is empty.

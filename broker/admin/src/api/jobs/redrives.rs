@@ -60,8 +60,8 @@ pub(crate) struct RedriveView {
 }
 
 /// Why messages stay.
-const STAY: &str = "the target queues of the remaining messages are deleted, full or in another \
-                    data group: choose another with `to`";
+const STAY: &str = "the target queues of the remaining messages are full, deleted or in another \
+                    data group: consume from them, or choose another with `to`";
 
 impl From<RedriveTask> for RedriveView {
     fn from(task: RedriveTask) -> Self {

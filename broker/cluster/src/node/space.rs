@@ -1,0 +1,108 @@
+//! Which commands the disks of a group can take.
+//!
+//! A follower stores whatever its leader sends. So the leader refuses events once no majority has
+//! space for them, or the followers would lose the reserve that receives and acks need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::command::{Part, TopicStage};
+use millrace_model::layout::Disk;
+use millrace_model::{Command, Feature, GroupId, Proposal};
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::Instant;
+
+use super::Node;
+use crate::forward::{self, Reply, Request, Space};
+
+/// Short enough that a follower's last segment outlasts it.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Whether the disk is so full that events are refused. Receives, acks and changes of leases
+    /// still pass.
+    pub(crate) fn is_full(&self) -> bool {
+        self.log.space().full || self.tables.is_short()
+    }
+
+    pub(crate) fn space(&self) -> Space {
+        let reserved = u64::from(self.options.log.segment_bytes / 2);
+        if !self.is_full() {
+            Space::Events
+        } else if self.tables.is_short() || self.log.space().free_bytes < reserved {
+            Space::Settlements
+        } else {
+            Space::Copies
+        }
+    }
+
+    /// The disk as placement sees it. Spare log segments count as free only while events can use
+    /// them.
+    pub(crate) fn disk(&self) -> Disk {
+        let mut disk = self.log.disk().unwrap_or_default();
+        if self.is_full() {
+            disk.free = disk.free.saturating_sub(self.log.space().free_bytes);
+        }
+        disk
+    }
+
+    /// Whether a full disk refuses a command. No move begins then. One that has begun continues, and
+    /// so do deliveries between groups, since consumers can free only what has arrived.
+    pub(super) fn lacks_space(&self, group: GroupId, proposal: &Proposal) -> bool {
+        let needed = match &proposal.command {
+            Command::TakeOver(it) if matches!(it.part, Part::Ask(_)) => Space::Events,
+            Command::TakeTopic(it) if matches!(it.stage, TopicStage::Ask(_)) => Space::Events,
+            _ if proposal.payloads.is_empty() => return false,
+            #[cfg(simulation)]
+            _ if millrace_store::simulation::STALLS_MOVES
+                .load(std::sync::atomic::Ordering::Relaxed) =>
+            {
+                return true;
+            }
+            Command::TakeOver(_) | Command::TakeTopic(_) | Command::Deliver(_) => Space::Copies,
+            _ => Space::Events,
+        };
+        self.space() < needed || self.followers_lack(group, needed)
+    }
+
+    /// Whether a commit would need a follower with less than this space.
+    fn followers_lack(&self, group: GroupId, needed: Space) -> bool {
+        let short = self.short_peers.load();
+        let Some(group) = (!short.is_empty())
+            .then(|| self.group(group).ok())
+            .flatten()
+        else {
+            return false;
+        };
+        let metrics = group.raft().server_metrics().borrow_watched().clone();
+        let voters = Vec::from_iter(metrics.membership_config.membership().voter_ids());
+        let lacks = |node: &u64| short.get(node).is_some_and(|it| *it < needed);
+        let is_up = |node: &u64| *node == self.options.node || self.peers.reaches(*node);
+        let able = voters.iter().filter(|it| is_up(it) && !lacks(it)).count();
+        voters.iter().any(lacks) && able * 2 <= voters.len()
+    }
+
+    /// Keeps track of the other members' space.
+    pub(crate) async fn watch_space(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep_until(millrace_transport::next_tick(ASK_EVERY)).await;
+            let mut members = Vec::from_iter(self.membership().members.get().keys().copied());
+            members.retain(|it| *it != self.options.node && self.peers.reaches(*it));
+            if !self.catalog().has(Feature::MoveQueries) || !self.groups().any(|it| it.is_leader())
+            {
+                members.clear();
+            }
+            let (peers, deadline) = (self.peers(), Instant::now() + ASK_EVERY);
+            let asked = members.into_iter().map(|member| async move {
+                match forward::ask(peers, member, &Request::Space, Vec::new(), deadline).await {
+                    Ok((Reply::Space(space), _)) if space < Space::Events => Some((member, space)),
+                    _ => None,
+                }
+            });
+            let short: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
+            self.short_peers.store(Arc::new(short));
+        }
+    }
+}
