@@ -101,7 +101,7 @@ fn a_move_that_the_disk_cannot_hold_is_refused() {
     eventually("the plan sees the disk", Duration::from_secs(60), || {
         let _ = ballast.write_all(&vec![0; 1 << 20]);
         let free = client.get("/v1/cluster/plan").json()["nodes"][0]["disk"]["free"].as_u64();
-        free.unwrap() <= 100 << 20
+        free.unwrap() <= 180 << 20
     });
     let response = client.post("/v1/cluster/move", &json!({"queue": "q", "group": 2}));
     let problem = response.refused(409, "cluster_conflict");

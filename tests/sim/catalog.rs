@@ -3,15 +3,20 @@
 use millrace_model::catalog::Catalog;
 use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::Cause;
+use millrace_model::queue::Overflow;
 use millrace_model::subscription::OnFailure;
 use millrace_model::{
-    Command, GroupId, Outcome, Proposal, ReplicatedLog as _, SubscriptionConfig, TopicConfig,
+    Command, Feature, GroupId, Outcome, Proposal, ReplicatedLog as _, SubscriptionConfig,
+    TopicConfig,
 };
 use std::sync::Arc;
 
 use crate::client::{Client, below, name, pause};
 use crate::followers::put_followers;
-use crate::places::{self, CORRECTED, OTHERS, PAST, QUEUES, SUBSCRIPTION, THREE, TOPIC, TWO};
+use crate::places::{
+    self, AGAIN, AGAIN_ENTRIES_MAX, CORRECTED, OTHERS, PAST, QUEUES, SUBSCRIPTION, THREE, TOPIC,
+    TWO,
+};
 use crate::plant::Plant;
 use crate::scene::Phase;
 use crate::schedules::put_schedules;
@@ -62,6 +67,12 @@ impl Client {
             .queues
             .get(queue)
             .and_then(|it| it.settings.config.partitions);
+        // At earlier formats, a redrive drops messages.
+        let is_safe = self.cluster.catalog().has(Feature::SafeRepairs);
+        if queue == AGAIN && (is_safe || self.scene.plant.get() == Some(Plant::Repair)) {
+            config.max_entries = Some(AGAIN_ENTRIES_MAX);
+            config.overflow = Overflow::DropOldest;
+        }
         CatalogCommand::PutQueue {
             name: name(queue),
             config,

@@ -12,7 +12,7 @@ use turmoil::Sim;
 use crate::client::{below, percent};
 use crate::finite::Disks;
 use crate::growth::Risk;
-use crate::node::{FULL_DISK_BYTES, host};
+use crate::node::{FULL_DISK_BYTES, USED_UP_DISK_BYTES, host};
 use crate::scene::{Phase, Scene};
 use crate::schedules::POWER_MS;
 
@@ -76,8 +76,11 @@ impl Nemesis {
         self.bury(sim, now_ms);
         self.empty(now_ms);
         if self.scene.disks_run_out() {
-            let all = self.hosts.clone();
-            all.into_iter().for_each(|node| self.fill(node, now_ms));
+            self.scene.tell("the disks have run out");
+            for node in &self.hosts {
+                simulation::set_full(*node, Some(USED_UP_DISK_BYTES));
+                self.full.insert(*node, now_ms);
+            }
         }
         self.heal(sim, now_ms);
         // What falls into a move is what matters of it.
@@ -181,6 +184,9 @@ impl Nemesis {
     }
 
     fn fill(&mut self, node: u64, now_ms: u64) {
+        if self.scene.disks.get().are_full() {
+            return;
+        }
         self.scene.tell(format!("the disk of node {node} is full"));
         simulation::set_full(node, Some(FULL_DISK_BYTES));
         self.full.insert(node, now_ms + 1_000 + below(2 * FAULT_MS));

@@ -37,6 +37,12 @@ const FIRST_SEGMENT_BYTES: u32 = 256 << 10;
 /// which is seldom and not often in a row.
 pub(crate) const FULL_DISK_BYTES: u64 = (24 << 20) + 5 * SEGMENT_BYTES as u64;
 
+/// More than a full disk has left, so the log takes no segment that it can do without.
+const DISK_RESERVE_BYTES: u64 = FULL_DISK_BYTES + (2 << 20);
+
+/// What a disk has left that the log itself has filled.
+pub(crate) const USED_UP_DISK_BYTES: u64 = DISK_RESERVE_BYTES + SEGMENT_BYTES as u64 / 2;
+
 const fn max(one: usize, other: usize) -> usize {
     if one > other { one } else { other }
 }
@@ -75,8 +81,7 @@ fn options(scene: &Scene, node: u64) -> ClusterOptions {
     options.log.cache_bytes = 64 << 10;
     options.spill.rest = Duration::ZERO;
     options.log.free_segments_max = 3;
-    // More than a full disk has left, so the log takes no segment that it can do without.
-    options.log.disk_reserve_bytes = FULL_DISK_BYTES + (2 << 20);
+    options.log.disk_reserve_bytes = DISK_RESERVE_BYTES;
     options
 }
 

@@ -2,7 +2,7 @@
 //! from one to another crosses groups when there are several.
 
 use millrace_model::push::PushFormat;
-use millrace_model::queue::{DeadLetter, Overflow};
+use millrace_model::queue::DeadLetter;
 use millrace_model::transaction::{OnSilence, Transactions};
 use millrace_model::{GroupId, Push, QueueConfig, QueueKind};
 
@@ -32,7 +32,7 @@ pub(crate) const DEAD: &str = "dead";
 
 /// Would drop its oldest entries, but only redrives reach it.
 pub(crate) const AGAIN: &str = "again";
-const AGAIN_ENTRIES_MAX: u64 = 2;
+pub(crate) const AGAIN_ENTRIES_MAX: u64 = 2;
 
 /// Transactions until their end.
 pub(crate) const PENDING: &str = "pending";
@@ -91,12 +91,7 @@ pub(crate) fn config(queue: &str, visibility_seconds: u32) -> QueueConfig {
         max_entries: match queue {
             THREE => Some(THREE_ENTRIES_MAX),
             COUNTED => Some(COUNTED_ENTRIES_MAX),
-            AGAIN => Some(AGAIN_ENTRIES_MAX),
             _ => None,
-        },
-        overflow: match queue {
-            AGAIN => Overflow::DropOldest,
-            _ => Overflow::Refuse,
         },
         dead_letter: dead.map(|(_, dead)| DeadLetter {
             queue: name(dead),

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::choice::{Pair, SecondsOrUnlimited, labels};
 use crate::client::{Client, Endpoint};
-use crate::failure::Usage;
+use crate::failure::{Usage, advised};
 use crate::output::{self, Output, Verbatim};
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
@@ -384,7 +384,9 @@ async fn rewind(
 ) -> Result<()> {
     let body = Fields::default().with("to", to).with("sequence", sequence);
 
-    let answer = client.post(endpoint(name).then("rewind"), &body).await?;
+    let answer = client.post(endpoint(name).then("rewind"), &body).await;
+    let advice = "Each run of this command is a new rewind: raise the limit before the next one.";
+    let answer = answer.map_err(|it| advised(it, "queue_full", advice))?;
     let back = output::count(decode::<Rewound>(&answer)?.rewound, "event");
     out.done(&format!("{back} restored to {name}"), &answer)
 }

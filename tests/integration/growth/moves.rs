@@ -171,6 +171,32 @@ fn backtests_and_deployments_work_while_their_topic_moves() {
 }
 
 #[test]
+fn a_redo_counts_exactly_while_its_topic_moves() {
+    let broker = balanced();
+    let client = broker.client();
+    orders(&client);
+    relocate(&client, &json!({"queue": "eu", "group": 3}));
+    let events: Vec<Value> = serde_json::from_str(&french(600)).unwrap();
+    post_all(&client, "topics/orders", None, events);
+    eventually("the deliveries", PATIENCE, || ready(&client, "eu") == 603);
+    let with = json!({"name": "router", "version": "1.1.0", "config": rules(&[])});
+    let path = "topics/orders/subscriptions/route/redo";
+    let request = json!({"from": {"sequence": 1}, "with": with});
+    client.post(&format!("/v1/{path}"), &request).expect(202);
+    for to in [2, 1, 2, 1] {
+        thread::sleep(Duration::from_millis(400));
+        relocate(&client, &json!({"topic": "orders", "group": to}));
+    }
+    eventually("the redo", PATIENCE, || {
+        get(&client, path)["state"] == "done"
+    });
+    let task = get(&client, path);
+    let mut queues = task["queues"].as_array().unwrap().iter();
+    let eu = queues.find(|it| it["queue"] == "eu").unwrap();
+    assert_eq!((&eu["recalled"], &eu["consumed"]), (&json!(603), &json!(0)));
+}
+
+#[test]
 fn a_long_poll_sees_the_partitions_of_a_raise() {
     let broker = balanced();
     let client = broker.client();

@@ -84,10 +84,13 @@ impl Node {
         voters.iter().any(lacks) && able * 2 <= voters.len()
     }
 
-    /// Keeps track of the other members' space.
+    /// Keeps track of the other members' space, and gives the tables what the log can spare.
     pub(crate) async fn watch_space(self: Arc<Self>) {
         loop {
             tokio::time::sleep_until(millrace_transport::next_tick(ASK_EVERY)).await;
+            if self.tables.is_short() {
+                self.log.release_spare();
+            }
             let mut members = Vec::from_iter(self.membership().members.get().keys().copied());
             members.retain(|it| *it != self.options.node && self.peers.reaches(*it));
             if !self.catalog().has(Feature::MoveQueries) || !self.groups().any(|it| it.is_leader())

@@ -130,6 +130,11 @@ impl Log {
         self.shared.space()
     }
 
+    /// Deletes a spare segment to make space for other files, unless it is the reserve.
+    pub fn release_spare(&self) {
+        self.shared.release_spare();
+    }
+
     /// How full the disk of the log is, in millionths. Segments that the log has prepared count as
     /// free.
     ///

@@ -12,7 +12,7 @@ use crate::log::{Done, LogError, LogMetrics, LogOptions, Space};
 
 /// A ready segment that payloads may not use once the disk is full: it is left to acks, receives
 /// and votes.
-const RESERVE_SEGMENTS: usize = 1;
+pub(crate) const RESERVE_SEGMENTS: usize = 1;
 /// Up to 16 MiB.
 const BLOCKS_MAX: usize = 1_024;
 
@@ -92,6 +92,12 @@ impl Shared {
             .segments_live
             .store(state.segments.len() as u64, Relaxed);
         self.metrics.segments_free.store(free, Relaxed);
+    }
+
+    /// Corrects the free bytes for a new or deleted spare, until the writer publishes them again.
+    pub(crate) fn add_free_bytes(&self, bytes: i64) {
+        let sum = |free: u64| Some(free.saturating_add_signed(bytes));
+        let _ = self.free_bytes.fetch_update(Relaxed, Relaxed, sum);
     }
 
     /// Publishes whether the disk is full.

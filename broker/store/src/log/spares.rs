@@ -10,7 +10,7 @@ use crate::fault::IoFault;
 use crate::log::LogError;
 use crate::log::pacing;
 use crate::log::segment::{Spare, make_zeroed};
-use crate::log::shared::Shared;
+use crate::log::shared::{RESERVE_SEGMENTS, Shared};
 use crate::log::state::State;
 
 /// The name of a file that can become a segment.
@@ -44,6 +44,7 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
             match made {
                 Ok(spare) => {
                     state.free.push(spare);
+                    shared.add_free_bytes(size.into());
                     number += 1;
                     shared
                         .metrics
@@ -135,6 +136,24 @@ impl Shared {
         Ok(())
     }
 
+    pub(crate) fn release_spare(&self) {
+        let mut state = self.lock();
+        if state.free.len() <= RESERVE_SEGMENTS {
+            return;
+        }
+        let Some(Spare { path, size }) = state.take_smallest(0) else {
+            return;
+        };
+        self.add_free_bytes(-i64::from(size));
+        let free = state.free.len() as u64;
+        self.metrics.segments_free.store(free, Relaxed);
+        drop(state);
+        if let Err(error) = disk::remove_file(&path) {
+            tracing::warn!(path = %path.display(), %error, "cannot remove a spare segment");
+        }
+        self.spares.notify_all();
+    }
+
     /// How many spares are to stand ready.
     fn spares_wanted(&self, state: &State) -> usize {
         if state.grown {
@@ -172,7 +191,8 @@ fn rest<'a>(
 
 /// Leaves room on the disk to others: to the tables above all, without which nothing can be acked.
 /// The check is skipped if the writer's next record is too large for the present segments
-/// (`stranded`).
+/// (`stranded`). A log without any spare may take one from the reserve: it needs two segments to
+/// reuse one, while consumers free what a move brings.
 pub(crate) fn has_room(shared: &Shared, size: u32, stranded: bool) -> Result<(), IoFault> {
     let reserve = shared.options.disk_reserve_bytes;
     if reserve == 0 || stranded {
@@ -181,7 +201,8 @@ pub(crate) fn has_room(shared: &Shared, size: u32, stranded: bool) -> Result<(),
     let stat =
         disk::statvfs(&shared.dir).map_err(IoFault::at("check free space in", &shared.dir))?;
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-    if free >= reserve + u64::from(size) {
+    let has_spare = !shared.lock().free.is_empty();
+    if free >= reserve + u64::from(has_spare) * u64::from(size) {
         return Ok(());
     }
     let full = std::io::Error::from(std::io::ErrorKind::StorageFull);

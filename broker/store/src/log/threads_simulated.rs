@@ -134,6 +134,7 @@ impl Shared {
                 Ok(spare) => {
                     self.engine.lock().spare_number += 1;
                     self.lock().free.push(spare);
+                    self.add_free_bytes(size.into());
                 }
                 Err(fault) if fault.is_full() => starved = true,
                 // The disk is dead: nobody is to wait for a segment any more.

@@ -36,15 +36,20 @@ impl Recalled {
         self.counts.iter().copied().chain(more).collect()
     }
 
-    /// Notes the events and counts of a step that was committed, or refused as stale.
+    /// Notes the events and counts of a step that was committed or refused.
     pub(super) fn note(
         &mut self,
         settled: Vec<(u64, Vec<(QueueId, u64)>)>,
         counts: Vec<(QueueId, Corrected)>,
-        is_stale: bool,
+        is_refused: bool,
     ) {
         self.events.extend(settled);
-        self.counts = if is_stale { counts } else { Vec::new() };
+        self.counts = if is_refused { counts } else { Vec::new() };
+    }
+
+    /// Whether it has results that the redo does not count yet.
+    pub(super) fn is_pending(&self) -> bool {
+        !self.counts.is_empty()
     }
 
     /// Forgets the events in front of this one: they are done.

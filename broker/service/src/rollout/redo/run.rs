@@ -124,8 +124,8 @@ impl Rollout<'_> {
         let redo = step.finish(here, away.clone());
         let committed = self.context.commit(group, redo).await;
         if !task.is_dry {
-            let is_stale = matches!(committed, Ok(Err(Refusal::StalePlan(_))));
-            recalled.note(settled, away, is_stale);
+            let is_refused = matches!(committed, Ok(Err(_)));
+            recalled.note(settled, away, is_refused);
         }
         match committed? {
             Ok(now) if has_located && now.obstacle.is_none() => Ok(true),

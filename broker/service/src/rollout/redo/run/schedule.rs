@@ -1,6 +1,6 @@
 //! Runs the redos of the topics whose group this node leads: each in a task, taking fair turns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_lane::{Background, StepSize, Tenant};
@@ -85,20 +85,30 @@ impl Rollout<'_> {
 async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
     let (rollout, background) = (owned.part(), Background::default());
     let (mut started, mut tasks) = (BTreeSet::new(), JoinSet::new());
+    // The uncounted results of redos whose topics are moving to another group.
+    let mut pending = BTreeMap::new();
     loop {
         while let Some(ended) = tasks.try_join_next() {
-            started.remove(&ended.expect("the task of a redo catches its panics"));
+            let ((_, subscription, id), recalled): (Key, Recalled) =
+                ended.expect("the task of a redo catches its panics");
+            started.remove(&(subscription, id));
+            if recalled.is_pending() {
+                pending.insert(subscription, (id, recalled));
+            }
         }
         let groups: Vec<_> = rollout.context.leadership().data_groups().collect();
         for group in groups {
             for (subscription, redo) in rollout.running_redos(group, None).await {
                 let key = (group, subscription, redo.id);
-                if !started.contains(&key)
+                if !started.contains(&(subscription, redo.id))
                     && let Some(tenant) = rollout.redo_tenant(subscription, &redo)
                 {
-                    started.insert(key);
+                    started.insert((subscription, redo.id));
+                    let before = pending.remove(&subscription);
+                    let before = before.filter(|(id, _)| *id == redo.id);
+                    let state = (key, before.unwrap_or_default().1);
                     let turns = (background.clone(), tenant);
-                    tasks.spawn(run_one(owned.clone(), key, turns, task.clone()));
+                    tasks.spawn(run_one(owned.clone(), state, turns, task.clone()));
                 }
             }
         }
@@ -111,25 +121,25 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
 
 async fn run_one(
     owned: OwnedPart<RolloutState>,
-    key: Key,
+    (key, mut recalled): (Key, Recalled),
     (background, tenant): (Background, Tenant),
     task: Task,
-) -> Key {
+) -> (Key, Recalled) {
     let context = owned.part().context.isolated(READ_BYTES);
     let rollout = owned.part().with(&context);
-    let (mut recalled, mut size) = (Recalled::default(), StepSize::default());
+    let mut size = StepSize::default();
     loop {
         let step = Box::pin(rollout.advance_redo(key, (&mut recalled, &mut size), &task));
         let (Some(has_moved), pause) = background.run(tenant, step).await else {
-            return key;
+            return (key, recalled);
         };
         tokio::select! {
             biased;
-            () = task.stopped() => return key,
+            () = task.stopped() => return (key, recalled),
             () = pause.wait() => {}
         }
         if !has_moved && !task.pause(POLL_INTERVAL).await {
-            return key;
+            return (key, recalled);
         }
     }
 }
