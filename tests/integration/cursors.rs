@@ -66,7 +66,9 @@ fn a_new_subscription_goes_through_the_past_and_on_over_a_crash() {
     let told = client.get("/v1/topics/t/events/7?explain=true").with(200);
     let told = told.json()["subscriptions"][0].clone();
     assert_eq!(told["outcome"], "delivered", "{told}");
-    assert_eq!(told["to"][0]["sequence"], 7, "{told}");
+    // A message that came from another group is found by its content.
+    let message = told["to"][0].get("found").unwrap_or(&told["to"][0]);
+    assert_eq!(message["sequence"], 7, "{told}");
 }
 
 #[test]

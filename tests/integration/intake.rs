@@ -321,6 +321,9 @@ fn check_row(way: Way) {
             let target = cell.name("target");
             queue_with(&client, &target, &json!({"rewind_seconds": 600}));
             move_to(&client, ("queue", &target), group);
+            eventually("the queues that are tied to it", PATIENCE, || {
+                get(&client, "cluster/plan")["moves"] == json!([])
+            });
             cell.prepare();
             cell.impose_rule();
             cell.offer();

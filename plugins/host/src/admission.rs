@@ -58,8 +58,9 @@ pub(crate) async fn run(
     let Some((canary, comparison)) = &admission.trial else {
         return admit(&admission.present, &events, None).await;
     };
+    let scored = Some(comparison).filter(|_| !request.is_repeat);
     if comparison.is_shadow() {
-        return admit(&admission.present, &events, Some(comparison)).await;
+        return admit(&admission.present, &events, scored).await;
     }
     let sides = Vec::from_iter(events.iter().map(|event| admission.is_for_canary(event)));
     let share = |side: bool| {
@@ -68,7 +69,7 @@ pub(crate) async fn run(
     };
     let shares = [share(false), share(true)];
     let present = admit(&admission.present, &shares[0], None).await?;
-    let new = admit(canary, &shares[1], Some(comparison)).await?;
+    let new = admit(canary, &shares[1], scored).await?;
     let mut results = [present.into_iter(), new.into_iter()];
     let merged = sides.iter().map(|side| results[usize::from(*side)].next());
     Ok(merged.flatten().collect())

@@ -176,6 +176,7 @@ fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
         events: Arc::clone(&asked.events),
         accepted_at: asked.accepted_at.first().copied().unwrap_or_default(),
         explain: true,
+        is_repeat: false,
         memory: None,
     }
 }

@@ -95,12 +95,12 @@ impl<'p> Planner<'p> {
 
     /// Whether the events come for the first time, rather than again or out of a parked list.
     pub(crate) fn counts(&self) -> bool {
-        matches!(self.request.scope, Scope::Topic | Scope::Follow(_))
+        matches!(self.request.scope, Scope::Topic | Scope::Follow(_)) && !self.request.is_repeat
     }
 
     /// Whether the events were planned, and counted, before.
     pub(crate) fn is_repeat(&self) -> bool {
-        matches!(self.request.scope, Scope::Repeat(_))
+        matches!(self.request.scope, Scope::Repeat(_)) || self.request.is_repeat
     }
 
     /// Plans all events.

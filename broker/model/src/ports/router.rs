@@ -160,6 +160,8 @@ pub struct PlanRequest {
     pub accepted_at: Timestamp,
     /// Whether the plans say what each subscription did ([`Plan::explained`]).
     pub explain: bool,
+    /// Whether the same versions have planned these events before, and counted them then.
+    pub is_repeat: bool,
     /// The state of the subscription's plugin; `None` unless the plugin remembers and the events
     /// are planned for its subscription alone.
     pub memory: Option<Arc<dyn Memory>>,

@@ -305,6 +305,7 @@ impl Messaging<'_> {
             events,
             accepted_at: self.context.clock().now(),
             explain: false,
+            is_repeat: false,
             memory: None,
         }
     }

@@ -79,6 +79,7 @@ impl Messaging<'_> {
             events,
             accepted_at,
             explain: false,
+            is_repeat: false,
             memory,
         };
         let mut plans = self.plan(request).await?;

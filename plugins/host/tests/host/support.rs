@@ -250,6 +250,7 @@ impl World {
             events: events.into(),
             accepted_at: Timestamp(1_700_000_000_000),
             explain: true,
+            is_repeat: false,
             memory: None,
         }
     }

@@ -24,11 +24,23 @@ impl Messaging<'_> {
         self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
+        events: Vec<Result<Incoming, Refused>>,
+    ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
+        self.admit_attempt(catalog, route, events, false).await
+    }
+
+    /// The same for one attempt of a publish. A repeat does not count in a trial's score.
+    pub(super) async fn admit_attempt(
+        self,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
         mut events: Vec<Result<Incoming, Refused>>,
+        is_repeat: bool,
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
         let config = &route.topic.settings.config;
         if config.has_admission() {
-            self.ask_admission(catalog, route, &mut events).await?;
+            self.ask_admission(catalog, route, &mut events, is_repeat)
+                .await?;
         }
         let taken = events
             .into_iter()
@@ -46,10 +58,12 @@ impl Messaging<'_> {
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
         events: &mut [Result<Incoming, Refused>],
+        is_repeat: bool,
     ) -> Result<(), ServiceError> {
         let asked: Arc<[Event]> = events.iter().flatten().map(|it| it.event.clone()).collect();
         let count = asked.len();
-        let request = self.plan_request(catalog, route, asked);
+        let mut request = self.plan_request(catalog, route, asked);
+        request.is_repeat = is_repeat;
         let on_trial = route.topic.settings.config.admission_canary.is_some();
         let rules = on_trial.then(|| self.topic_rules(catalog, &route.topic));
         let answers = self.context.router().admit(request, rules).await?;

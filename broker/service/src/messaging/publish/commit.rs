@@ -37,6 +37,15 @@ pub(super) struct Publishing<'a> {
     pub(super) origin: Option<&'a Origin>,
 }
 
+/// Whether a topic and its subscriptions are configured alike, wherever they are.
+fn has_same_versions(one: &TopicRoute, other: &TopicRoute) -> bool {
+    let versions = |route: &TopicRoute| {
+        let all = route.subscriptions.values();
+        Vec::from_iter(all.map(|it| it.settings.version))
+    };
+    one.topic.settings.version == other.topic.settings.version && versions(one) == versions(other)
+}
+
 impl Publishing<'_> {
     /// Publishes the events that passed the checks, and charges their plans to `permit`. Returns
     /// one result for each event of the request. If the request has an idempotency key and no event
@@ -68,12 +77,15 @@ impl Publishing<'_> {
     async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
         let (name, body_bytes) = (self.topic.name.as_str(), permit.bytes());
         let (mut attempt, mut move_deadline) = (0, None);
+        let mut planned = None;
         loop {
             attempt += 1;
             let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);
             let catalog = self.messaging.context.catalog_with(is_there).await?;
             let route = lookup::topic(&catalog, name)?;
-            let admitted = self.admitted(&catalog, route).await?;
+            let before = planned.replace(Arc::clone(route));
+            let is_repeat = before.is_some_and(|it| has_same_versions(&it, route));
+            let admitted = self.admitted(&catalog, route, is_repeat).await?;
             let own = admitted.as_ref().map_or(*self, |request| Publishing {
                 topic: &route.topic,
                 request,
@@ -84,7 +96,7 @@ impl Publishing<'_> {
             let span = info_span!(target: SPANS, "plan", "messaging.batch.message_count" = count);
             let events = Arc::clone(&own.request.passed.events);
             let mut request = self.messaging.plan_request(&catalog, route, events);
-            request.explain = self.explain;
+            (request.explain, request.is_repeat) = (self.explain, is_repeat);
             let plans = match self.messaging.plan(request).instrument(span).await {
                 // The request's own outdated plan has spent that fuel.
                 Err(ServiceError::Planning(PlanError::FuelSpent(_)))
@@ -184,6 +196,7 @@ impl Publishing<'_> {
         &self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
+        is_repeat: bool,
     ) -> Result<Option<Request>, ServiceError> {
         if !route.topic.settings.config.has_admission() {
             return Ok(None);
@@ -198,7 +211,10 @@ impl Publishing<'_> {
         };
         let events = self.request.slots.iter().map(event).collect();
         // Boxed: events that meet no such plugin pay nothing for it.
-        let mut taken = Box::pin(self.messaging.admit_events(catalog, route, events)).await?;
+        let admitting = self
+            .messaging
+            .admit_attempt(catalog, route, events, is_repeat);
+        let mut taken = Box::pin(admitting).await?;
         if self.origin.is_some() {
             keep_order(&mut taken);
         }
