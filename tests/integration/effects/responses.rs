@@ -57,7 +57,8 @@ fn explanations_and_parked_events_have_log_lines_only_for_readers_of_the_log() {
 
 #[test]
 fn an_explanation_has_the_state_of_a_message_only_for_readers_of_its_queue() {
-    let broker = Broker::start();
+    // Only a message in its topic's group has a state.
+    let broker = Broker::start_with(Broker::stop_shuffling);
     let operator = Caller::operator(&broker);
     operator.create("/v1/topics/t", &json!({}));
     operator.create("/v1/queues/q", &json!({}));

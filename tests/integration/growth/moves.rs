@@ -13,7 +13,8 @@ use crate::backtests::{french, orders, rules};
 use crate::scene::{eventually, queue, queue_with, receive_with, subscribe, topic};
 
 /// Runs `steps` while a resource moves back and forth.
-fn while_moving(broker: &Broker, (kind, name): (&str, &str), steps: impl FnOnce(&Client)) {
+fn while_moving(mut broker: Broker, (kind, name): (&str, &str), steps: impl FnOnce(&Client)) {
+    broker.stop_shuffling();
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let mover = scope.spawn(|| {
@@ -23,7 +24,10 @@ fn while_moving(broker: &Broker, (kind, name): (&str, &str), steps: impl FnOnce(
                     return;
                 }
                 crate::scene::move_to(&client, (kind, name), to);
-                thread::sleep(Duration::from_millis(100));
+                eventually("the tied resources", PATIENCE, || {
+                    get(&client, "cluster/plan")["moves"] == json!([])
+                });
+                thread::sleep(Duration::from_millis(600));
             }
         });
         steps(&broker.client());
@@ -125,7 +129,7 @@ fn transactions_stay_exact_while_their_account_moves() {
     queue_with(&client, "open", &json!({"transactions": {}}));
     queue(&client, "q");
     topic(&client, "t");
-    while_moving(&broker, ("queue", "open"), |client| {
+    while_moving(broker, ("queue", "open"), |client| {
         for number in 0..120 {
             let mut event = numbered(number);
             event["deduplicationid"] = (number / 2).to_string().into();
@@ -137,8 +141,8 @@ fn transactions_stay_exact_while_their_account_moves() {
             let commit = format!("{path}/{id}/commit");
             client.post(&commit, &json!({})).expect(200);
         }
+        assert_eq!(ready(client, "q"), 60);
     });
-    assert_eq!(ready(&client, "q"), 60);
 }
 
 #[test]
@@ -160,7 +164,7 @@ fn backtests_and_deployments_work_while_their_topic_moves() {
         assert_ne!(task["state"], "failed", "{task}");
         task["state"] == "done"
     });
-    while_moving(&broker, ("topic", "orders"), |client| {
+    while_moving(broker, ("topic", "orders"), |client| {
         for _ in 0..5 {
             let path = format!("/v1/{subscription}/deployments");
             let id = client.post(&path, &plugin).with(201).json()["id"].take();

@@ -63,7 +63,7 @@ impl Disks {
     pub(super) fn is_full(&self, group: GroupId) -> bool {
         let nodes = self.groups.get(&group).into_iter().flatten();
         let mut disks = nodes.filter_map(|node| self.nodes.get(node));
-        disks.any(|it| it.free < UNUSABLE_BYTES.min(it.size / 4))
+        disks.any(|it| is_full(*it))
     }
 
     /// Why `group` cannot take a copy of `bytes`. Disks that have not been reported do not count.
@@ -84,6 +84,11 @@ impl Disks {
             })
         })
     }
+}
+
+/// Whether a disk refuses events, or is about to.
+pub(super) fn is_full(disk: Disk) -> bool {
+    disk.free < UNUSABLE_BYTES.min(disk.size / 4)
 }
 
 pub(super) fn mib(bytes: u64) -> u64 {

@@ -31,7 +31,7 @@ pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
     let disks = Disks::of_state(state);
     let (resource, moving) = catalog.moving().find(|(_, it)| disks.is_full(it.to))?;
     let remedy = match moving.leaves {
-        true => "let its consumers work, which lets it continue".to_owned(),
+        true => "let its consumers work, which may free enough".to_owned(),
         false => format!("cancel it with `{}`", move_command(&resource, moving.from)),
     };
     Some(format!(

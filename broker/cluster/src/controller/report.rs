@@ -8,6 +8,7 @@ use millrace_model::layout::{
     ClusterPlan, Layout, NodeHealth, PlannedGroup, ResourceMove, StepAction,
 };
 
+use super::disks::is_full;
 use super::policy;
 use super::retirement;
 use super::state::{GroupState, State};
@@ -145,6 +146,9 @@ fn node_problem(state: &State, node: u64) -> Option<String> {
             format!("does not respond: its replicas are rebuilt elsewhere after {seconds} s")
         }
         NodeHealth::Recovering => "was silent recently, and gets no replicas yet".to_owned(),
+        NodeHealth::Up if state.nodes.get(&node).is_some_and(|it| is_full(it.disk)) => {
+            "is low on disk space, so groups that need it may refuse events: free space".to_owned()
+        }
         NodeHealth::Up if state.is_low(node) => {
             "is low on disk space, and no move would help: free space or add a node".to_owned()
         }

@@ -31,7 +31,7 @@ impl Node {
         let reserved = u64::from(self.options.log.segment_bytes / 2);
         if !self.is_full() {
             Space::Events
-        } else if self.tables.is_short() || self.log.space().free_bytes < reserved {
+        } else if self.log.space().free_bytes < reserved {
             Space::Settlements
         } else {
             Space::Copies

@@ -76,8 +76,7 @@ impl Publishing<'_> {
 
     async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
         let (name, body_bytes) = (self.topic.name.as_str(), permit.bytes());
-        let (mut attempt, mut move_deadline) = (0, None);
-        let mut planned = None;
+        let (mut attempt, mut move_deadline, mut planned) = (0, None, None);
         loop {
             attempt += 1;
             let is_there = |catalog: &Catalog| catalog.topics.contains_key(name);

@@ -153,12 +153,19 @@ impl Rollout<'_> {
     /// next one; `None` when that is not known any more, or the group does not answer.
     async fn first_event(self, topic: &Topic, revision: Revision) -> Option<u64> {
         let wanted = EventsWanted::Following(revision);
-        let page = self.messaging().page_so_far(topic, wanted, 1, Side::New);
-        let (_, page) = page.await.ok()?;
-        let first = page.events.first().map(|event| event.sequence);
-        let sequence = first.unwrap_or(page.last + 1);
-        // The event before it tells that this one is the first.
-        (page.first == 1 || sequence > page.first).then_some(sequence)
+        // During a move, only the old group may have the event before it.
+        for side in [Side::New, Side::Old] {
+            let page = self.messaging().page_so_far(topic, wanted, 1, side);
+            let (_, page) = page.await.ok()?;
+            let first = page.events.first().map(|event| event.sequence);
+            let sequence = first.unwrap_or(page.last + 1);
+            // The event before it tells that this one is the first.
+            if page.first == 1 || sequence > page.first {
+                return Some(sequence);
+            }
+            topic.moving?;
+        }
+        None
     }
 }
 
