@@ -12,6 +12,23 @@ use crate::base::backoff::wait;
 use crate::base::error::ServiceError;
 
 impl Context {
+    /// Gives the move of a queue some time to end, for a request that sees only what has arrived.
+    pub(crate) async fn await_arrival(&self, queue: &str) -> Result<(), ServiceError> {
+        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        loop {
+            let catalog = self.fresh().await?;
+            let is_moving = catalog
+                .queues
+                .get(queue)
+                .is_some_and(|it| it.moving.is_some());
+            if !is_moving || Instant::now() >= until {
+                return Ok(());
+            }
+            attempt += 1;
+            wait(attempt).await;
+        }
+    }
+
     /// A fresh catalog that the group of `topic` agrees with, for requests about the topic's
     /// events, cursors, plugin state and parked lists. Waits while those are being copied.
     pub(crate) async fn fresh_for_topic(&self, topic: &str) -> Result<Arc<Catalog>, ServiceError> {

@@ -43,7 +43,7 @@ impl Messaging<'_> {
             .await?;
         let most = limit::REDRIVE_MESSAGES_MAX;
         ServiceError::check_range("/max", request.max.into(), 1, most.into())?;
-        self.context.fresh().await?;
+        self.context.await_arrival(queue).await?;
         // Each step is bounded, and may find only entries that have to stay.
         let (mut moved, mut cursor) = (0, None);
         for number in 0.. {
