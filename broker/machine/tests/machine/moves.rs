@@ -1,7 +1,7 @@
 //! Queues that move at random moments, handed over by carriers that stop anywhere, told by catalogs
 //! that arrive in any order: clients see what a model shows that knows nothing of moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_machine::MemoryTables;
@@ -9,7 +9,7 @@ use millrace_model::command::{
     Adopt, CatalogCommand, Change, Deduplication, EventOptions, Expect, Purge, Receive, Redrive,
     RedriveStep, Rewind, Send, Settle, Verb,
 };
-use millrace_model::query::{Peeked, States};
+use millrace_model::query::{EntryState, Peeked, States};
 use millrace_model::{
     Answer, Command, DeduplicationKey, Feature, FormatVersion, GroupId, KeyScope, Name, Outcome,
     PayloadRef, Proposal, Query, QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision,
@@ -35,6 +35,8 @@ struct Run {
     sent: u64,
     nonce: u64,
     receipts: Vec<Receipt>,
+    /// The entries of the standard queue that have been delayed.
+    delayed: BTreeSet<u64>,
 }
 
 fn name(queue: u32) -> Name {
@@ -61,6 +63,7 @@ impl Run {
             sent: 0,
             nonce: 0,
             receipts: vec![],
+            delayed: BTreeSet::new(),
         };
         if format > FormatVersion::MIN {
             run.all
@@ -103,6 +106,28 @@ impl Run {
             Do::Lag(lags) => self.all.lags = lags,
         }
         self.tick();
+        let entries = &self.naive.peek()[&QueueId(1)];
+        let delayed = entries.iter().filter(|it| it.state == EntryState::Delayed);
+        self.delayed.extend(delayed.map(|it| it.sequence));
+    }
+
+    /// The delayed entries that a move has yet to bring. Others pass them, even if they are due.
+    fn left_for_last(&self, queue: u32) -> Vec<u64> {
+        if queue == QUEUES || !self.format.has(Feature::TwoPassMoves) {
+            return vec![];
+        }
+        let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
+        let query = Query::Peek {
+            queue: QueueId(queue),
+            states: States::ALL,
+            after: None,
+            limit: 1_000,
+        };
+        let Ok(Answer::Peeked(here)) = group.machine.query(&query) else {
+            return vec![];
+        };
+        let here = BTreeSet::from_iter(here.iter().map(|it| it.sequence));
+        self.delayed.difference(&here).copied().collect()
     }
 
     /// Everything that is due, everywhere.
@@ -260,6 +285,7 @@ impl Run {
             nonce: self.nonce,
         };
         let (asked, nonce) = (receive(max), self.nonce);
+        let absent = (QueueId(queue), &self.left_for_last(queue)[..]);
         let Some(outcome) = self.run(queue, Proposal::bare(Command::Receive(asked))) else {
             return;
         };
@@ -277,7 +303,9 @@ impl Run {
             nonce,
             ..asked
         };
-        let expected = self.naive.run(self.all.at, &Command::Receive(asked), &[]);
+        let expected = self
+            .naive
+            .run_without(self.all.at, &Command::Receive(asked), absent);
         let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
         self.receipts
             .extend(leases.iter().map(|lease| lease.receipt));
@@ -302,6 +330,7 @@ impl Run {
             revision: Revision(self.revision),
             max,
         };
+        let absent = (QueueId(queue), &self.left_for_last(queue)[..]);
         let has_cursor = self.format.has(Feature::RedriveCursor);
         let command = |redrive: Redrive| match has_cursor {
             true => Command::RedriveStep(RedriveStep {
@@ -322,7 +351,9 @@ impl Run {
         if !self.is_whole(queue) {
             redrive.max = moved as u32;
         }
-        let expected = self.naive.run(self.all.at, &command(redrive), &[]);
+        let expected = self
+            .naive
+            .run_without(self.all.at, &command(redrive), absent);
         assert_eq!(moved, count(expected));
     }
 

@@ -285,6 +285,22 @@ impl Naive {
         self.queues.get_mut(&id).unwrap().acked.clear();
     }
 
+    /// Runs a command as if a standard queue lacked these entries.
+    pub(crate) fn run_without(
+        &mut self,
+        at: Timestamp,
+        command: &millrace_model::Command,
+        (id, absent): (QueueId, &[u64]),
+    ) -> Outcome {
+        let entries = &mut self.queues.get_mut(&id).unwrap().entries;
+        let hidden = Vec::from_iter(entries.extract_if(.., |it| absent.contains(&it.sequence)));
+        let outcome = self.run(at, command, &[]);
+        let entries = &mut self.queues.get_mut(&id).unwrap().entries;
+        entries.extend(hidden);
+        entries.sort_by_key(|it| it.sequence);
+        outcome
+    }
+
     /// A lease ends without an ack.
     pub(super) fn end_lease(&mut self, id: QueueId, sequence: u64, delay_ms: Option<u64>) {
         let at = self.at;
