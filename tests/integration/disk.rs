@@ -77,12 +77,12 @@ fn a_full_disk_refuses_writes_serves_reads_and_acks_and_recovers() {
     );
 }
 
-/// A FIFO queue `q` in group 1 with 900 messages of 64 KiB.
-fn backlog(disk: &TmpDisk) -> Broker {
+/// A FIFO queue `q` in group 1 with `count` messages of 64 KiB.
+fn backlog(disk: &TmpDisk, count: u32) -> Broker {
     let broker = Broker::start_in(&disk.path().join("data"));
     let client = broker.client();
     queue_with(&client, "q", &json!({"kind": "fifo"}));
-    for id in 0..900 {
+    for id in 0..count {
         let event = json!({"specversion": "1.0", "id": id.to_string(), "source": "/", "type": "t",
             "partitionkey": "k", "data": "x".repeat(EVENT.len())});
         post_all(&client, "queues/q", None, [event]);
@@ -94,7 +94,7 @@ fn backlog(disk: &TmpDisk) -> Broker {
 #[ignore = "needs root; run by tests/run disks"]
 fn a_move_that_the_disk_cannot_hold_is_refused() {
     let disk = TmpDisk::mount(DISK_MEBIBYTES);
-    let broker = backlog(&disk);
+    let broker = backlog(&disk, 900);
     let client = broker.client();
     let mut ballast = File::create(disk.path().join("ballast")).unwrap();
     // The broker gives up spare files as the space shrinks.
@@ -111,31 +111,35 @@ fn a_move_that_the_disk_cannot_hold_is_refused() {
 
 #[test]
 #[ignore = "needs root; run by tests/run disks"]
-fn consumers_drain_a_queue_whose_disk_fills_during_its_move() {
-    let disk = TmpDisk::mount(1024);
-    let broker = backlog(&disk);
+fn a_move_ends_although_its_disk_fills() {
+    // More than the log's usual spare segments hold.
+    const MESSAGES: u32 = 3200;
+    let disk = TmpDisk::mount(1280);
+    let broker = backlog(&disk, MESSAGES);
     let client = broker.client();
+    queue(&client, "other");
     let request = json!({"queue": "q", "group": 2});
     client.post("/v1/cluster/move", &request).expect(202);
+    eventually("the move begins", Duration::from_secs(60), || {
+        client.get("/v1/queues/q").json()["group"] == 2
+    });
     let ballast = disk.path().join("ballast");
     fill(&ballast);
+    let headers = [("content-type", "text/plain")];
+    let send = || client.send("POST", "/v1/queues/other/messages", &headers, &EVENT);
+    assert!((0..20_000).any(|_| send().status == 507));
+    move_to(&client, ("queue", "q"), 2);
     eventually(
         "the metric agrees with the 507",
         Duration::from_secs(60),
         || {
-            client
-                .get("/metrics")
-                .text()
-                .contains("\nmillrace_log_full 1")
+            send().status == 507 && {
+                let metrics = client.get("/metrics").text();
+                metrics.contains("\nmillrace_log_full 1")
+            }
         },
     );
-    let mut consumed = 0;
-    eventually("all are consumed", Duration::from_secs(120), || {
-        consumed += count(&client);
-        consumed == 900
-    });
-    fs::remove_file(&ballast).unwrap();
-    move_to(&client, ("queue", "q"), 2);
+    assert_eq!(count(&client), MESSAGES);
 }
 
 #[test]
@@ -155,7 +159,7 @@ fn a_small_volume_takes_events_again_after_a_purge() {
 /// Fills the disk to its last page.
 fn fill(ballast: &Path) {
     let mut file = File::create(ballast).expect("a new file");
-    for bytes in [1024 * 1024, 4096] {
+    for bytes in [16 << 20, 1 << 20, 4096] {
         while file.write_all(&vec![0; bytes]).is_ok() {}
     }
 }

@@ -114,8 +114,10 @@ impl Client {
             for partition in queue.partitions() {
                 let query = Query::Counters(partition.id);
                 let counters = self.cluster.query(partition.group, query).await;
-                if !matches!(counters, Ok(Answer::Counters(it)) if it.ready + it.leased + it.delayed == 0)
-                {
+                let Ok(Answer::Counters(counters)) = counters else {
+                    return false;
+                };
+                if counters.ready + counters.leased + counters.delayed > 0 {
                     return false;
                 }
             }

@@ -52,7 +52,7 @@ impl ApplyLane {
         view: Arc<View>,
     ) -> Result<Self, Fault> {
         let handle = tables.handle();
-        let applier = Applier::open(group, tables, view)?;
+        let applier = Applier::open(group, tables, log.clone(), view)?;
         Ok(Self {
             applier: Arc::new(Mutex::new(Some(applier))),
             tables: handle,
@@ -154,6 +154,7 @@ fn stopped() -> Fault {
 pub(crate) struct Applier {
     pub(crate) machine: Machine<GroupTables>,
     pub(crate) group: GroupId,
+    log: GroupLog,
     view: Arc<View>,
     board: BoardWriter,
     applied: Option<Position>,
@@ -165,13 +166,19 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    fn open(group: GroupId, tables: GroupTables, view: Arc<View>) -> Result<Self, Fault> {
+    fn open(
+        group: GroupId,
+        tables: GroupTables,
+        log: GroupLog,
+        view: Arc<View>,
+    ) -> Result<Self, Fault> {
         let (applied, membership) = position::read(|name| tables.system(name))?;
         let machine = Machine::open(group, tables)?;
         let mut applier = Self {
             board: BoardWriter::new(Arc::clone(&view.board)),
             machine,
             group,
+            log,
             view,
             applied,
             membership,
@@ -326,6 +333,9 @@ impl Applier {
             self.show_queue(queue);
         }
         applied.topics.iter().for_each(|it| self.show_topic(*it));
+        for (revision, bytes) in applied.copied {
+            self.log.use_reservation(revision.0, bytes);
+        }
         if applied.catalog_changed {
             self.publish_catalog();
         }

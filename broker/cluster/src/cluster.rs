@@ -40,8 +40,8 @@ use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::peer_port::PeerPort;
 use crate::{
-    balance, catalog, change, formation, hold, join, leaders, mirror, node_reports, removed, spill,
-    version,
+    balance, catalog, change, formation, hold, join, leaders, mirror, node_reports, removed,
+    reservation, spill, version,
 };
 
 /// Longest time that a leader that stops takes to hand over one group.
@@ -213,6 +213,8 @@ impl Cluster {
         }
         self.lock_tasks()
             .spawn(Arc::clone(&self.node).watch_space());
+        self.lock_tasks()
+            .spawn(reservation::maintain(Arc::clone(&self.node)));
         Ok(())
     }
 

@@ -98,16 +98,17 @@ pub(crate) enum Request {
     Links,
     /// What the node's disk can take. Since format 3.
     Space,
+    /// Reserves disk space for the move that began at `revision`. Since format 3.
+    Reserve { revision: Revision, bytes: u64 },
 }
 
-/// What a disk can take. Each variant includes the earlier ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Space {
-    /// Commands without events.
-    Settlements,
-    /// Events that another group has accepted. They may use half of the log's reserve.
-    Copies,
-    Events,
+/// What a full disk can still take. Commands without events always pass.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Remainder {
+    /// Bytes of events that another group has accepted.
+    pub(crate) deliveries: u64,
+    /// Bytes of the moves that have begun.
+    pub(crate) moves: u64,
 }
 
 /// The answer. Variants are only ever added at the end.
@@ -152,7 +153,9 @@ pub(crate) enum Reply {
     PushAttempts(PushHistory),
     /// Their activities, as JSON.
     Links(Vec<u8>),
-    Space(Space),
+    /// `None` if the disk is not full.
+    Space(Option<Remainder>),
+    Reserved,
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

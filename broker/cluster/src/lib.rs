@@ -56,6 +56,7 @@ mod relay;
 mod relayed;
 mod removed;
 mod request;
+mod reservation;
 mod returns;
 mod room;
 mod route;

@@ -18,13 +18,14 @@ use millrace_machine::{Departure, Portion};
 use millrace_model::command::{CatalogCommand, Part};
 use millrace_model::outcome::Taken;
 use millrace_model::{
-    Command, Fault, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Unavailable,
+    Command, Fault, GroupId, Outcome, Proposal, Query, QueueId, Refusal, Revision, Unavailable,
 };
 use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::node::Node;
 use crate::request::commit_once;
+use crate::reservation;
 use crate::route::Route;
 
 /// How long to wait after something could not be handed over.
@@ -99,6 +100,8 @@ fn bound(node: &Node, home: &Group) -> Bound {
 /// they are served where they are.
 async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavailable> {
     if let Some((revision, (to, queues))) = bound.into_iter().next() {
+        let footprints = Vec::from_iter(queues.iter().copied().map(Query::QueueFootprint));
+        reservation::make(node, home, (revision, to), footprints).await?;
         let to = node.route(to)?;
         let ask = home
             .applier()

@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use crate::apply::View;
 use crate::fence::Fence;
-use crate::forward::Space;
+use crate::forward::Remainder;
 use crate::group::Group;
 use crate::leadership::Leader;
 use crate::membership::MembershipView;
@@ -68,7 +68,7 @@ pub(crate) struct Node {
     /// The same for `hold`.
     pub(crate) awaits_hold: AtomicBool,
     /// The other members whose disks take no events.
-    short_peers: ArcSwap<BTreeMap<u64, Space>>,
+    short_peers: ArcSwap<BTreeMap<u64, Remainder>>,
     /// When a data group without a leader no longer keeps this node unready.
     start_ends: std::sync::Mutex<Option<Instant>>,
 }
@@ -305,8 +305,8 @@ impl Node {
         catalog.whole_queue(id).map_or(1, |it| it.partition_count())
     }
 
-    /// Sleeps until entries may be ready, or the queue has more than `partitions`. Returns the result if a receive was proposed on the
-    /// sleeper's behalf and got one.
+    /// Sleeps until entries may be ready, or the queue has more than `partitions`. Returns the
+    /// result if a receive was proposed on the sleeper's behalf and got one.
     async fn sleep(
         &self,
         group: &Group,

@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use millrace_model::catalog::{Moving, TopicRoute};
 use millrace_model::command::{CatalogCommand, TakeTopic, TopicStage};
 use millrace_model::{
-    Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Revision, Unavailable,
+    Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Revision, Unavailable,
 };
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::group::Group;
 use crate::node::Node;
 use crate::request::commit_once;
-use crate::{platform, relayed};
+use crate::{platform, relayed, reservation};
 
 const RETRY: Duration = Duration::from_millis(100);
 const ADOPT_MAX: Duration = Duration::from_secs(1);
@@ -82,7 +82,10 @@ impl Mover {
     /// Freezes the topic, once the target has shown that it is available and ready.
     async fn leave(&self, route: &TopicRoute, moving: Moving) -> Result<(), Unavailable> {
         let revision = moving.revision;
-        let stage = TopicStage::Ask(route.subscriptions.values().map(|it| it.id).collect());
+        let subscriptions = Vec::from_iter(route.subscriptions.values().map(|it| it.id));
+        let footprint = Query::TopicFootprint(route.topic.id, subscriptions.clone());
+        reservation::make(&self.node, &self.home, (revision, moving.to), [footprint]).await?;
+        let stage = TopicStage::Ask(subscriptions);
         let ask = TakeTopic {
             topic: route.topic.id,
             revision,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use millrace_model::command::{Command, TopicStage};
 use millrace_model::intake::Vacancy;
 use millrace_model::metric::{QueueFigures, TopicFigures};
 use millrace_model::recovery::Recovery;
@@ -81,6 +82,8 @@ pub struct Applied {
     pub topics: Vec<TopicId>,
     /// Whether the catalog changed, or what it knows of alarms (group 0).
     pub catalog_changed: bool,
+    /// The log space that the parts of each move took. `u64::MAX` if its copy is complete.
+    pub copied: Vec<(Revision, u64)>,
 }
 
 impl<T: Tables + 'static> Machine<T> {
@@ -164,12 +167,23 @@ impl Machine<dyn Tables> {
         let places: Vec<_> = batch.payloads(index, start).collect();
         let mut places = &places[..];
         let mut outcomes = Vec::with_capacity(batch.items.len());
+        let (mut copied, command_bytes) = (Vec::new(), start as usize / batch.items.len().max(1));
         for Item {
             command,
             payload_lens,
         } in batch.items
         {
             let (own, others) = places.split_at(payload_lens.len());
+            let bytes =
+                || command_bytes as u64 + own.iter().map(|it| u64::from(it.len)).sum::<u64>();
+            match &command {
+                Command::TakeTopic(it) if it.next == TopicStage::Finish => {
+                    copied.push((it.revision, u64::MAX));
+                }
+                Command::TakeTopic(it) => copied.push((it.revision, bytes())),
+                Command::TakeOver(it) => copied.push((it.revision, bytes())),
+                _ => {}
+            }
             outcomes.push(self.run(command, own, body)?);
             places = others;
         }
@@ -178,6 +192,7 @@ impl Machine<dyn Tables> {
             outcomes,
             receivable,
             topics,
+            copied,
             catalog_changed: self.group == GroupId::CATALOG
                 && (self.catalog.layout_version() != layout
                     || (self.state.revision, self.state.alarms, self.format)

@@ -8,8 +8,8 @@ use millrace_model::{Fault, QueueId, Tables, Timestamp, TopicId};
 use crate::machine::Machine;
 
 impl Machine<dyn Tables> {
-    /// The number of messages in each queue whose retention or expiry time has passed at `at`. Reads
-    /// all entries.
+    /// The number of messages in each queue whose retention or expiry time has passed at `at`.
+    /// Reads all entries.
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.

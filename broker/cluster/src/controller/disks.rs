@@ -7,6 +7,7 @@ use millrace_model::layout::{ClusterPlan, Disk};
 
 use super::state::{State, reserve};
 use crate::node::Node;
+use crate::reservation::with_overhead;
 
 /// The log keeps this much of a disk from events, although it counts as free.
 const UNUSABLE_BYTES: u64 = 256 << 20;
@@ -72,7 +73,7 @@ impl Disks {
         let mut disks = nodes.filter_map(|node| Some((node, self.nodes.get(node)?)));
         disks.find_map(|(node, disk)| {
             let margin = reserve(*disk).max(UNUSABLE_BYTES.min(disk.size / 4));
-            let needed = bytes.saturating_add(margin.min(bytes.saturating_mul(16)));
+            let needed = with_overhead(bytes).saturating_add(margin.min(bytes.saturating_mul(16)));
             (disk.size > 0 && disk.free < needed).then(|| {
                 format!(
                     "a move to group {group} copies {} MiB, for which node {node} needs {} MiB \

@@ -15,7 +15,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
 
 use super::Node;
-use crate::forward::{self, Reply, Request, Space};
+use crate::forward::{self, Remainder, Reply, Request};
 
 /// Short enough that a follower's last segment outlasts it.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -27,15 +27,14 @@ impl Node {
         self.log.space().full || self.tables.is_short()
     }
 
-    pub(crate) fn space(&self) -> Space {
-        let reserved = u64::from(self.options.log.segment_bytes / 2);
-        if !self.is_full() {
-            Space::Events
-        } else if self.log.space().free_bytes < reserved {
-            Space::Settlements
-        } else {
-            Space::Copies
-        }
+    /// What the disk can still take, if it is full.
+    pub(crate) fn remainder(&self) -> Option<Remainder> {
+        let (space, options) = (self.log.space(), &self.options.log);
+        let kept = space.reserved_bytes + u64::from(options.segment_bytes / 2);
+        self.is_full().then(|| Remainder {
+            deliveries: space.free_bytes.saturating_sub(kept),
+            moves: space.free_bytes.saturating_sub(options.settlement_bytes()),
+        })
     }
 
     /// The disk as placement sees it. Spare log segments count as free only while events can use
@@ -48,12 +47,12 @@ impl Node {
         disk
     }
 
-    /// Whether a full disk refuses a command. No move begins then. One that has begun continues, and
-    /// so do deliveries between groups, since consumers can free only what has arrived.
+    /// Whether a full disk refuses a command. No move begins then. One that has begun continues,
+    /// and so do deliveries between groups, since consumers can free only what has arrived.
     pub(super) fn lacks_space(&self, group: GroupId, proposal: &Proposal) -> bool {
-        let needed = match &proposal.command {
-            Command::TakeOver(it) if matches!(it.part, Part::Ask(_)) => Space::Events,
-            Command::TakeTopic(it) if matches!(it.stage, TopicStage::Ask(_)) => Space::Events,
+        let limit: fn(&Remainder) -> u64 = match &proposal.command {
+            Command::TakeOver(it) if matches!(it.part, Part::Ask(_)) => |_| 0,
+            Command::TakeTopic(it) if matches!(it.stage, TopicStage::Ask(_)) => |_| 0,
             _ if proposal.payloads.is_empty() => return false,
             #[cfg(simulation)]
             _ if millrace_store::simulation::STALLS_MOVES
@@ -61,14 +60,17 @@ impl Node {
             {
                 return true;
             }
-            Command::TakeOver(_) | Command::TakeTopic(_) | Command::Deliver(_) => Space::Copies,
-            _ => Space::Events,
+            Command::TakeOver(_) | Command::TakeTopic(_) => |it| it.moves,
+            Command::Deliver(_) => |it| it.deliveries,
+            _ => |_| 0,
         };
-        self.space() < needed || self.followers_lack(group, needed)
+        let bytes = || proposal.payloads.iter().map(|it| it.len() as u64).sum();
+        let refuses = |remainder: &Remainder| limit(remainder) <= bytes();
+        self.remainder().as_ref().is_some_and(refuses) || self.followers_lack(group, refuses)
     }
 
-    /// Whether a commit would need a follower with less than this space.
-    fn followers_lack(&self, group: GroupId, needed: Space) -> bool {
+    /// Whether a commit would need a follower whose disk `refuses` it.
+    fn followers_lack(&self, group: GroupId, refuses: impl Fn(&Remainder) -> bool) -> bool {
         let short = self.short_peers.load();
         let Some(group) = (!short.is_empty())
             .then(|| self.group(group).ok())
@@ -78,7 +80,7 @@ impl Node {
         };
         let metrics = group.raft().server_metrics().borrow_watched().clone();
         let voters = Vec::from_iter(metrics.membership_config.membership().voter_ids());
-        let lacks = |node: &u64| short.get(node).is_some_and(|it| *it < needed);
+        let lacks = |node: &u64| short.get(node).is_some_and(&refuses);
         let is_up = |node: &u64| *node == self.options.node || self.peers.reaches(*node);
         let able = voters.iter().filter(|it| is_up(it) && !lacks(it)).count();
         voters.iter().any(lacks) && able * 2 <= voters.len()
@@ -100,7 +102,7 @@ impl Node {
             let (peers, deadline) = (self.peers(), Instant::now() + ASK_EVERY);
             let asked = members.into_iter().map(|member| async move {
                 match forward::ask(peers, member, &Request::Space, Vec::new(), deadline).await {
-                    Ok((Reply::Space(space), _)) if space < Space::Events => Some((member, space)),
+                    Ok((Reply::Space(remainder), _)) => Some((member, remainder?)),
                     _ => None,
                 }
             });

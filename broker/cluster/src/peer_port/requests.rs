@@ -18,7 +18,9 @@ use crate::forward::{AnswerForm, Reply, Request};
 use crate::leadership::Leader;
 use crate::node::Node;
 use crate::peer::message::{self, cut, length};
-use crate::{backup, controller, hosting, leaders, mirror, node_reports, relayed, version};
+use crate::{
+    backup, controller, hosting, leaders, mirror, node_reports, relayed, reservation, version,
+};
 
 /// Longest wait of a forwarded receive, whatever the frame says.
 const WAIT_MAX: Duration = Duration::from_secs(millrace_model::limit::WAIT_SECONDS_MAX as u64);
@@ -94,7 +96,11 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::Report => bare(Reply::Report(Box::new(
             node_reports::own_report(node).await,
         ))),
-        Request::Space => bare(Reply::Space(node.space())),
+        Request::Space => bare(Reply::Space(node.remainder())),
+        Request::Reserve { revision, bytes } => {
+            Box::pin(reservation::grant(node, revision, bytes)).await?;
+            bare(Reply::Reserved)
+        }
         Request::Links => bare(node_reports::own_links(node)),
         Request::PushAttempts(queue) => bare(Reply::PushAttempts(
             node.options().push_status.history(queue),

@@ -1,6 +1,6 @@
 //! A queue that moves here is taken over, each part of it once.
 
-use millrace_model::command::{Kept, Leaving, Moved, MovedAcked, Part, TakeOver};
+use millrace_model::command::{Kept, Leaving, MovedAcked, Part, TakeOver};
 use millrace_model::outcome::Taken;
 use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables};
 
@@ -22,6 +22,7 @@ impl Machine<dyn Tables> {
         if revision > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
+        let is_urgent = matches!(take_over.part, Part::Urgent { .. });
         let taken = match take_over.part {
             Part::Ask(queues) => {
                 let taken = queues.iter().map(|id| self.taken(revision, *id));
@@ -37,13 +38,21 @@ impl Machine<dyn Tables> {
                 from,
                 until,
                 entries,
-            } => vec![self.take_entries(revision, queue, (from, until, &entries), places)?],
-            Part::Urgent {
+            }
+            | Part::Urgent {
                 queue,
                 from,
                 until,
                 entries,
-            } => vec![self.take_urgent(revision, queue, (from, until, &entries), places)?],
+            } => {
+                let chunk = Chunk {
+                    from,
+                    until,
+                    entries: &entries,
+                    places,
+                };
+                vec![self.take_entries(revision, queue, is_urgent, &chunk)?]
+            }
             Part::Acked {
                 queue,
                 from,
@@ -110,46 +119,22 @@ impl Machine<dyn Tables> {
         queue.map_or(Taken::Done, |queue| queue.taken(revision))
     }
 
+    /// Takes the entries of a pass, unless the queue is in the other pass.
     fn take_entries(
         &mut self,
         revision: Revision,
         id: QueueId,
-        (from, until, entries): (u64, u64, &[Moved]),
-        places: &[PayloadRef],
+        is_urgent: bool,
+        chunk: &Chunk<'_>,
     ) -> Result<Taken, Fault> {
-        check_payloads(entries.len(), places)?;
-        if let Taken::Entries { .. } | Taken::Rest { .. } = self.taken(revision, id)
-            && let Some(queue) = self.queues.touch(id)
-        {
-            let chunk = Chunk {
-                from,
-                until,
-                entries,
-                places,
-            };
-            queue.take_over(&mut self.tables, self.state.at, &chunk)?;
-        }
-        Ok(self.taken(revision, id))
-    }
-
-    fn take_urgent(
-        &mut self,
-        revision: Revision,
-        id: QueueId,
-        (from, until, entries): (u64, u64, &[Moved]),
-        places: &[PayloadRef],
-    ) -> Result<Taken, Fault> {
-        check_payloads(entries.len(), places)?;
-        if let Taken::Urgent { .. } = self.taken(revision, id)
-            && let Some(queue) = self.queues.touch(id)
-        {
-            let chunk = Chunk {
-                from,
-                until,
-                entries,
-                places,
-            };
-            queue.take_urgent(&mut self.tables, self.state.at, &chunk)?;
+        check_payloads(chunk.entries.len(), chunk.places)?;
+        let take = match (is_urgent, self.taken(revision, id)) {
+            (true, Taken::Urgent { .. }) => Queue::take_urgent,
+            (false, Taken::Entries { .. } | Taken::Rest { .. }) => Queue::take_over,
+            (_, taken) => return Ok(taken),
+        };
+        if let Some(queue) = self.queues.touch(id) {
+            take(queue, &mut self.tables, self.state.at, chunk)?;
         }
         Ok(self.taken(revision, id))
     }

@@ -129,8 +129,8 @@ impl Queue {
         }
     }
 
-    /// When the first acked entry is too old to come back, or earlier. Acked entries expire during a
-    /// move too, or one that has filled the disk could never end.
+    /// When the first acked entry is too old to come back, or earlier. Acked entries expire during
+    /// a move too, or one that has filled the disk could never end.
     pub(super) fn acked_until(&self) -> Option<Timestamp> {
         let acked = self.row.acked;
         let waits = self.awaits_acked() && !self.rules.format.has(Feature::TwoPassMoves);

@@ -146,8 +146,8 @@ impl CatalogApi<'_> {
         }
     }
 
-    /// Brings two queues into one group, if the controller may have separated them. Call it only for
-    /// a request that is otherwise valid. Returns whether anything has changed.
+    /// Brings two queues into one group, if the controller may have separated them. Call it only
+    /// for a request that is otherwise valid. Returns whether anything has changed.
     pub(crate) async fn bring_together(self, queues: [&Name; 2]) -> Result<bool, ServiceError> {
         let context = self.context.unscoped();
         let catalog = context.fresh().await?;

@@ -76,8 +76,8 @@ impl Context {
         }
     }
 
-    /// What the response to a command must wait for: its deliveries to FIFO queues, and to `bounded`
-    /// ones. Call it before the commit.
+    /// What the response to a command must wait for: its deliveries to FIFO queues, and to
+    /// `bounded` ones. Call it before the commit.
     pub(super) fn relay_of(
         &self,
         home: GroupId,

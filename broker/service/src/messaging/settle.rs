@@ -290,7 +290,8 @@ impl Messaging<'_> {
             let receipts = open.iter().map(|(_, it)| queue.partition_receipt(*it));
             let queue = queue.partition_with(open[0].1.sequence);
             let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
-            // A late settlement trusts the sequence, which a restore may have given to another message.
+            // A late settlement trusts the sequence, which a restore may have given to another
+            // message.
             settle.is_late =
                 settling.is_late() && !self.context.recovery().predates(open[0].1.nonce);
             settle.reason = settling.reason().cloned();

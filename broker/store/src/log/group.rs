@@ -228,7 +228,7 @@ impl GroupLog {
         self.with(GroupState::durable_index)
     }
 
-    /// How much room there is for all groups. Cheap: two atomic loads.
+    /// How much room there is for all groups. Cheap: it takes no lock.
     pub fn space(&self) -> Space {
         self.shared.space()
     }

@@ -37,6 +37,8 @@ pub struct Log {
 pub struct Space {
     /// Bytes left in the active segment and in those that stand ready.
     pub free_bytes: u64,
+    /// The part of `free_bytes` that is set aside for copies.
+    pub reserved_bytes: u64,
     /// No further segment can be had: refuse what adds payload (507 `storage_full`); acks, receives
     /// and votes may go on in the reserve. Ends by itself.
     pub full: bool,
@@ -103,6 +105,10 @@ impl Log {
         })
     }
 
+    pub(super) fn shared(&self) -> &Shared {
+        &self.shared
+    }
+
     /// Whether another process has the log in `dir` open. Changes nothing.
     #[must_use]
     pub fn is_in_use(dir: &Path) -> bool {
@@ -125,12 +131,12 @@ impl Log {
         GroupLog::new(Arc::clone(&self.shared), group)
     }
 
-    /// How much room there is. Cheap: two atomic loads.
+    /// How much room there is. Cheap: it takes no lock.
     pub fn space(&self) -> Space {
         self.shared.space()
     }
 
-    /// Deletes a spare segment to make space for other files, unless it is the reserve.
+    /// Deletes a spare segment to make space for other files, unless it is reserved.
     pub fn release_spare(&self) {
         self.shared.release_spare();
     }

@@ -23,7 +23,8 @@ pub struct LogOptions {
     /// Pre-zeroed segments kept ready beside the active one, 2. One of them is the reserve that
     /// small commands may still use when the disk is full, so at least 1.
     pub spare_segments: usize,
-    /// Unused segment files kept for reuse, 4; the others are removed. At least `spare_segments`.
+    /// Unused segment files kept for reuse, 4; others are removed unless they are reserved.
+    /// At least `spare_segments`.
     pub free_segments_max: usize,
     /// Room on the disk that the log leaves to others when it takes a further segment, 128 MiB.
     /// With less, the disk is full as far as the log goes.
@@ -55,6 +56,11 @@ impl LogOptions {
     /// bookkeeping.
     pub const fn body_bytes_max(&self) -> usize {
         (self.segment_bytes / 4 * 3) as usize
+    }
+
+    /// The space that a copy leaves to receives and acks.
+    pub fn settlement_bytes(&self) -> u64 {
+        u64::from(self.first_bytes() / 2)
     }
 
     /// Bytes of the first segment.

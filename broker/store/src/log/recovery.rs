@@ -266,14 +266,15 @@ impl Files {
         self.live.keys().next_back().map_or(0, |id| id.0)
     }
 
-    /// Keeps a free file of a size that segments have, up to the limit; removes any other.
+    /// Keeps a free file of a size that segments have, which a move may have reserved. Removes any
+    /// other.
     fn keep_free(&mut self, path: PathBuf, options: &LogOptions) -> Result<(), LogError> {
         let bytes = disk::metadata(&path)
             .map_err(IoFault::at("inspect", &path))?
             .len();
         let sizes = [options.first_bytes(), options.segment_bytes];
         let size = sizes.into_iter().find(|size| u64::from(*size) == bytes);
-        if let Some(size) = size.filter(|_| self.free.len() < options.free_segments_max) {
+        if let Some(size) = size {
             self.free.push(Spare { path, size });
         } else {
             disk::remove_file(&path).map_err(IoFault::at("remove", &path))?;

@@ -33,6 +33,7 @@ pub(crate) struct Shared {
     /// The writer has no segment to go on with.
     pub(crate) writer_waits: AtomicBool,
     free_bytes: AtomicU64,
+    pub(crate) reserved_bytes: AtomicU64,
     full: AtomicBool,
     /// What a simulated log has in place of threads.
     #[cfg_attr(not(simulation), allow(dead_code))]
@@ -58,6 +59,7 @@ impl Shared {
             spares: engine.signal(),
             writer_waits: AtomicBool::new(false),
             free_bytes: AtomicU64::new(0),
+            reserved_bytes: AtomicU64::new(0),
             full: AtomicBool::new(false),
             engine,
         }
@@ -84,8 +86,7 @@ impl Shared {
     /// Publishes how much room there is; to be called whenever segments come or go.
     pub(crate) fn tell_space(&self, state: &State, active_left: u32) {
         let free = state.free.len() as u64;
-        let ready = state.free.iter().map(|spare| u64::from(spare.size));
-        let ready = ready.sum::<u64>() + u64::from(active_left);
+        let ready = state.ready_bytes() + u64::from(active_left);
         self.free_bytes.store(ready, Relaxed);
         self.tell_full(state);
         self.metrics
@@ -102,13 +103,15 @@ impl Shared {
 
     /// Publishes whether the disk is full.
     pub(crate) fn tell_full(&self, state: &State) {
-        let starved = state.starved && state.free.len() <= RESERVE_SEGMENTS;
-        self.full.store(starved || state.stuck, Relaxed);
+        let is_low = state.free.len() <= RESERVE_SEGMENTS || self.missing_bytes(state) > 0;
+        self.full
+            .store((state.starved && is_low) || state.stuck, Relaxed);
     }
 
     pub(crate) fn space(&self) -> Space {
         Space {
             free_bytes: self.free_bytes.load(Relaxed),
+            reserved_bytes: self.reserved_bytes.load(Relaxed),
             full: self.full.load(Relaxed),
         }
     }

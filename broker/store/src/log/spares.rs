@@ -70,7 +70,8 @@ fn pace(shared: &Shared) -> impl FnMut() -> bool {
     let (before, began) = (written(), Instant::now());
     let mut resumed = began;
     move || {
-        let is_awaited = shared.writer_waits.load(Relaxed) || shared.lock().closing;
+        let is_urgent = |state: &State| state.closing || shared.missing_bytes(state) > 0;
+        let is_awaited = shared.writer_waits.load(Relaxed) || is_urgent(&shared.lock());
         let pause = pacing::pause(written() - before, began.elapsed(), resumed.elapsed());
         let Some(pause) = pause.filter(|_| !is_awaited) else {
             return true;
@@ -95,7 +96,7 @@ impl Shared {
     pub(crate) fn lacks_spare(&self, state: &State) -> bool {
         let size = self.spare_bytes(state);
         let ready = state.free.iter().filter(|spare| spare.size == size);
-        ready.count() < self.spares_wanted(state)
+        ready.count() < self.spares_wanted(state) || self.missing_bytes(state) > 0
     }
 
     /// Called by the writer before it retries a write that failed for lack of space. That happens
@@ -138,7 +139,7 @@ impl Shared {
 
     pub(crate) fn release_spare(&self) {
         let mut state = self.lock();
-        if state.free.len() <= RESERVE_SEGMENTS {
+        if state.free.len() <= RESERVE_SEGMENTS || !self.has_surplus(&state) {
             return;
         }
         let Some(Spare { path, size }) = state.take_smallest(0) else {
@@ -171,13 +172,13 @@ fn rest<'a>(
     state: std::sync::MutexGuard<'a, State>,
 ) -> std::sync::MutexGuard<'a, State> {
     let spares = shared.spares_wanted(&state);
-    if state.free.len() <= spares {
+    if state.free.len() <= spares || !shared.has_surplus(&state) {
         return shared.wait(&shared.spares, state);
     }
     let waited = shared.spares.wait_timeout(state, shared.options.idle_after);
     let (mut state, waited) =
         waited.expect("a panic under the log's lock is a bug, and nothing may be written after it");
-    while waited.timed_out() && state.free.len() > spares {
+    while waited.timed_out() && state.free.len() > spares && shared.has_surplus(&state) {
         if let Some(Spare { path, .. }) = state.take_smallest(0)
             && let Err(error) = disk::remove_file(&path)
         {
@@ -192,7 +193,7 @@ fn rest<'a>(
 /// Leaves room on the disk to others: to the tables above all, without which nothing can be acked.
 /// The check is skipped if the writer's next record is too large for the present segments
 /// (`stranded`). A log without any spare may take one from the reserve: it needs two segments to
-/// reuse one, while consumers free what a move brings.
+/// reuse one, while consumers free what other groups deliver.
 pub(crate) fn has_room(shared: &Shared, size: u32, stranded: bool) -> Result<(), IoFault> {
     let reserve = shared.options.disk_reserve_bytes;
     if reserve == 0 || stranded {

@@ -50,6 +50,8 @@ pub(crate) struct State {
     pub(crate) pins: Vec<Weak<PinnedSegments>>,
     /// Ready for use, zeroed or recycled.
     pub(crate) free: Vec<Spare>,
+    /// The bytes of `free` that are set aside for each copy.
+    pub(crate) reservations: BTreeMap<u64, u64>,
     /// The log has outgrown its first segments.
     pub(crate) grown: bool,
     /// The writer waits with a record that no segment of the present size has room for.
@@ -94,6 +96,7 @@ impl State {
             segments,
             pins: Vec::new(),
             free,
+            reservations: BTreeMap::new(),
             grown,
             stranded: false,
             moving: 0,

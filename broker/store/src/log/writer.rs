@@ -437,7 +437,8 @@ impl Writer {
         let is_copy_on_write = disk::is_copy_on_write(path);
         let mut state = self.shared.lock();
         let (wanted, size) = (
-            state.free.len() < self.shared.options.free_segments_max,
+            state.free.len() < self.shared.options.free_segments_max
+                || self.shared.missing_bytes(&state) > 0,
             live.file.size,
         );
         // A new spare is overwritten in place, so it replaces this file while there is space.

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::TryRecvError;
 
-use millrace_store::log::{Log, LogOptions};
+use millrace_store::log::{Log, LogOptions, Reservation};
 
 use crate::support::*;
 
@@ -272,6 +272,34 @@ fn a_real_disk_that_is_full_ends_by_itself() {
     told.recv().unwrap().unwrap();
     eventually("room again", || !log.space().full);
     assert_eq!(indexes(&group), (1..=last + 300).collect::<Vec<_>>());
+}
+
+#[test]
+fn reserved_segments_outlast_a_full_disk_and_a_restart() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let segment = u64::from(options().segment_bytes);
+    let log = Log::open(dir.path(), limited(12)).unwrap();
+    assert_eq!(log.reserve(7, 1 << 60).unwrap(), Reservation::Refused);
+    assert_eq!(log.space().reserved_bytes, 0);
+    eventually("the reservation", || {
+        log.reserve(7, 6 * segment).unwrap() == Reservation::Ready
+    });
+    fill_until_full(&log);
+    log.release_spare();
+    let space = log.space();
+    assert!(space.free_bytes >= 6 * segment, "{space:?}");
+    assert_eq!(log.reserve(8, 2 * segment).unwrap(), Reservation::Refused);
+    drop(log);
+
+    let log = Log::open(dir.path(), limited(12)).unwrap();
+    log.reserve_surplus(7);
+    let reserved = log.space().reserved_bytes;
+    assert!(reserved >= 4 * segment, "{:?}", log.space());
+    log.group(G).use_reservation(7, segment);
+    assert_eq!(log.space().reserved_bytes, reserved - segment);
+    log.retain_reservations(|id| id != 7);
+    assert_eq!(log.space().reserved_bytes, 0);
+    assert!(!log.space().full, "events may use what is released");
 }
 
 struct Tmpfs(std::path::PathBuf);

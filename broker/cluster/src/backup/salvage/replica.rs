@@ -43,8 +43,8 @@ impl Replica {
         Self::of_tables(tables, log)
     }
 
-    /// Opens what a damaged directory has of a group. Damaged tables are rebuilt from the log, unless
-    /// that has been truncated.
+    /// Opens what a damaged directory has of a group. Damaged tables are rebuilt from the log,
+    /// unless that has been truncated.
     fn open_leniently(group: GroupId, source: &Source, spare: &TableStore) -> Result<Self, Fault> {
         let purged = source.log.group(group).purged().map_or(0, |it| it.index);
         let open = |tables: &TableStore| {

@@ -1,0 +1,119 @@
+//! Spare segments that are set aside for a copy, so that it can finish when the disk fills.
+//!
+//! Reservations are in memory only. Their segments outlast a restart, and
+//! [`Log::reserve_surplus`] claims them again.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use millrace_model::Fault;
+
+use crate::log::shared::Shared;
+use crate::log::state::State;
+use crate::log::{GroupLog, Log};
+
+/// What became of a request for space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reservation {
+    /// The segments exist.
+    Ready,
+    /// The segments are being allocated: ask again.
+    Pending,
+    /// The disk lacks the space, and nothing is reserved.
+    Refused,
+}
+
+impl Log {
+    /// Sets `bytes` aside for the copy `id`, in place of an earlier reservation for it.
+    ///
+    /// # Errors
+    /// The disk cannot be queried.
+    pub fn reserve(&self, id: u64, bytes: u64) -> Result<Reservation, Fault> {
+        let (shared, disk) = (self.shared(), self.disk()?);
+        let options = &shared.options;
+        let mut state = shared.lock();
+        state.reservations.insert(id, bytes);
+        let missing = shared.missing_bytes(&state);
+        let unallocated = disk.free.saturating_sub(shared.space().free_bytes);
+        let needed = missing + u64::from(options.segment_bytes) + options.disk_reserve_bytes;
+        let reservation = if missing == 0 {
+            Reservation::Ready
+        } else if state.starved || unallocated < needed {
+            state.reservations.remove(&id);
+            Reservation::Refused
+        } else {
+            state.grown |= shared.bytes_to_keep(&state) > options.first_bytes().into();
+            Reservation::Pending
+        };
+        shared.tell_reserved(&state);
+        Ok(reservation)
+    }
+
+    /// Gives the copy `id` the segments that nothing else claims, unless it has a reservation.
+    pub fn reserve_surplus(&self, id: u64) {
+        let shared = self.shared();
+        let mut state = shared.lock();
+        let claimed = state.reserved_bytes() + shared.options.settlement_bytes();
+        let surplus = state.ready_bytes().saturating_sub(claimed);
+        state.reservations.entry(id).or_insert(surplus);
+        shared.tell_reserved(&state);
+    }
+
+    /// Releases the reservations for which `keep` returns false.
+    pub fn retain_reservations(&self, keep: impl Fn(u64) -> bool) {
+        let mut state = self.shared().lock();
+        if !state.reservations.is_empty() {
+            state.reservations.retain(|id, _| keep(*id));
+            self.shared().tell_reserved(&state);
+        }
+    }
+}
+
+impl GroupLog {
+    /// Deducts what the copy `id` has written from its reservation.
+    pub fn use_reservation(&self, id: u64, bytes: u64) {
+        let mut state = self.shared.lock();
+        if let Some(left) = state.reservations.get_mut(&id) {
+            *left = left.saturating_sub(bytes);
+            self.shared.tell_reserved(&state);
+        }
+    }
+}
+
+impl Shared {
+    /// The size of the spare segments that the reservations need.
+    pub(crate) fn bytes_to_keep(&self, state: &State) -> u64 {
+        if state.reservations.is_empty() {
+            return 0;
+        }
+        state.reserved_bytes() + self.options.settlement_bytes()
+    }
+
+    /// How much of that does not exist yet.
+    pub(crate) fn missing_bytes(&self, state: &State) -> u64 {
+        self.bytes_to_keep(state)
+            .saturating_sub(state.ready_bytes())
+    }
+
+    /// Whether the reservations can do without the smallest spare segment.
+    pub(crate) fn has_surplus(&self, state: &State) -> bool {
+        let smallest = state.free.iter().map(|it| u64::from(it.size)).min();
+        smallest.is_some_and(|it| state.ready_bytes() - it >= self.bytes_to_keep(state))
+    }
+
+    fn tell_reserved(&self, state: &State) {
+        self.reserved_bytes.store(state.reserved_bytes(), Relaxed);
+        self.tell_full(state);
+        self.spares.notify_all();
+    }
+}
+
+impl State {
+    fn reserved_bytes(&self) -> u64 {
+        self.reservations.values().sum()
+    }
+
+    /// The size of all spare segments.
+    pub(crate) fn ready_bytes(&self) -> u64 {
+        self.free.iter().map(|it| u64::from(it.size)).sum()
+    }
+}
