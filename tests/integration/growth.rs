@@ -1,6 +1,7 @@
 //! Joining, balancing and draining, and features of a cluster in which no node has all the data.
 
 mod automatic;
+mod costs;
 mod dissolution;
 mod joins;
 mod moves;

@@ -221,3 +221,33 @@ fn load_moves_a_topic_with_its_queue_and_adds_partitions() {
         )
         .expect(200);
 }
+
+#[test]
+#[ignore = "needs several MiB/s of load; run by tests/run --long spread"]
+fn an_idle_shared_queue_does_not_keep_busy_topics_together() {
+    let broker = balanced();
+    let client = broker.client();
+    let names = ["red", "green"];
+    queue(&client, "audit");
+    for name in names {
+        let config = json!({"retention_bytes": 0});
+        client
+            .put(&format!("/v1/topics/{name}"), &config)
+            .expect(201);
+        let config = json!({"max_entries": 10, "overflow": "drop_oldest"});
+        queue_with(&client, name, &config);
+        subscribe(&client, name, "s", &json!({"to": {"queue": name}}));
+        let idle = json!({"to": {"queue": "audit"}, "filter": {"tags": ["rare"]}});
+        subscribe(&client, name, "audit", &idle);
+    }
+    let mut event = numbered(1);
+    event["data"] = "x".repeat(500_000).into();
+    eventually("the topics are apart", PATIENCE, || {
+        let groups = names.map(|name| {
+            let topic = format!("topics/{name}");
+            post_all(&client, &topic, None, [event.clone()]);
+            group(&client, &topic)
+        });
+        groups[0] != groups[1]
+    });
+}

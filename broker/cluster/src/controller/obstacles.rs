@@ -26,17 +26,17 @@ pub(super) fn warnings(state: &State, resources: &Resources) -> Vec<String> {
         .collect()
 }
 
-/// Names a move whose target has a full disk.
+/// Names a move that cannot begin because its target has a full disk. One that has begun has its
+/// space.
 pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
     let disks = Disks::of_state(state);
-    let (resource, moving) = catalog.moving().find(|(_, it)| disks.is_full(it.to))?;
-    let remedy = match moving.leaves {
-        true => "let its consumers work, which may free enough".to_owned(),
-        false => format!("cancel it with `{}`", move_command(&resource, moving.from)),
-    };
+    let mut moves = catalog.moving();
+    let (resource, moving) = moves.find(|(_, it)| !it.leaves && disks.is_full(it.to))?;
     Some(format!(
-        "the move of {resource} to group {} is short of disk space: free some, or {remedy}",
-        moving.to
+        "the move of {resource} to group {} is short of disk space: free some, or cancel it with \
+         `{}`",
+        moving.to,
+        move_command(&resource, moving.from)
     ))
 }
 
