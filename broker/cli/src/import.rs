@@ -48,8 +48,9 @@ failure, run the command again: no message is copied twice.
 
 From SQS, SNS or CMQ: prints a file for `config apply` with a paused link for each queue,
 and lists what has no equivalent on standard error. Credentials are read from
-AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from
-TENCENTCLOUD_SECRET_ID, TENCENTCLOUD_SECRET_KEY and TENCENTCLOUD_SESSION_TOKEN.")]
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile AWS_PROFILE;
+or from TENCENTCLOUD_SECRET_ID, TENCENTCLOUD_SECRET_KEY and TENCENTCLOUD_SESSION_TOKEN,
+or ~/.tencentcloud/credentials.")]
 pub struct ImportArgs {
     #[command(flatten)]
     client: ClientArgs,

@@ -15,6 +15,7 @@ mod client_args;
 mod cluster;
 mod collaborator;
 mod config;
+mod credentials;
 mod doctor;
 mod event;
 mod explain;
@@ -113,6 +114,8 @@ pub enum Command {
     Ack(settle::AckArgs),
     /// Return received events to the queue
     Nack(settle::NackArgs),
+    /// Return received events that were not tried; the receive does not count
+    Release(settle::ReleaseArgs),
     /// Dead-letter received events that cannot be processed
     Reject(settle::RejectArgs),
     /// Extend the leases of received events
@@ -181,6 +184,7 @@ impl Command {
             Self::Receive(args) => receive::run(args).await,
             Self::Ack(args) => settle::ack(args).await,
             Self::Nack(args) => settle::nack(args).await,
+            Self::Release(args) => settle::release(args).await,
             Self::Reject(args) => settle::reject(args).await,
             Self::Extend(args) => settle::extend(args).await,
             Self::Explain(args) => explain::run(args).await,

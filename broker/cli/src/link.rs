@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 use crate::choice::Start;
 use crate::client_args::first_token;
 use crate::config::listing;
+use crate::credentials;
 use crate::failure::Usage;
-use crate::output::{Output, wrapped};
+use crate::output::{self, Output, wrapped};
 use crate::queue::push::read_ca;
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::stages::{self, PluginOptions};
@@ -65,14 +66,16 @@ pub(crate) struct LinkConfig {
     /// AWS region of the SQS queue
     #[arg(long, help_heading = REMOTE)]
     region: Option<String>,
+    /// URL that SQS requests go to [default: the server in the queue's URL]
+    #[arg(long, value_name = "URL", help_heading = REMOTE)]
+    endpoint: Option<String>,
     /// CA certificates for verifying the other end (PEM); an empty file selects the system roots
     #[arg(long, value_name = "FILE", help_heading = REMOTE)]
     remote_ca: Option<PathBuf>,
     /// File containing a token of the other Millrace cluster
     #[arg(long, value_name = "FILE", help_heading = REMOTE)]
     remote_token_file: Option<PathBuf>,
-    /// Store the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in
-    /// TENCENTCLOUD_SECRET_ID and TENCENTCLOUD_SECRET_KEY, with the session token
+    /// Store the credentials of AWS or Tencent Cloud that their usual variables or profiles have
     #[arg(long, conflicts_with = "remote_token_file", help_heading = REMOTE)]
     credentials_from_env: bool,
     #[command(flatten)]
@@ -216,6 +219,7 @@ impl LinkConfig {
             .with("urls", Some(&self.url).filter(|it| !it.is_empty()))
             .with("kind", self.kind)
             .with("region", self.region.as_ref())
+            .with("endpoint", self.endpoint.as_ref())
             .with(
                 "ca",
                 self.remote_ca
@@ -226,7 +230,9 @@ impl LinkConfig {
         remote
             .0
             .extend(Fields::of(&self.remote.clone().or(namesake)).0);
-        remote.0.retain(|field, value| field != "ca" || value != "");
+        remote
+            .0
+            .retain(|field, value| !["ca", "endpoint"].contains(&field.as_str()) || value != "");
         let mut remote = Value::Object(remote.0);
         if let Some(file) = &self.remote_token_file {
             let token = first_token("--remote-token-file", file)
@@ -242,32 +248,31 @@ impl LinkConfig {
     }
 }
 
-/// Sets the credentials of SQS or CMQ from their usual variables. False for another kind.
+/// Sets the credentials of SQS or CMQ from their usual places. False for another kind.
 fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
-    let names = match remote["kind"].as_str() {
-        Some("sqs") => [
-            "AWS_ACCESS_KEY_ID",
-            "AWS_SECRET_ACCESS_KEY",
-            "AWS_SESSION_TOKEN",
-        ],
-        Some("cmq") => [
-            "TENCENTCLOUD_SECRET_ID",
-            "TENCENTCLOUD_SECRET_KEY",
-            "TENCENTCLOUD_SESSION_TOKEN",
-        ],
+    let found = match remote["kind"].as_str() {
+        Some("sqs") => credentials::aws(),
+        Some("cmq") => credentials::tencent(),
         _ => return Ok(false),
     };
-    let [key, secret, token] = names.map(|it| std::env::var(it).ok().filter(|it| !it.is_empty()));
-    if key.is_none() || secret.is_none() {
-        return Err(Usage::new(format!(
-            "--credentials-from-env: set {} and {}",
-            names[0], names[1]
-        )));
+    let found = found.map_err(|why| Usage::new(format!("--credentials-from-env: {why}")))?;
+    if found.session_token.is_some() {
+        let when = found.expiration.as_ref().map(|it| format!(" at {it}"));
+        output::tell(&format!(
+            "these credentials expire{}: before then, run `millrace link update NAME \
+             --credentials-from-env` with new ones",
+            when.unwrap_or_default()
+        ));
     }
-    remote["credentials"] = Fields::default()
-        .with("key_id", key)
-        .with("secret", secret)
-        .with("session_token", token)
+    let credentials = Fields::default()
+        .with("key_id", Some(found.key_id))
+        .with("secret", Some(found.secret))
+        .with("session_token", found.session_token);
+    let mut fields = Fields::of(remote);
+    fields.0.remove("credentials_expire_at");
+    let fields = fields.with("credentials", Some(credentials.0));
+    *remote = fields
+        .with("credentials_expire_at", found.expiration)
         .0
         .into();
     Ok(true)

@@ -1,4 +1,4 @@
-//! `millrace ack`, `nack`, `reject` and `extend`: what becomes of received events.
+//! `millrace ack`, `nack`, `release`, `reject` and `extend`: what becomes of received events.
 
 use anyhow::Result;
 use clap::Args;
@@ -31,6 +31,12 @@ pub struct NackArgs {
     /// retry_seconds]
     #[arg(long, value_name = "S")]
     delay_seconds: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub struct ReleaseArgs {
+    #[command(flatten)]
+    events: Receipts,
 }
 
 #[derive(Debug, Args)]
@@ -70,6 +76,7 @@ struct Settled {
     #[serde(
         rename = "acked",
         alias = "nacked",
+        alias = "released",
         alias = "rejected",
         alias = "extended"
     )]
@@ -160,6 +167,12 @@ pub(crate) async fn ack(args: AckArgs) -> Result<()> {
 pub(crate) async fn nack(args: NackArgs) -> Result<()> {
     let fields = Fields::default().with("delay_seconds", args.delay_seconds);
     args.events.settle("nack", "nacked", fields).await
+}
+
+/// Runs `release`.
+pub(crate) async fn release(args: ReleaseArgs) -> Result<()> {
+    let fields = Fields::default();
+    args.events.settle("release", "released", fields).await
 }
 
 /// Runs `reject`.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_model::link::Cause;
-use millrace_service::{Entropy, ServiceError};
+use millrace_service::{Entropy, ServiceError, Stopped};
 
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(10);
@@ -22,6 +22,22 @@ impl Failure {
         Self {
             cause: Cause::new(code, detail.as_ref()),
             retry_after: Duration::ZERO,
+        }
+    }
+
+    /// Adds text that can contain an event.
+    pub(crate) fn quoting(mut self, quote: &str) -> Self {
+        self.cause = self.cause.quoting(quote);
+        self
+    }
+}
+
+impl From<Stopped> for Failure {
+    fn from(Stopped { error, .. }: Stopped) -> Self {
+        match error {
+            ServiceError::Refused(_) | ServiceError::Unavailable(_) => error.into(),
+            _ => Self::new(error.code(), "the destination defers a message")
+                .quoting(&error.to_string()),
         }
     }
 }

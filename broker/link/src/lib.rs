@@ -1,6 +1,7 @@
 //! Runs links: sends the events of topics to other clusters, and pulls messages from queues of
 //! Millrace, SQS and CMQ. `docs/internals/link-protocol.md` has the design.
 
+mod budget;
 mod client;
 mod failure;
 mod inbound;
@@ -10,4 +11,5 @@ mod source;
 mod status;
 mod worker;
 
+pub use client::{ResponseBody, Transport};
 pub use runner::Links;

@@ -4,6 +4,7 @@
 //! so no step needs to know whether an earlier request took effect.
 
 mod batch;
+mod target;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -14,17 +15,17 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::RemoteHandle;
 use millrace_model::catalog::Queue;
-use millrace_model::link::{BatchReceipt, Cause, Progress};
+use millrace_model::link::{BatchReceipt, Cause, Record};
 use millrace_model::query::Peeked;
-use millrace_model::{Event, Refusal, limit};
-use millrace_service::{Pace, ServiceError};
-use tokio::sync::OwnedSemaphorePermit;
+use millrace_model::{Event, Feature, Refusal, limit};
+use millrace_service::{Charge, Pace, ServiceError};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::{Backoff, Failure};
 use crate::status::Part;
 use crate::worker::Worker;
 use batch::{Batch, Sent};
+use target::{Echoes, source_of};
 
 /// Most batches in flight.
 const WINDOW_MAX: usize = 24;
@@ -44,6 +45,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// More immediate reconnections without progress are a failure.
 const RESYNCS_MAX: u32 = 3;
 
+/// The memory of a batch that is being read: its events, and the request made of them.
+const BATCH_BYTES_MAX: usize = 2 * limit::STORED_EVENT_BYTES_MAX;
+
 /// What outlasts a connection.
 struct Sender<'a> {
     worker: &'a Arc<Worker>,
@@ -58,7 +62,8 @@ struct Sender<'a> {
 struct Connection<'a, 'w> {
     sender: &'a mut Sender<'w>,
     buffer: Arc<Queue>,
-    progress: Progress,
+    record: Record,
+    echoes: Echoes,
     /// The target's mark at the start.
     target: BatchReceipt,
     /// The last sequence that was read, and the last that was sent.
@@ -123,30 +128,22 @@ impl<'w> Sender<'w> {
             ServiceError::from(Refusal::LinkNotFound(worker.link.name.to_string()))
         })?;
         // Read before the mark, which can then be behind it only if the target has lost events.
-        let mut progress = messaging.link_progress(&buffer).await?;
-        if progress.cluster != worker.client.cluster.0 {
-            new_stream(worker, &buffer, &mut progress).await?;
-        }
-        let target = Batch::new(worker, progress.stream, 0).post(worker).await?;
-        if (target.count, target.cluster.0) != (progress.count, progress.target) {
-            if progress.target != target.cluster.0 {
-                progress.former_target = std::mem::replace(&mut progress.target, target.cluster.0);
+        let mut record = messaging.link_progress(&buffer).await?;
+        if record.progress.cluster != worker.client.cluster.0 {
+            if record.progress.stream != 0 {
+                // The old stream's mark shows what a target has lost that was restored too.
+                self.compare(&buffer, &mut record).await?;
             }
-            let unconfirmed = target.count.saturating_sub(progress.count);
-            if target.count < progress.count {
-                progress.lost += progress.count - target.count;
-                progress.lost_at = worker.service.context().clock().now().0;
-            }
-            progress.count = target.count;
-            messaging.confirm_buffer(&buffer, 0, &mut progress).await?;
-            worker.status.update(|it| it.transferred += unconfirmed);
-            self.backoff = Backoff::default();
+            new_stream(worker, &buffer, &mut record).await?;
         }
-        worker.status.update(|it| it.lost = progress.lost);
+        let target = self.compare(&buffer, &mut record).await?;
+        let lost = record.progress.lost + record.tally.skipped;
+        worker.status.update(|it| it.lost = lost);
         Ok(Connection {
+            echoes: Echoes::of(worker, &record, &target).await?,
             sender: self,
             buffer,
-            progress,
+            record,
             read: 0,
             sent: target.position,
             target,
@@ -156,15 +153,31 @@ impl<'w> Sender<'w> {
             heard_at: Instant::now(),
         })
     }
+
+    /// Reads the target's mark, and stores what follows from it.
+    async fn compare(&mut self, buffer: &Queue, record: &mut Record) -> Result<BatchReceipt, End> {
+        let (worker, confirmed) = (self.worker, record.progress.count);
+        let receipt = Batch::new(worker, record.progress.stream, 0)
+            .post(worker)
+            .await?;
+        if target::reconcile(worker, buffer, record, &receipt).await? {
+            let messaging = worker.service.messaging();
+            messaging.confirm_buffer(buffer, 0, record).await?;
+            let unconfirmed = receipt.count.saturating_sub(confirmed);
+            worker.status.update(|it| it.transferred += unconfirmed);
+            self.backoff = Backoff::default();
+        }
+        Ok(receipt)
+    }
 }
 
 /// Begins a stream: at the first start, and after a restore, which reuses sequences.
 async fn new_stream(
     worker: &Worker,
     buffer: &Queue,
-    progress: &mut Progress,
+    record: &mut Record,
 ) -> Result<(), ServiceError> {
-    let context = worker.service.context();
+    let (context, progress) = (worker.service.context(), &mut record.progress);
     if progress.stream != 0 {
         progress.restored_at = context.clock().now().0;
     }
@@ -176,7 +189,7 @@ async fn new_stream(
     worker
         .service
         .messaging()
-        .confirm_buffer(buffer, 0, progress)
+        .confirm_buffer(buffer, 0, record)
         .await
 }
 
@@ -184,11 +197,8 @@ impl Connection<'_, '_> {
     async fn run(mut self) -> Result<Infallible, End> {
         self.skip_finished().await?;
         loop {
-            let permit = self
-                .sender
-                .worker
-                .permit(self.flights.len())
-                .filter(|_| self.flights.len() < self.window);
+            let permit = self.sender.worker.client.budget.permit(self.flights.len());
+            let permit = permit.filter(|_| self.flights.len() < self.window);
             let wait = match permit {
                 Some(permit) => self.send(permit).await?,
                 None => IDLE_INTERVAL,
@@ -206,44 +216,69 @@ impl Connection<'_, '_> {
         let (worker, rejected) = (self.sender.worker, self.sender.rejected.take());
         let (messaging, mut most) = (worker.service.messaging(), 1);
         loop {
-            let before = self.read;
+            let (before, _charge) = (self.read, worker.client.budget.take(BATCH_BYTES_MAX).await?);
             for (entry, event) in messaging.read_buffer(&self.buffer, before, most).await? {
-                if batch::is_echo(&event, &self.progress) {
+                if self.echoes.has(&entry, &event) {
                     worker.status.update(|it| it.echoes += 1);
-                } else if let Some((sequence, cause)) = rejected
+                } else if let Some((_, cause)) = rejected
                     .as_ref()
                     .filter(|it| it.0 == entry.sequence && it.0 > self.target.position)
                 {
-                    let event =
-                        Event::from_json(event).map_err(|it| ServiceError::Problems(it).into());
-                    worker
-                        .dead_letter(
-                            &format!("{} {sequence}", self.progress.stream),
-                            event,
-                            cause,
-                        )
-                        .await?;
+                    self.give_up(&entry, event, cause).await?;
                 } else if entry.sequence > self.target.position
                     || entry.enqueued_at.0 > self.target.time
                 {
                     break;
                 }
+                self.record.tally.note_sent(source_of(&entry).unwrap_or(0));
                 self.read = entry.sequence;
             }
             if self.read == before {
                 return Ok(());
             }
             messaging
-                .confirm_buffer(&self.buffer, self.read, &mut self.progress)
+                .confirm_buffer(&self.buffer, self.read, &mut self.record)
                 .await?;
             (most, self.sender.resyncs) = (limit::PAGE_ITEMS_MAX, 0);
         }
     }
 
+    /// Makes a rejected event a dead letter. Without a queue for it, the link stops, unless no
+    /// setting of the target would help: then the event counts as lost.
+    async fn give_up(&mut self, entry: &Peeked, event: Bytes, cause: &Cause) -> Result<(), End> {
+        let (worker, source) = (self.sender.worker, source_of(entry));
+        let has_tally = worker
+            .service
+            .context()
+            .format()
+            .has(Feature::AccountableLinks);
+        if cause.code == "too_many_hops" && worker.config().dead_letter.is_none() && has_tally {
+            self.record.tally.skipped += 1;
+            self.record.tally.last_skipped = source.unwrap_or(0);
+            worker.status.update(|it| it.lost += 1);
+            return Ok(());
+        }
+        let mut cause = cause.clone();
+        if let Some(sequence) = source {
+            cause.detail = format!("{}, event {sequence} of the topic", cause.detail);
+        }
+        let id = format!("{} {}", self.record.progress.stream, entry.sequence);
+        let event = Event::from_json(event).map_err(|it| ServiceError::Problems(it).into());
+        Ok(worker
+            .dead_letter((&id, event), entry.sequence, &cause)
+            .await?)
+    }
+
     /// Sends the next batch, if there are events. Returns how long to wait before the next one.
-    async fn send(&mut self, permit: OwnedSemaphorePermit) -> Result<Duration, End> {
+    async fn send(&mut self, permit: Charge) -> Result<Duration, End> {
         let worker = self.sender.worker;
         self.sender.pace.ready().await;
+        let budget = &worker.client.budget;
+        let reading = match budget.try_take(BATCH_BYTES_MAX) {
+            Some(charge) => charge,
+            None if self.flights.is_empty() => budget.take(BATCH_BYTES_MAX).await?,
+            None => return Ok(IDLE_INTERVAL),
+        };
         let most = self.batch_events.min(self.sender.pace.room());
         let entries: Vec<(Peeked, Bytes)> = worker
             .service
@@ -254,18 +289,21 @@ impl Connection<'_, '_> {
             return Ok(POLL_INTERVAL);
         };
         self.read = last.sequence;
-        let is_full = entries.len() == most as usize
-            || entries.iter().map(|it| it.1.len()).sum::<usize>() > limit::LINK_BATCH_BYTES / 2;
-        let mut batch = Batch::new(worker, self.progress.stream, self.sent);
-        batch.fill(entries, &self.progress);
+        let bytes: usize = entries.iter().map(|it| it.1.len()).sum();
+        let is_full = entries.len() == most as usize || bytes > limit::LINK_BATCH_BYTES / 2;
+        let charge = budget.try_take(2 * bytes).unwrap_or(reading);
+        let mut batch = Batch::new(worker, self.record.progress.stream, self.sent);
+        batch.fill(entries, &self.echoes);
         if batch.sequences().first().is_some_and(|it| *it <= self.sent) {
             // A new event has a used sequence: the node runs on an old copy of its directory.
-            new_stream(worker, &self.buffer, &mut self.progress).await?;
+            new_stream(worker, &self.buffer, &mut self.record).await?;
             return Err(End::Resync);
         }
         self.sent = batch.sequences().last().copied().unwrap_or(self.sent);
         self.sender.pace.spend(batch.sequences().len() as u32);
-        let (request, handle) = batch.send(Arc::clone(worker), permit).remote_handle();
+        let (request, handle) = batch
+            .send(Arc::clone(worker), [permit, charge])
+            .remote_handle();
         tokio::spawn(request);
         self.flights.push_back(handle);
         Ok(if is_full {
@@ -287,6 +325,9 @@ impl Connection<'_, '_> {
                 self.check(&sent, response?)?;
                 self.heard_at = Instant::now();
             }
+            sent.sources
+                .iter()
+                .for_each(|it| self.record.tally.note_sent(*it));
             (events, echoes) = (events + sent.events, echoes + sent.echoes);
             self.window = if sent.took > SLOW {
                 self.window.div_ceil(2)
@@ -299,11 +340,12 @@ impl Connection<'_, '_> {
             };
             sent = next;
         }
-        self.progress.count += events;
+        self.record.progress.count += events;
+        self.record.tally.transferred += events;
         worker
             .service
             .messaging()
-            .confirm_buffer(&self.buffer, sent.upto, &mut self.progress)
+            .confirm_buffer(&self.buffer, sent.upto, &mut self.record)
             .await?;
         worker.status.update(|it| {
             (it.transferred, it.echoes) = (it.transferred + events, it.echoes + echoes);
@@ -316,15 +358,16 @@ impl Connection<'_, '_> {
     fn check(&mut self, sent: &Sent, receipt: BatchReceipt) -> Result<(), End> {
         if let Some(refusal) = receipt.refusal {
             let detail = format!(
-                "the target rejects message {} of queue {}: {}",
-                refusal.sequence, self.buffer.name, refusal.detail
+                "the target rejects message {} of queue {}",
+                refusal.sequence, self.buffer.name
             );
+            let client = &self.sender.worker.client;
+            let failure = client.told(&refusal.code, &detail, &refusal.detail);
             if !refusal.permanent {
-                return Err(Failure::new(&refusal.code, detail).into());
+                return Err(failure.into());
             }
             // The next connection begins with this event, and tries it alone if it was not.
-            self.sender.rejected =
-                (sent.events == 1).then(|| (refusal.sequence, Cause::new(&refusal.code, &detail)));
+            self.sender.rejected = (sent.events == 1).then_some((refusal.sequence, failure.cause));
             return Err(End::Resync);
         }
         if receipt.position < sent.last || receipt.cluster != self.target.cluster {

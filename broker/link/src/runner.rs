@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use millrace_model::Account;
 use millrace_model::catalog::Link;
-use millrace_model::link::{Direction, Remote};
+use millrace_model::link::Direction;
 use millrace_model::push_status::PushStatus;
 use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
 use millrace_trust::{ClientTls, HttpClient, Route};
-use tokio::sync::Semaphore;
 
-use crate::client::Client;
+use crate::budget::Shared;
+use crate::client::{Client, Transport};
 use crate::failure::Failure;
 use crate::status::{Part, Status};
 use crate::worker::Worker;
@@ -24,17 +24,14 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 /// How often a link looks for the key of its credentials.
 const KEYS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The concurrent requests of all links, beyond one for each.
-const REQUESTS_MAX: usize = 128;
-
 /// Runs the links whose group this node leads.
 pub struct Links {
     service: Service,
     route: Route,
     status: Arc<PushStatus>,
-    requests: Arc<Semaphore>,
+    shared: Arc<Shared>,
     /// Opened on first use, because the system's certificates take a moment to read.
-    system_client: OnceLock<HttpClient>,
+    system_client: OnceLock<Arc<dyn Transport>>,
 }
 
 impl Links {
@@ -45,8 +42,18 @@ impl Links {
             service: service.clone(),
             route,
             status,
-            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            shared: Shared::new(),
             system_client: OnceLock::new(),
+        }
+    }
+
+    /// The same links with another transport, such as that of a simulation.
+    #[must_use]
+    pub fn with_transport(self, transport: Arc<dyn Transport>) -> Self {
+        let system_client = transport.into();
+        Self {
+            system_client,
+            ..self
         }
     }
 
@@ -80,7 +87,7 @@ impl Links {
             self.service.context().clone(),
         );
         let client = loop {
-            match self.client(&link.settings.config.remote) {
+            match self.client(&link) {
                 Ok(client) => break client,
                 Err(failure) => status.set(Part::Remote, Some(&failure.cause)),
             }
@@ -97,7 +104,6 @@ impl Links {
             client,
             status,
             task,
-            requests: Arc::clone(&self.requests),
         });
         match worker.config().direction {
             Direction::Outbound => drop(worker.unless_stopped(outbound::run(&worker)).await),
@@ -105,8 +111,11 @@ impl Links {
         }
     }
 
-    fn client(&self, remote: &Remote) -> Result<Client, Failure> {
-        let keys = self.service.auth().sealing_keys();
+    fn client(&self, link: &Link) -> Result<Client, Failure> {
+        let (remote, keys) = (
+            &link.settings.config.remote,
+            self.service.auth().sealing_keys(),
+        );
         let missing = "the node lacks the shared secret that encrypted the credentials: add it to \
                        --shared-secrets, or set them again";
         let credentials = remote.open(|sealed| {
@@ -114,14 +123,14 @@ impl Links {
                 .find_map(|key| millrace_trust::open(key, sealed))
         });
         let credentials = credentials.ok_or_else(|| Failure::new("secrets_missing", missing))?;
-        let http = match &remote.ca {
-            Some(ca) => HttpClient::http1(
+        let transport: Arc<dyn Transport> = match &remote.ca {
+            Some(ca) => Arc::new(HttpClient::http1(
                 &self.route,
                 &ClientTls::from_pem(ca).map_err(|why| Failure::new("invalid_value", why))?,
-            ),
+            )),
             None => self
                 .system_client
-                .get_or_init(|| HttpClient::http1(&self.route, &ClientTls::system()))
+                .get_or_init(|| Arc::new(HttpClient::http1(&self.route, &ClientTls::system())))
                 .clone(),
         };
         let urls: Result<_, _> = remote
@@ -131,11 +140,12 @@ impl Links {
             .collect();
         let urls = urls.map_err(|error| Failure::new("invalid_url", error.to_string()))?;
         Ok(Client {
-            http,
+            transport,
             urls,
             credentials,
             cluster: self.service.context().cluster_tag()?,
             turn: 0.into(),
+            budget: self.shared.of(link),
         })
     }
 }

@@ -4,34 +4,82 @@ mod cmq;
 mod millrace;
 mod sqs;
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use millrace_compat::PulledMessage;
 use millrace_model::link::{ClusterTag, RemoteKind};
-use millrace_model::{BoxFuture, Data, Event, Timestamp, depth, digest, limit};
-use millrace_service::{Refused, ServiceError};
+use millrace_model::{BoxFuture, Data, Event, FormatVersion, Timestamp, depth, digest, limit};
+use millrace_service::{Charge, Past, Pulled, ServiceError};
+use serde::de::{DeserializeOwned, Error as _};
+use tokio::time::Instant;
 
+use crate::client::Expect;
 use crate::failure::Failure;
 use crate::worker::Worker;
 
 /// How long a pulled message is hidden at its source, where the request can say so.
 pub(crate) const VISIBILITY_SECONDS: u32 = 30;
 
-pub(crate) type Reply<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+/// The longest receipt or message id. Those of SQS have up to 1,024 characters.
+const HANDLE_BYTES_MAX: usize = 4_096;
+
+/// A message of SQS or CMQ in a response, if each of its characters is escaped.
+const ESCAPED_BYTES_MAX: usize = 7 * limit::EVENT_BYTES_MAX;
+
+/// The largest response with such messages. After a larger one, the link asks for one at a time.
+const RESPONSE_BYTES_MAX: usize = 24 << 20;
+
+pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 
 /// A message that is leased at its source.
 pub(crate) struct Message {
     /// The same for each delivery of this message, and for no other one.
     pub(crate) id: String,
     pub(crate) receipt: String,
-    pub(crate) sent_at: Timestamp,
     pub(crate) event: Event,
     /// Why it can only become a dead letter.
     pub(crate) problem: Option<ServiceError>,
+    pub(crate) past: Past,
+    /// Whether the source says for certain that it has not delivered the message before.
+    pub(crate) is_new: bool,
+    pub(crate) leased_until: Instant,
+    /// The memory of the response that it refers to.
+    pub(crate) charge: Arc<Charge>,
 }
 
-impl Message {
+/// What the messages of one response have in common. It can go to another thread.
+pub(crate) struct Arrival {
+    queue: String,
+    format: FormatVersion,
+    now: Timestamp,
+    at: Instant,
+    charge: Arc<Charge>,
+}
+
+impl Arrival {
+    fn new(worker: &Worker, queue: &str, charge: &Arc<Charge>) -> Self {
+        let context = worker.service.context();
+        Self {
+            queue: queue.to_owned(),
+            format: context.format(),
+            now: context.clock().now(),
+            at: Instant::now(),
+            charge: Arc::clone(charge),
+        }
+    }
+
     /// A message with an event in JSON. An invalid one becomes the data of a valid one.
-    fn parse(id: String, receipt: String, sent_at: Timestamp, text: Bytes) -> Self {
+    fn message(
+        &self,
+        (id, receipt): (String, String),
+        text: Bytes,
+        past: Past,
+    ) -> serde_json::Result<Message> {
+        if id.len().max(receipt.len()) > HANDLE_BYTES_MAX {
+            return Err(serde_json::Error::custom("an id or receipt is too long"));
+        }
         let parsed = match depth::is_deeper(&text, 1 + limit::DATA_LEVELS_MAX) {
             true => Err(ServiceError::problem(
                 "/data",
@@ -48,29 +96,89 @@ impl Message {
             data: Data::Binary(text),
             ..Event::default()
         });
-        Self {
+        Ok(Message {
             id,
             receipt,
-            sent_at,
             event,
             problem,
+            past,
+            is_new: false,
+            leased_until: self.at + Duration::from_secs(VISIBILITY_SECONDS.into()),
+            charge: Arc::clone(&self.charge),
+        })
+    }
+
+    /// Converts a message of SQS or CMQ that has been received so often, this time included.
+    fn converted(
+        &self,
+        message: PulledMessage,
+        receipt: String,
+        receives: u32,
+    ) -> serde_json::Result<Message> {
+        let past = Past {
+            receives: receives.saturating_sub(1),
+            sent_at: Some(message.sent_at),
+            letter: None,
+        };
+        // The digest keeps different messages apart even if their source reuses an id.
+        let digest = digest::of(message.body.as_bytes()).to_string();
+        let id = format!("{}/{}/{digest:.16}", message.queue, message.id);
+        let event = message.into_event(self.format);
+        let mut message = self.message((id, receipt), event.stored(), past)?;
+        // Lets the service choose a shorter encoding for large text.
+        message.event.text = None;
+        Ok(message)
+    }
+}
+
+impl Message {
+    pub(crate) fn pulled(&self) -> Pulled<'_> {
+        let problem = self.problem.clone();
+        Pulled {
+            id: &self.id,
+            event: problem.map_or_else(|| Ok(self.event.clone()), |it| Err(it.into())),
+            past: self.past.clone(),
         }
     }
 
-    pub(crate) fn checked(&self) -> Result<Event, Refused> {
-        self.problem
-            .clone()
-            .map_or_else(|| Ok(self.event.clone()), |it| Err(it.into()))
+    /// The same message with memory of its own, so that it does not keep its whole response.
+    pub(crate) fn detached(mut self, worker: &Worker) -> Option<Self> {
+        let (text, has_text) = (self.event.stored(), self.event.text.is_some());
+        self.charge = Arc::new(worker.client.budget.try_take(2 * text.len())?);
+        self.event = Event::from_json(Bytes::copy_from_slice(&text)).ok()?;
+        self.event.text.take_if(|_| !has_text);
+        Some(self)
     }
 }
 
 pub(crate) struct Limits {
-    /// Most messages of a receive or delete.
+    /// Most messages of a receive or settlement.
     pub(crate) batch: u32,
     /// Most concurrent receives.
     pub(crate) receives: usize,
     /// The shortest wait with which a receive finds every ready message.
     pub(crate) wait_seconds_min: u32,
+    /// The wait of a long poll.
+    pub(crate) wait_seconds_max: u32,
+}
+
+/// A receive.
+#[derive(Clone, Copy)]
+pub(crate) struct Ask {
+    pub(crate) max: u32,
+    pub(crate) wait_seconds: u32,
+    /// Repeated after a lost response, so that a FIFO source returns the same messages.
+    pub(crate) attempt: u64,
+}
+
+impl Ask {
+    /// The response of SQS or CMQ.
+    fn expect(self) -> Expect {
+        Expect {
+            bytes_max: RESPONSE_BYTES_MAX.min(self.max as usize * ESCAPED_BYTES_MAX),
+            wait_seconds: self.wait_seconds,
+        }
+    }
 }
 
 /// The protocol of a kind of source.
@@ -78,22 +186,37 @@ pub(crate) trait Source: Sync {
     fn limits(&self, worker: &Worker) -> Limits;
 
     /// The remote cluster, if it is Millrace and has links.
-    fn identify<'a>(&self, _worker: &'a Worker) -> Reply<'a, Option<ClusterTag>> {
+    fn identify<'a>(&self, _worker: &'a Worker) -> Answer<'a, Option<ClusterTag>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn receive<'a>(
-        &self,
-        worker: &'a Worker,
-        max: u32,
-        wait_seconds: u32,
-    ) -> Reply<'a, Vec<Message>>;
+    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>>;
 
     /// An expired receipt is no error: its message comes again, and is recognized.
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [String]) -> Reply<'a, ()>;
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()>;
+
+    /// Renews leases, and returns for each whether it was still there.
+    fn extend<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {
+        Box::pin(async {
+            Err(Failure::new(
+                "unsupported",
+                "the source cannot extend leases",
+            ))
+        })
+    }
+
+    /// Returns messages without using up one of their attempts.
+    fn release<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Answer<'a, ()> {
+        Box::pin(async {
+            Err(Failure::new(
+                "unsupported",
+                "the source cannot release leases",
+            ))
+        })
+    }
 
     /// The number of messages in any state.
-    fn backlog<'a>(&self, worker: &'a Worker) -> Reply<'a, u64>;
+    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64>;
 }
 
 pub(crate) fn of(kind: RemoteKind) -> &'static dyn Source {
@@ -105,23 +228,12 @@ pub(crate) fn of(kind: RemoteKind) -> &'static dyn Source {
 }
 
 fn queue_name(worker: &Worker) -> &str {
-    worker
-        .config()
-        .remote
-        .queue
-        .as_ref()
-        .map_or("", |it| it.as_str())
+    let queue = worker.config().remote.queue.as_ref();
+    queue.map_or("", |it| it.as_str())
 }
 
-/// Converts a message of SQS or CMQ.
-fn converted(worker: &Worker, message: PulledMessage, receipt: String) -> Message {
-    let sent_at = message.sent_at;
-    // The digest keeps different messages apart even if their source reuses an id.
-    let digest = digest::of(message.body.as_bytes()).to_string();
-    let id = format!("{}/{}/{digest:.16}", message.queue, message.id);
-    let event = message.into_event(worker.service.context().format());
-    let mut message = Message::parse(id, receipt, sent_at, event.stored());
-    // Lets the service choose a shorter encoding for large text.
-    message.event.text = None;
-    message
+/// Parses a response of SQS or CMQ, which may have as many values as a request.
+fn bounded<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
+    millrace_model::document::check_values(text)?;
+    serde_json::from_slice(text)
 }

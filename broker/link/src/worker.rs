@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::Event;
 use millrace_model::catalog::Link;
 use millrace_model::link::{Cause, LinkConfig};
-use millrace_model::subscription::DestinationRef;
-use millrace_service::{Pace, Refused, Service, Task};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use millrace_model::subscription::Destination;
+use millrace_model::{Event, QueueKind};
+use millrace_service::{BatchResult, Pace, Refused, Service, Task};
 
 use crate::client::Client;
 use crate::failure::{Backoff, Failure};
@@ -20,8 +19,6 @@ pub(crate) struct Worker {
     pub(crate) client: Client,
     pub(crate) status: Status,
     pub(crate) task: Task,
-    /// Limits the concurrent requests of all links of the node.
-    pub(crate) requests: Arc<Semaphore>,
 }
 
 impl Worker {
@@ -33,11 +30,13 @@ impl Worker {
         Pace::new(self.config().max_per_second.map(f64::from))
     }
 
-    /// A permit for one more request. The first one is free, so that no link starves another.
-    pub(crate) fn permit(&self, in_flight: usize) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.requests)
-            .try_acquire_many_owned((in_flight > 0).into())
-            .ok()
+    /// Whether the local end is a FIFO queue.
+    pub(crate) fn has_fifo_queue(&self) -> bool {
+        let Destination::Queue(name) = &self.config().local else {
+            return false;
+        };
+        let queue = self.service.context().known_queue(name.as_str());
+        queue.is_some_and(|it| it.settings.config.kind == QueueKind::Fifo)
     }
 
     /// Runs `work`, unless the link or the node stops first.
@@ -56,41 +55,45 @@ impl Worker {
         backoff.after(failure, self.service.context().entropy())
     }
 
-    /// Moves a rejected event to the dead-letter queue. Fails with `cause` if there is none.
+    /// Moves a rejected event, which has this `sequence` in the buffer, to the dead-letter queue.
+    /// Fails with `cause` if there is none.
     pub(crate) async fn dead_letter(
         &self,
-        id: &str,
-        event: Result<Event, Refused>,
+        event: (&str, Result<Event, Refused>),
+        sequence: u64,
         cause: &Cause,
     ) -> Result<(), Failure> {
-        let Cause { code, detail, .. } = cause;
+        let Cause {
+            code,
+            detail,
+            quote,
+            ..
+        } = cause;
+        let stays = |advice: &str| Failure::new(code, format!("{detail}. {advice}")).quoting(quote);
         let Some(queue) = &self.config().dead_letter else {
-            return Err(Failure::new(
-                code,
-                format!("{detail}. Fix the destination, or set the link's `dead_letter`"),
+            return Err(stays(
+                "Fix the destination, or set the link's `dead_letter`",
             ));
         };
-        let stored = self.service.messaging().store_pulled(
-            DestinationRef::Queue(queue),
-            vec![(id, event)],
-            self.config().window_ms(),
-        );
-        if let Some(stopped) = stored.await? {
-            return Err(Failure::new(
-                code,
-                format!(
-                    "{detail}. The dead-letter queue rejects it too: {}",
-                    stopped.error
-                ),
-            ));
+        let messaging = self.service.messaging();
+        let stored = messaging.store_rejected((&self.link, queue), event, sequence, cause);
+        let BatchResult {
+            duplicates,
+            stopped,
+        } = stored.await?;
+        if let Some(stopped) = stopped {
+            let code = stopped.error.code();
+            return Err(stays(&format!(
+                "The dead-letter queue refuses it with `{code}`"
+            )));
         }
         tracing::warn!(link = %self.link.name, code, detail, "a link has dead-lettered an event");
         let since = Some(self.service.context().clock().now());
         self.status.update(|it| {
-            it.dead_lettered += 1;
+            it.dead_lettered += u64::from(duplicates == [false]);
             it.last_dead_letter = Some(Cause {
                 since,
-                ..Cause::new("dead_lettered", &format!("{detail} ({code})"))
+                ..Cause::new("dead_lettered", &format!("{detail} with `{code}`")).quoting(quote)
             });
         });
         Ok(())

@@ -43,12 +43,14 @@ pub(crate) struct Deduplications {
 /// Records of the machine that are stored among the keys of a queue, to expire and move with them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Marker {
-    /// The mark of a link's stream, or the progress in a link's buffer.
+    /// The mark of a link's stream, the progress in its buffer, or its count of stored events.
     Link = 0,
     /// Which entries of a block of sequences a purge has dropped.
     Purged = 1,
     /// The lease whose end made an entry a dead letter.
     LastLease = 2,
+    /// The number of link streams and import origins.
+    Streams = 3,
 }
 
 impl Marker {

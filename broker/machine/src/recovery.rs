@@ -22,12 +22,13 @@ pub(crate) fn write(tables: &mut dyn Tables, recovery: Recovery) {
 /// A [`Fault`] if the row cannot be read.
 pub fn mark_restored(
     tables: &mut dyn Tables,
-    at: Timestamp,
+    (backup_at, at): (Option<Timestamp>, Timestamp),
     had_several_nodes: bool,
 ) -> Result<(), Fault> {
     let before = open(tables)?;
     let recovery = Recovery {
         restored_at: Some(at),
+        backup_at,
         was_replicated: before.was_replicated || had_several_nodes,
         ..before
     };

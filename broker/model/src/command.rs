@@ -39,7 +39,7 @@ pub use cursor::{Advance, Migrate, Replay, SetState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::Keyed;
-pub use link::{Confirm, Transfer, Transferred};
+pub use link::{Confirm, ConfirmWithTally, Pull, PullOrigin, Transfer, Transferred};
 pub use moving::{Kept, Leaving, Moved, MovedAcked, Part, QueueHistory, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
@@ -132,6 +132,10 @@ pub enum Command {
     Confirm(Confirm),
     /// Runs another command within the limits of queues in other groups.
     Within(Within),
+    /// Stores messages that a link has pulled, or its dead letters.
+    Pull(Box<Pull>),
+    /// Deletes what the target of a link has confirmed, and stores the link's tally.
+    ConfirmWithTally(Box<ConfirmWithTally>),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -448,6 +448,11 @@ pub const MOVE_QUEUES_MAX: usize = 64;
 /// Most topics and queues that one request moves because transactions or limits tie them together.
 pub const MOVE_TIED_MAX: usize = 1_024;
 
+/// The instructions and the running time of one event, over all stages of a pipeline.
+pub const PIPELINE_FUEL_MAX: u64 = 8 * PLUGIN_CALL_FUEL_MAX;
+/// See [`PIPELINE_FUEL_MAX`].
+pub const PIPELINE_MS_MAX: u64 = 20 * PLUGIN_CALL_MS_MAX;
+
 const _: () = assert!(IDLE_SECONDS_MIN >= 2 * WAIT_SECONDS_MAX as u64);
 const _: () = assert!(EVENT_BYTES_MAX <= REQUEST_BYTES_MAX);
 const _: () = assert!(STORED_EVENT_BYTES_MAX as u64 <= RECEIVE_BYTES_MAX);

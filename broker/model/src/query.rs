@@ -18,6 +18,7 @@ use crate::receipt::Receipt;
 use crate::redo::RedoTask;
 use crate::redrive::RedriveTask;
 use crate::refusal::Refusal;
+use crate::stamp::Stamp;
 use crate::state;
 use crate::time::Timestamp;
 use crate::trail::Linked;
@@ -332,6 +333,9 @@ pub struct Peeked {
     pub dead_letter: Option<Box<Letter>>,
     /// The stored event.
     pub payload: PayloadRef,
+    /// Its stamp. It is not sent between nodes, so only a read at the leader has it.
+    #[serde(skip)]
+    pub stamp: Stamp,
 }
 
 /// Where an entry of a queue stands.

@@ -19,6 +19,9 @@ const FIRST_TRANSACTION_MAX: u64 = 1 << 46;
 pub struct Recovery {
     /// When the cluster was created by a restore.
     pub restored_at: Option<Timestamp>,
+    /// The backup has everything that was accepted until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_at: Option<Timestamp>,
     /// Whether the cluster of the backup had several nodes.
     pub was_replicated: bool,
     /// Whether the cluster is on hold; `None` if it never was.

@@ -23,6 +23,10 @@ pub enum Stamp {
     Appended(Timestamp),
     /// As `Appended`, for the dead letter of an entry without a stamp.
     OldLetter(Timestamp),
+    /// As `Random`, for a message of a shared queue that was received so often elsewhere.
+    Received(u64, u32),
+    /// For an entry of a link's buffer: the sequence of its event in the topic.
+    Retained(u64),
 }
 
 impl Stamp {
@@ -32,12 +36,23 @@ impl Stamp {
         *self == Self::None
     }
 
+    /// How often the message was received before it came to this queue.
+    #[must_use]
+    pub fn earlier_receives(self) -> u32 {
+        match self {
+            Self::Received(_, count) => count,
+            _ => 0,
+        }
+    }
+
     /// The unique id of the entry at `sequence` of `queue`; `None` without a stamp.
     #[must_use]
     pub fn id(self, queue: QueueId, sequence: u64, event: &[u8]) -> Option<[u8; 16]> {
         let (value, event) = match self {
             Self::None => return None,
-            Self::Random(value) => (value, &[][..]),
+            Self::Random(value) | Self::Received(value, _) | Self::Retained(value) => {
+                (value, &[][..])
+            }
             Self::Appended(at) | Self::OldLetter(at) => (at.0, event),
         };
         let place = [u64::from(queue.0), sequence, value].map(u64::to_be_bytes);

@@ -129,6 +129,9 @@ pub enum Feature {
     /// A cluster can be on hold, and tells its receipts and transaction ids from those before its
     /// restore.
     Recovery,
+    /// Links keep the state of pulled messages, give their dead letters a reason, and store what
+    /// they have transferred and lost. A topic or queue has a limited number of streams.
+    AccountableLinks,
 }
 
 impl Feature {
@@ -137,9 +140,11 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::SafeRepairs | Self::TwoPassMoves | Self::MoveQueries | Self::Recovery => {
-                FormatVersion(3)
-            }
+            Self::SafeRepairs
+            | Self::TwoPassMoves
+            | Self::MoveQueries
+            | Self::Recovery
+            | Self::AccountableLinks => FormatVersion(3),
             // Release 0.2.0 closed this list.
             Self::CheckedTransactions
             | Self::BoundedOverflow

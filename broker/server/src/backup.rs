@@ -113,6 +113,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
 async fn take(mut client: millrace_cli::client::Client, to: &Path) -> Result<Manifest> {
     permissions::restrict_new_files();
     let mut writer = BackupWriter::create(to).map_err(told)?;
+    let now = u64::try_from(Timestamp::now().as_millisecond()).ok();
+    writer.began_at = now.map(millrace_model::Timestamp);
     let endpoint = Endpoint::of(["v1", "cluster", "backup"]);
     let mut download = client.download(endpoint).await?;
     let bar = output::progress(0, "bytes", "saving");

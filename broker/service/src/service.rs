@@ -5,6 +5,7 @@ mod dry_run;
 use std::fmt;
 use std::sync::Arc;
 
+use millrace_model::catalog::Link;
 use millrace_model::{Account, ClusterAdmin, NodeReports, ReplicatedLog, Router, Watch, limit};
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
@@ -133,6 +134,17 @@ impl Service {
         }
         let request = self.parts.quotas.admit(limited, connection)?;
         Ok(self.with(self.context.metered(request).within(account)))
+    }
+
+    /// This service for one step of a link, which counts against its account's `bytes_per_second`.
+    #[must_use]
+    pub fn for_link(&self, link: &Link) -> Self {
+        let account = link.name.account().unwrap_or_default();
+        let job = self
+            .parts
+            .quotas
+            .for_job(&self.context.full_catalog(), account);
+        self.with(self.context.metered(job))
     }
 
     /// This service with a response budget of its own, so that its slow readers delay no others.

@@ -39,6 +39,8 @@ pub(crate) struct Verdict {
     pub(crate) fuel: u64,
     /// Its part of the time that the call took, waiting included; zero for a failed one.
     pub(crate) time: Duration,
+    /// The same without waiting.
+    pub(crate) ran: Duration,
     /// The index of the last stage that got the event: the one that failed on it or dropped it, if
     /// one did.
     pub(crate) stage: usize,
@@ -51,6 +53,7 @@ impl Verdict {
             said,
             fuel: 0,
             time: Duration::ZERO,
+            ran: Duration::ZERO,
             stage: 0,
         }
     }
@@ -334,10 +337,12 @@ impl Binding {
         match result {
             Ok(said) => {
                 let fuel = fuel / events.len() as u64;
-                let time = time / u32::try_from(events.len()).unwrap_or(u32::MAX);
+                let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
+                let (time, ran) = (time / count, instance.ran() / count);
                 let verdicts = said.into_iter().map(|said| Verdict {
                     fuel,
                     time,
+                    ran,
                     ..Verdict::of(said)
                 });
                 Ok(Ok(verdicts.collect()))

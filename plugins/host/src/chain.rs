@@ -1,6 +1,7 @@
 //! [`Chain`]: the plugins of one version, bound. It runs like a single plugin, with one verdict for
 //! each event.
 
+mod cost;
 mod flow;
 mod piece;
 
@@ -142,7 +143,8 @@ impl Chain {
             if inputs.is_empty() {
                 break;
             }
-            let verdicts = run.stage(stage, &inputs, &answers).await?;
+            let costs = Vec::from_iter(flow.costs());
+            let verdicts = cost::run_within(run, stage, (&inputs, &costs), &answers).await?;
             let next = self.shared.room();
             flow.advance((index, stage), verdicts, &next).await?;
             drop(std::mem::replace(&mut held, next));

@@ -73,7 +73,7 @@ fn set_extension(event: &mut Event, name: String, value: Option<String>) -> Resu
         (Some(at), None) => drop(event.extensions.remove(at)),
         // Checked here and not only at the end: a plugin can return a hundred thousand names, and
         // each one costs a linear search.
-        (None, Some(_)) if event.extensions.len() == EXTENSIONS_MAX => {
+        (None, Some(_)) if event.extension_count() >= EXTENSIONS_MAX => {
             let detail = format!("the plugin's event has more than {EXTENSIONS_MAX} extensions");
             return Err(Failure::contract(detail));
         }

@@ -23,7 +23,12 @@ fn calls_per_publish(nodes: &[Client], key: Option<&str>) -> f64 {
     let before = total();
     for number in 0..REQUESTS {
         let key = key.map(|it| format!("{it}{number}"));
-        post_all(&nodes[0], "topics/t", key.as_deref(), [numbered(number.into())]);
+        post_all(
+            &nodes[0],
+            "topics/t",
+            key.as_deref(),
+            [numbered(number.into())],
+        );
     }
     (total() - before) / f64::from(REQUESTS)
 }

@@ -113,3 +113,16 @@ fn offline_backups_of_both_ends_keep_the_waiting_events() {
     b.expect("q", 0..30);
     assert_eq!(a.until("/lag", 0)["lost"], 0);
 }
+
+#[test]
+fn a_hold_suspends_links() {
+    let (folder, mut a, b) = linked();
+    let mut held = restored(&a, &folder);
+    held.set("MILLRACE_HOLD", "true");
+    replace(&mut a, held);
+    a.post("topics/t", [10]);
+    a.until("/incidents/0/code", "on_hold");
+    b.expect("q", 0..10);
+    a.run("cluster end-hold");
+    b.expect("q", [10]);
+}

@@ -100,7 +100,10 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
         .service()
         .context()
         .responses()
-        .try_take(2 * MIB - 1024)
+        .try_take(
+            millrace_service::Holder::account(millrace_model::Account::DEFAULT),
+            2 * MIB - 1024,
+        )
         .expect("room");
     let answer = door
         .post("/v1/queues/work/receive", &json!({}))

@@ -81,6 +81,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("receive", &["queue:receive queue/work"]),
     ("ack", &["queue:ack queue/work"]),
     ("nack", &["queue:nack queue/work"]),
+    ("release", &["queue:nack queue/work"]),
     ("reject", &["queue:reject queue/work"]),
     ("extend", &["queue:extend queue/work"]),
     ("rewind", &["queue:redrive queue/work"]),

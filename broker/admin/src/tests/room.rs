@@ -56,7 +56,10 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
         .service()
         .context()
         .responses()
-        .try_take(all)
+        .try_take(
+            millrace_service::Holder::account(millrace_model::Account::DEFAULT),
+            all,
+        )
         .expect("room");
     let body = json!({});
     let mut receive = Box::pin(door.post("/v1/queues/work/receive", &body));

@@ -61,6 +61,7 @@ const BODIES: &[(&str, &str)] = &[
     ),
     ("ack", r#"{"receipts": ["x"]}"#),
     ("nack", r#"{"receipts": ["x"]}"#),
+    ("release", r#"{"receipts": ["x"]}"#),
     ("reject", r#"{"receipts": ["x"]}"#),
     ("extend", r#"{"receipts": ["x"], "visibility_seconds": 9}"#),
     ("link_to_topic", LINK_PROBE),

@@ -55,7 +55,8 @@ pub(super) async fn take(client: &mut Client) -> Value {
     let mut diagnoses = Map::new();
     for queue in &queues {
         let diagnosis = Endpoint::of(["v1", "queues", queue, "diagnosis"]);
-        if let Ok(diagnosis) = client.get(diagnosis).await {
+        if let Ok(mut diagnosis) = client.get(diagnosis).await {
+            super::redact::mask_diagnosis(&mut diagnosis);
             diagnoses.insert(queue.clone(), diagnosis);
         }
     }

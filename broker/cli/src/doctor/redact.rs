@@ -55,6 +55,15 @@ pub(super) fn mask(config: &mut Value) {
     }
 }
 
+/// Masks the findings that can quote an event.
+pub(super) fn mask_diagnosis(diagnosis: &mut Value) {
+    let findings = diagnosis["findings"].as_array_mut().into_iter().flatten();
+    for finding in findings.filter(|it| it["code"] == "feed_stalled") {
+        mask_values(finding);
+        finding["code"] = "feed_stalled".into();
+    }
+}
+
 /// Masks the path and query of a URL: many web hooks have their key in the path.
 fn mask_url(value: &mut Value) {
     if let Value::String(url) = value

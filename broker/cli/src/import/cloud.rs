@@ -104,7 +104,7 @@ async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<(
         let source = options.api(Service::Sns)?;
         topics.read(&source, prefix, findings).await?;
     }
-    let remotes = queues.remotes(&source.region);
+    let remotes = queues.remotes(&source);
     queues
         .read_referenced(&source, topics.queue_names(), findings)
         .await?;

@@ -120,6 +120,7 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
         }
         "links" => {
             config["paused"] = json!(true);
+            config.as_object_mut().and_then(|it| it.remove("start"));
             gap(
                 "links",
                 "it is paused in the target and has no credentials: let it drain in the source, \

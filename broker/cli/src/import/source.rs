@@ -63,6 +63,11 @@ struct Size {
     keys: Option<u64>,
 }
 
+#[derive(Default, Deserialize)]
+struct Link {
+    counters: Size,
+}
+
 #[derive(Deserialize)]
 struct Peeked {
     sequence: u64,
@@ -154,6 +159,17 @@ impl Source {
         for (name, _) in (shown["subscriptions"].iter()).filter(|it| it.1["run"] == "from_events") {
             gaps.extend(self.cursor_gaps(name).await?);
         }
+        for (name, subscription) in outbound_links(shown) {
+            let link: Link = self.look(&Endpoint::of(["v1", "links", name])).await?;
+            if let Some(lag @ 1..) = link.counters.lag {
+                let detail = format!(
+                    "{} not yet sent: let it drain in the source",
+                    count(lag, "event")
+                );
+                gaps.push(Gap::new("links", name, detail).failure());
+            }
+            gaps.extend(self.state_gap(&subscription).await?);
+        }
         for name in shown["users"].keys() {
             let keys = Endpoint::of(["v1", "users", name, "keys"]);
             let keys: Option<Listed<IgnoredAny>> = self.look(&keys).await?;
@@ -174,12 +190,15 @@ impl Source {
             let detail = format!("{lag} not yet processed: let the source catch up");
             gaps.push(Gap::new("subscriptions", name, detail).failure());
         }
-        let state = subscription.endpoint("state").query("limit", Some(1));
-        if let Some(keys @ 1..) = self.look::<Size>(&state).await?.keys {
-            let detail = format!("the state of its plugin (keys: {keys})");
-            gaps.push(Gap::new("subscriptions", name, detail));
-        }
+        gaps.extend(self.state_gap(name).await?);
         Ok(gaps)
+    }
+
+    async fn state_gap(&mut self, name: &str) -> Result<Option<Gap>> {
+        let state = subscription(name).endpoint("state").query("limit", Some(1));
+        let keys = self.look::<Size>(&state).await?.keys.filter(|it| *it > 0);
+        let detail = keys.map(|keys| format!("the state of its plugin (keys: {keys})"));
+        Ok(detail.map(|detail| Gap::new("subscriptions", name, detail)))
     }
 
     /// A document that only serves the report; empty if the source does not show it.
@@ -317,7 +336,21 @@ fn lists(shown: &Things) -> Result<Vec<List>> {
         let origin = origin(&place, &decode::<Created>(shown)?.created_at);
         Ok(List { place, origin })
     };
-    queues.chain(parked).map(list).collect()
+    let of_links = outbound_links(shown)
+        .map(|(name, own)| (Place::Parked(subscription(&own)), &shown["links"][name]));
+    queues.chain(parked).chain(of_links).map(list).collect()
+}
+
+/// The outbound links, each with its subscription as `TOPIC/NAME`, which no listing has.
+fn outbound_links(shown: &Things) -> impl Iterator<Item = (&String, String)> {
+    let links = shown.get("links").into_iter().flatten();
+    let outbound = links.filter(|(_, it)| it["direction"] == "outbound");
+    outbound.filter_map(|(name, it)| {
+        Some((
+            name,
+            format!("{}/link.{name}", it["local"]["topic"].as_str()?),
+        ))
+    })
 }
 
 /// The origin leaves out the URL, so that any node and any address of the source continues an

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use millrace_model::Fault;
+use millrace_model::Timestamp;
 use millrace_store::snapshot::{CHUNK_HEADER_BYTES, Contents, Reader, chunk_bytes};
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +53,13 @@ pub struct Manifest {
     form: u32,
     /// When it was complete, in RFC 3339.
     pub taken_at: String,
+    /// When it was requested, unless it was made of a stopped broker.
+    #[serde(
+        default,
+        with = "millrace_model::time::text::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub began_at: Option<Timestamp>,
     /// Its groups, group 0 first.
     pub groups: Vec<GroupBackup>,
 }
@@ -76,6 +84,8 @@ pub struct GroupBackup {
 #[derive(Debug)]
 pub struct BackupWriter {
     folder: PathBuf,
+    /// See [`Manifest::began_at`].
+    pub began_at: Option<Timestamp>,
     /// Bytes that make no whole chunk yet.
     carry: BytesMut,
     open: Option<GroupFile>,
@@ -103,6 +113,7 @@ impl BackupWriter {
         make_empty(folder)?;
         Ok(Self {
             folder: folder.to_path_buf(),
+            began_at: None,
             carry: BytesMut::new(),
             open: None,
             next: None,
@@ -146,6 +157,7 @@ impl BackupWriter {
         let manifest = Manifest {
             form: FORM,
             taken_at,
+            began_at: self.began_at,
             groups: self.groups.iter().rev().cloned().collect(),
         };
         let path = self.folder.join(MANIFEST);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use millrace_model::command::Receive;
 use millrace_model::outcome::Lease;
 use millrace_model::ports::Message;
-use millrace_model::{GroupId, Proposal, Unavailable, row};
+use millrace_model::{GroupId, Proposal, Revision, Unavailable, row};
 use tokio::time::Instant;
 
 use super::PeerPort;
@@ -97,10 +97,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             node_reports::own_report(node).await,
         ))),
         Request::Space => bare(Reply::Space(node.remainder())),
-        Request::Reserve { revision, bytes } => {
-            Box::pin(reservation::grant(node, revision, bytes)).await?;
-            bare(Reply::Reserved)
-        }
+        Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),
         Request::PushAttempts(queue) => bare(Reply::PushAttempts(
             node.options().push_status.history(queue),
@@ -194,4 +191,9 @@ fn with_events(
     let (leases, events): (Vec<_>, Vec<_>) =
         messages.into_iter().map(|it| (it.lease, it.event)).unzip();
     (reply(leases, events.iter().map(length).collect()), events)
+}
+
+async fn reserve(node: &Node, revision: Revision, bytes: u64) -> Result<Reply, Unavailable> {
+    Box::pin(reservation::grant(node, revision, bytes)).await?;
+    Ok(Reply::Reserved)
 }

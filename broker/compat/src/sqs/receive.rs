@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use millrace_model::event::message::{IGNORED_ID, SEQUENCE};
+use millrace_model::event::message::{IGNORED_ID, SEQUENCE, SQS_ID, SQS_SOURCE};
 use millrace_model::ports::Message as Leased;
 use millrace_model::{Event, Feature, QueueId, Receipt, Stamp};
 use millrace_service::{Attempt, ReceiveRequest, Received};
@@ -93,8 +93,12 @@ pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u
         .to_string()
 }
 
-/// The id of a received message. A dead letter keeps the id that it had.
-fn id_of(leased: &Leased) -> String {
+/// The id of a received message. A dead letter keeps the id that it had, and so does a message
+/// that a link has pulled from SQS.
+fn id_of(leased: &Leased, event: &Event) -> String {
+    if let Some(id) = event.attribute(SQS_ID) {
+        return id.into_owned();
+    }
     let lease = &leased.lease;
     let (queue, sequence) = match &lease.dead_letter {
         Some(letter) => (letter.queue, letter.sequence),
@@ -200,7 +204,7 @@ impl Wanted {
             }
         };
         Message {
-            message_id: id_of(leased),
+            message_id: id_of(leased, &event),
             receipt_handle: receipt_handle(call, receipt),
             body_digest: message::md5(body.as_bytes()),
             attributes: self.system(call, leased, &event, &body),
@@ -231,7 +235,8 @@ impl Wanted {
         let lease = &leased.lease;
         let letter = lease.dead_letter.as_deref();
         let receives = letter.map_or(0, |letter| letter.receive_count);
-        let sent_at = event.time.as_deref().filter(|_| letter.is_some());
+        let was_sent_earlier = letter.is_some() || event.extension(SQS_ID).is_some();
+        let sent_at = event.time.as_deref().filter(|_| was_sent_earlier);
         let sent_at = sent_at.and_then(millrace_model::Timestamp::read);
         let sent_at = sent_at.unwrap_or(lease.enqueued_at);
         let first_received_at = letter.and_then(|letter| letter.first_received_at);
@@ -245,13 +250,14 @@ impl Wanted {
         let is_told = self.is_fifo || event.extension(SEQUENCE).is_none();
         let own = |name: &str| attribute(name).filter(|_| is_told);
         // SQS replaces the deduplication id of a FIFO dead letter with its message id.
-        let duplicate = letter.filter(|_| has_digest).map(|_| id_of(leased));
+        let duplicate = letter.filter(|_| has_digest).map(|_| id_of(leased, event));
         let duplicate = duplicate.or_else(|| own("deduplicationid"));
         let duplicate = duplicate.or_else(|| attribute(IGNORED_ID));
         let duplicate = duplicate.or_else(|| has_digest.then(content));
         let count = lease.receipt.receive_count + receives;
         let sequence = || format!("{:020}", lease.receipt.sequence);
         let source = letter.map(|letter| call.queue_arn(&letter.name));
+        let source = source.or_else(|| attribute(SQS_SOURCE));
         let sender = || call.settings.account.clone();
         let all = [
             ("SenderId", Some(attribute("authid").unwrap_or_else(sender))),

@@ -85,7 +85,7 @@ impl Event {
     }
 
     fn check_extensions(&self, problems: &mut Vec<Problem>) {
-        if self.extensions.len() > limit::EXTENSIONS_MAX {
+        if self.extension_count() > limit::EXTENSIONS_MAX {
             problems.push(too_many());
             return;
         }

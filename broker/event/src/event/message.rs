@@ -34,13 +34,21 @@ pub const IGNORED_ID: &str = "awsdeduplicationid";
 /// The extension that lists the clusters which an event has left by a link.
 pub const PATH: &str = "millracepath";
 
+/// The extension with the `MessageId` of a message that a link has pulled from SQS.
+pub const SQS_ID: &str = "awsmessageid";
+
+/// The extension with the `DeadLetterQueueSourceArn` of such a message.
+pub const SQS_SOURCE: &str = "awsdeadlettersource";
+
 /// Prefix of the message attributes that hold attributes of a CloudEvent.
 const CLOUD_EVENT: &str = "ce_";
 
 /// Extensions that are no attributes of a message: the broker reads them, or they have a place of
 /// their own in a message.
-const OWN: [&str; 14] = [
+const OWN: [&str; 16] = [
     PATH,
+    SQS_ID,
+    SQS_SOURCE,
     ATTRIBUTES,
     TEXTS,
     SEQUENCE,
@@ -115,6 +123,31 @@ pub fn escaped_len(text: &str) -> usize {
 }
 
 impl Event {
+    /// The number of extensions that count towards their limit. Links add [`PATH`] to any event.
+    #[must_use]
+    pub fn extension_count(&self) -> usize {
+        let count = self.extensions.len();
+        let has_path = || self.extension(PATH).is_some();
+        count - usize::from(count >= limit::EXTENSIONS_MAX && has_path())
+    }
+
+    /// By how many bytes [`ATTRIBUTES`] is longer than its attributes as SQS counts them.
+    #[must_use]
+    pub fn attribute_encoding_bytes(&self) -> usize {
+        let Some(text) = self.extension(ATTRIBUTES).map(Attribute::text) else {
+            return 0;
+        };
+        let Ok(all) = serde_json::from_str::<Vec<(String, Kept)>>(&text) else {
+            return 0;
+        };
+        let sizes = all.iter().map(|(name, it)| {
+            let encoded = [&it.binary_value, &it.string_base64].into_iter().flatten();
+            let raw: usize = encoded.map(|it| it.len() / 4 * 3).sum();
+            name.len() + it.data_type.len() + it.string_value.as_ref().map_or(0, String::len) + raw
+        });
+        text.len().saturating_sub(sizes.sum())
+    }
+
     /// The data as a text; bytes are in base64.
     #[must_use]
     pub fn message_text(&self) -> String {

@@ -210,7 +210,7 @@ impl<'a> Draft<'a> {
     /// Null extensions are counted apart from the others, since an extension may be filled in
     /// later.
     fn has_too_many(&self) -> bool {
-        self.event.extensions.len().max(self.absent.len()) > limit::EXTENSIONS_MAX
+        self.event.extension_count().max(self.absent.len()) > limit::EXTENSIONS_MAX
     }
 
     /// The event, if nothing is wrong with it. `text` is what all this was read from.

@@ -243,7 +243,7 @@ pub(crate) fn is_large(response: &Response) -> bool {
 
 /// Compresses a large response with gzip if the client accepts it and resources allow.
 pub(crate) async fn encoded(
-    service: &Service,
+    (service, holder): (&Service, millrace_service::Holder),
     mut response: Response,
     takes_gzip: bool,
 ) -> Response {
@@ -258,7 +258,7 @@ pub(crate) async fn encoded(
     let Some(text) = gzip(text).await else {
         return response;
     };
-    let Ok(charge) = service.context().responses().try_take(text.len()) else {
+    let Ok(charge) = service.context().responses().try_take(holder, text.len()) else {
         return response;
     };
     let headers = response.headers_mut();

@@ -2,7 +2,7 @@
 //! and metrics.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -12,7 +12,8 @@ use http::header::{ALLOW, CONNECTION};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Version};
 use http_body_util::BodyExt as _;
-use millrace_service::{Permit, Principal, ServiceError, Who};
+use millrace_model::Account;
+use millrace_service::{Holder, Permit, Principal, ServiceError, Who};
 
 use crate::auth::token::{self, Caller, Proof};
 use crate::auth::{cookie, cross_origin, verify};
@@ -63,6 +64,7 @@ where
         id: request_id(&gateway.state, &head.headers),
         unread: Unread::new(body, &head.headers),
         cors: Cors::of(gateway.state.config(), &head.headers),
+        payer: Payer::Known(Account::DEFAULT),
         takes_gzip: encoding::takes_gzip(&head.headers),
         is_of_page: cookie::is_of_page(&head.headers),
         gateway: gateway.state.clone(),
@@ -154,14 +156,14 @@ fn caller(reply: &Reply, head: &Parts) -> Result<Caller, Failure> {
 /// Takes a request through its route. The request goes to its handler at once: hyper moves the
 /// future that is returned, which should be small.
 fn enter(
-    reply: Reply,
+    mut reply: Reply,
     route: &'static Route,
     params: Params,
     (head, caller): (Parts, Caller),
 ) -> impl Future<Output = Response> + Send {
     let began = Instant::now();
     let span = span::begin(&head, &reply.id, Some(route));
-    let handled = span::follow(span, handle(&reply, route, params, (head, caller)));
+    let handled = span::follow(span, handle(&mut reply, route, params, (head, caller)));
     let is_read = route.method == Method::GET;
     async move {
         let answer = AssertUnwindSafe(handled).catch_unwind().await;
@@ -175,7 +177,7 @@ fn enter(
 }
 
 fn handle(
-    reply: &Reply,
+    reply: &mut Reply,
     route: &'static Route,
     params: Params,
     (head, caller): (Parts, Caller),
@@ -205,10 +207,17 @@ fn handle(
     };
     match caller {
         Caller::Known(_) => match call.enter() {
-            Ok(()) => route.handle(call),
+            Ok(()) => {
+                reply.payer = Payer::Known(call.service().context().account());
+                route.handle(call)
+            }
             Err(failure) => Box::pin(ready(Err(failure))),
         },
-        Caller::Unsure(proof) => Box::pin(enter_unsure(route, call, proof)),
+        Caller::Unsure(proof) => {
+            let account = Arc::<OnceLock<Account>>::default();
+            reply.payer = Payer::Later(Arc::clone(&account));
+            Box::pin(enter_unsure(route, call, proof, account))
+        }
     }
 }
 
@@ -225,6 +234,7 @@ async fn enter_unsure(
     route: &'static Route,
     mut call: Call,
     proof: Proof,
+    account: Arc<OnceLock<Account>>,
 ) -> Result<Response, Failure> {
     call.principal.who = verify::authenticate(&mut call, route.takes, &proof).await?;
     // A large body that was read for its signature keeps its room until the answer.
@@ -232,7 +242,24 @@ async fn enter_unsure(
         call.permit = admit(&call.gateway, route)?;
     }
     call.enter()?;
+    account.get_or_init(|| call.service().context().account());
     route.handle(call).await
+}
+
+/// The account whose share of the memory a response takes.
+enum Payer {
+    Known(Account),
+    /// Set once the request is authenticated.
+    Later(Arc<OnceLock<Account>>),
+}
+
+impl Payer {
+    fn holder(&self) -> Holder {
+        Holder::account(match self {
+            Self::Known(account) => *account,
+            Self::Later(account) => account.get().copied().unwrap_or_default(),
+        })
+    }
 }
 
 /// What an answer takes from its request, whatever it says.
@@ -242,6 +269,7 @@ struct Reply {
     id: HeaderValue,
     unread: Unread,
     cors: Option<Cors>,
+    payer: Payer,
     takes_gzip: bool,
     is_of_page: bool,
 }
@@ -270,7 +298,7 @@ impl Reply {
             .service()
             .context()
             .responses()
-            .try_take(bytes)?;
+            .try_take(self.payer.holder(), bytes)?;
         Ok(response.map(|body| match body {
             Body::Whole(text) => Body::Whole(charge.hold(text)),
             stream @ Body::Stream(_) => stream,
@@ -284,7 +312,11 @@ impl Reply {
             Box::pin(preauth.wait()).await;
         }
         if encoding::is_large(&response) {
-            let encoded = encoding::encoded(self.gateway.service(), response, self.takes_gzip);
+            let encoded = encoding::encoded(
+                (self.gateway.service(), self.payer.holder()),
+                response,
+                self.takes_gzip,
+            );
             response = Box::pin(encoded).await;
         }
         let headers = response.headers_mut();

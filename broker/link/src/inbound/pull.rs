@@ -1,20 +1,26 @@
 //! One pull: receives messages, stores them here, and only then deletes them at their source.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::link::{Cause, ClusterTag, Path};
 use millrace_model::subscription::Destination;
-use millrace_model::{Event, QueueKind, limit};
-use millrace_service::{ServiceError, Stopped};
+use millrace_model::{Event, limit};
+use millrace_service::{BatchResult, ServiceError, Stopped};
 use tokio::time::{Instant, sleep};
 
 use crate::failure::{Backoff, Failure};
-use crate::source::{self, Message, Source, VISIBILITY_SECONDS};
+use crate::source::{self, Ask, Message, Source, VISIBILITY_SECONDS};
 use crate::status::Part;
 use crate::worker::Worker;
 
 const DELETE_ATTEMPTS_MAX: u32 = 4;
+
+/// How long a pull retries a destination that is throttled or unavailable.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// How long the error of a message is shown unless it recurs.
 const MESSAGE_ERROR_MAX: Duration = Duration::from_secs(2 * VISIBILITY_SECONDS as u64);
@@ -22,9 +28,53 @@ const MESSAGE_ERROR_MAX: Duration = Duration::from_secs(2 * VISIBILITY_SECONDS a
 pub(super) struct Puller {
     pub(super) worker: Arc<Worker>,
     pub(super) source: &'static dyn Source,
-    /// Each pull that waits for the destination holds a clone.
-    blocked: Arc<()>,
+    /// Messages that could not be stored, and that the link keeps leased.
+    pub(super) held: tokio::sync::Mutex<Vec<Message>>,
+    /// Whether some of them wait for the destination.
+    pub(super) is_blocked: AtomicBool,
+    /// Whether the last attempt to extend or release leases has worked.
+    pub(super) can_keep: AtomicBool,
     message_failed_at: Mutex<Option<Instant>>,
+}
+
+/// The result of a pull.
+#[derive(Default)]
+pub(super) struct Pull {
+    pub(super) moved: u32,
+    /// Their average size.
+    pub(super) message_bytes: Option<u64>,
+    /// Why the destination has not taken the rest.
+    pub(super) blocked: Option<Failure>,
+}
+
+/// Messages on their way to the destination.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) open: Vec<Message>,
+    /// Those that the destination has rejected, and their successors.
+    pub(super) rejected: Vec<Message>,
+    pub(super) moved: u32,
+    /// Why stored messages are still at their source.
+    undeleted: Option<Failure>,
+}
+
+impl Batch {
+    pub(super) fn new(open: Vec<Message>) -> Self {
+        Self {
+            open,
+            ..Self::default()
+        }
+    }
+
+    /// Sets the open messages aside that have one of these keys.
+    fn set_aside(&mut self, keys: &BTreeSet<Cow<'_, str>>) {
+        let follows = |it: &mut Message| {
+            it.event
+                .partition_key()
+                .is_some_and(|it| keys.contains(&it))
+        };
+        self.rejected.extend(self.open.extract_if(.., follows));
+    }
 }
 
 impl Puller {
@@ -32,7 +82,9 @@ impl Puller {
         Self {
             source: source::of(worker.config().remote.kind),
             worker,
-            blocked: Arc::default(),
+            held: tokio::sync::Mutex::default(),
+            is_blocked: false.into(),
+            can_keep: false.into(),
             message_failed_at: Mutex::default(),
         }
     }
@@ -40,35 +92,57 @@ impl Puller {
     /// Whether the destination accepts nothing. Further receives would only use up the messages'
     /// attempts at their source.
     pub(super) fn is_blocked(&self) -> bool {
-        Arc::strong_count(&self.blocked) > 1
+        self.is_blocked.load(Relaxed)
     }
 
-    /// Returns how many messages were moved.
-    pub(super) async fn pull(
-        &self,
-        remote: Option<ClusterTag>,
-        max: u32,
-        wait_seconds: u32,
-    ) -> Result<usize, Failure> {
+    /// Whether a rejected message will come back. Its successors must not come with it, and use up
+    /// their attempts too.
+    pub(super) fn is_careful(&self) -> bool {
+        !self.can_keep.load(Relaxed) && self.failed_at().is_some()
+    }
+
+    pub(super) async fn pull(&self, remote: Option<ClusterTag>, ask: Ask) -> Result<Pull, Failure> {
         let worker = &*self.worker;
-        let Some(received) = worker
-            .unless_stopped(self.source.receive(worker, max, wait_seconds))
-            .await
-        else {
-            return Ok(0);
+        let received = worker.unless_stopped(self.source.receive(worker, ask));
+        let Some(received) = received.await else {
+            return Ok(Pull::default());
         };
-        let mut messages = received?;
-        for message in messages.iter_mut().filter(|it| it.problem.is_none()) {
+        let mut batch = Batch::new(received?);
+        for message in batch.open.iter_mut().filter(|it| it.problem.is_none()) {
             message.problem = self.stamp(&mut message.event, remote).err();
         }
-        worker
-            .status
-            .update(|it| it.sent_at = messages.first().map(|it| it.sent_at));
-        let receipts = self.store(messages).await;
-        if !receipts.is_empty() {
-            self.delete(&receipts).await?;
+        let sent_at = batch.open.first().and_then(|it| it.past.sent_at);
+        worker.status.update(|it| it.sent_at = sent_at);
+        let bytes: u64 = batch.open.iter().map(|it| size(it) as u64).sum();
+        let message_bytes = bytes.checked_div(batch.open.len() as u64);
+        if self.is_ordered() {
+            let held = self.held.lock().await;
+            let keys = held.iter().filter_map(|it| it.event.partition_key());
+            batch.set_aside(&keys.collect());
         }
-        Ok(receipts.len())
+        let (began, mut backoff) = (Instant::now(), Backoff::default());
+        let blocked = loop {
+            let Err(failure) = self.advance(&mut batch).await else {
+                break None;
+            };
+            let pause = backoff.after(&failure, worker.service.context().entropy());
+            if failure.cause.code == "queue_full"
+                || began.elapsed() + pause > PATIENCE
+                || worker.unless_stopped(sleep(pause)).await.is_none()
+            {
+                break Some(failure);
+            }
+        };
+        if blocked.is_none() && !self.is_blocked() {
+            worker.status.set(Part::Destination, None);
+        }
+        self.put_back(batch.rejected, batch.open).await;
+        batch.undeleted.map_or(Ok(()), Err)?;
+        Ok(Pull {
+            moved: batch.moved,
+            message_bytes,
+            blocked,
+        })
     }
 
     /// Adds the source to the event's path.
@@ -89,101 +163,115 @@ impl Puller {
         }
     }
 
-    /// Stores messages in order, and returns the receipts of those that are safe here.
-    async fn store(&self, mut messages: Vec<Message>) -> Vec<String> {
-        let (worker, config) = (&*self.worker, self.worker.config());
-        let (mut receipts, mut backoff, mut blocked, mut most) =
-            (Vec::new(), Backoff::default(), None, usize::MAX);
-        while !messages.is_empty() {
-            let count = fitting(&messages).min(most);
-            let events = messages[..count]
-                .iter()
-                .map(|it| (it.id.as_str(), it.checked()))
-                .collect();
-            let stored = worker
-                .service
-                .messaging()
-                .store_pulled(config.local.as_ref(), events, config.window_ms())
-                .await;
-            let done = stored
-                .as_ref()
-                .map_or(0, |it| it.as_ref().map_or(count, |it| it.at));
-            receipts.extend(messages.drain(..done).map(|it| it.receipt));
-            worker.status.update(|it| it.transferred += done as u64);
-            if done > 0 {
-                backoff = Backoff::default();
-            }
-            let error = match stored {
-                Ok(None) => {
-                    most = most.saturating_mul(2);
+    /// Stores the open messages in order, and deletes each part at once.
+    ///
+    /// # Errors
+    /// Why the destination takes no more.
+    pub(super) async fn advance(&self, batch: &mut Batch) -> Result<(), Failure> {
+        let mut most = usize::MAX;
+        while !batch.open.is_empty() {
+            let count = fitting(&batch.open).min(most);
+            let (done, stopped) = match self.store(&mut batch.open[..count]).await {
+                // The size of the batch may be the cause.
+                Err(error) if count > 1 && error.code() == "rate_limited" && most > 1 => {
+                    most = count / 2;
                     continue;
                 }
-                Ok(Some(stopped)) if stopped.is_permanent() => {
-                    if stopped.at == 0 {
-                        receipts.extend(self.reject(&mut messages, &stopped).await);
-                    }
-                    continue;
-                }
-                Ok(Some(Stopped { error, .. })) | Err(error) => error,
+                stored => stored?,
             };
-            // The size of the batch may be the cause.
-            (most, blocked) = (count.div_ceil(2), Some(Arc::clone(&self.blocked)));
-            let pause = worker.failed(Part::Destination, &error.into(), &mut backoff);
-            if worker.unless_stopped(sleep(pause)).await.is_none() {
-                break;
+            self.finish(batch, done).await;
+            match stopped {
+                None => most = most.saturating_mul(2),
+                Some(stopped) if !stopped.is_permanent() => return Err(stopped.into()),
+                Some(stopped) if stopped.at == 0 => {
+                    self.reject(batch, &stopped).await;
+                    most = 1;
+                }
+                Some(_) => {}
             }
         }
-        if blocked.take().is_some() && !self.is_blocked() {
-            worker.status.set(Part::Destination, None);
-        }
-        receipts
+        Ok(())
     }
 
-    /// Takes the first message off the list. Returns its receipt if it became a dead letter.
-    async fn reject(&self, messages: &mut Vec<Message>, stopped: &Stopped) -> Option<String> {
-        let key = |it: &Message| Some(it.event.partition_key()?.into_owned());
-        let (
-            own_key,
-            Message {
-                id, receipt, event, ..
-            },
-        ) = (key(&messages[0]), messages.remove(0));
-        let cause = Cause::new(
-            stopped.error.code(),
-            &format!("message {id} is rejected: {}", stopped.error),
-        );
-
-        let Err(failure) = self.worker.dead_letter(&id, Ok(event), &cause).await else {
-            return Some(receipt);
-        };
-        self.note_message_error(&failure.cause);
-        // Its successors stay at the source with it.
-        if self.is_ordered() {
-            messages.retain(|it| key(it).is_none() || key(it) != own_key);
+    /// Returns how many of the messages are safe here.
+    async fn store(
+        &self,
+        messages: &mut [Message],
+    ) -> Result<(usize, Option<Stopped>), ServiceError> {
+        let (worker, pulled) = (&*self.worker, messages.iter().map(Message::pulled));
+        let service = worker.service.for_link(&worker.link);
+        let stored = service
+            .messaging()
+            .store_pulled(&worker.link, pulled.collect());
+        let stored = stored.await;
+        let were_new = Vec::from_iter(messages.iter_mut().map(|it| std::mem::take(&mut it.is_new)));
+        let BatchResult {
+            duplicates,
+            stopped,
+        } = stored?;
+        let count = duplicates.iter().filter(|it| !**it).count() as u64;
+        worker.status.update(|it| it.transferred += count);
+        let mut done = duplicates.len();
+        // A first delivery that is known here was sent again on purpose, as by a rewind.
+        for at in (0..done)
+            .rev()
+            .filter(|at| duplicates[*at] && were_new[*at])
+        {
+            messages[at].id = format!("{}/{}", messages[at].id, messages[at].receipt);
+            done = at;
         }
-        None
+        for (message, was_new) in messages.iter_mut().zip(were_new).skip(duplicates.len()) {
+            message.is_new = was_new;
+        }
+        Ok((done, stopped.filter(|it| it.at == done)))
+    }
+
+    /// Deletes the first `count` open messages at their source.
+    async fn finish(&self, batch: &mut Batch, count: usize) {
+        let done = Vec::from_iter(batch.open.drain(..count));
+        batch.moved += count as u32;
+        for receipts in receipts(&done).chunks(self.source.limits(&self.worker).batch as usize) {
+            if batch.undeleted.is_none() {
+                batch.undeleted = self.delete(receipts).await.err();
+            }
+        }
+    }
+
+    /// Makes the first open message a dead letter, or else sets it aside.
+    async fn reject(&self, batch: &mut Batch, stopped: &Stopped) {
+        let (worker, message) = (&*self.worker, &batch.open[0]);
+        let quote = worker
+            .client
+            .redact(&format!("{}; message {}", stopped.error, message.id));
+        let cause = Cause::new(stopped.error.code(), "the destination rejects a message");
+        let (event, cause) = (Ok(message.event.clone()), cause.quoting(&quote));
+        match worker.dead_letter((&message.id, event), 0, &cause).await {
+            Ok(()) => self.finish(batch, 1).await,
+            Err(failure) => {
+                self.note_message_error(&failure.cause);
+                let message = batch.open.remove(0);
+                let key = message.event.partition_key().filter(|_| self.is_ordered());
+                let keys = BTreeSet::from_iter(key.map(|it| Cow::Owned(it.into_owned())));
+                batch.rejected.push(message);
+                batch.set_aside(&keys);
+            }
+        }
     }
 
     fn is_ordered(&self) -> bool {
-        let Destination::Queue(name) = &self.worker.config().local else {
-            return true;
-        };
-        self.worker
-            .service
-            .context()
-            .known_queue(name.as_str())
-            .is_some_and(|it| it.settings.config.kind == QueueKind::Fifo)
+        matches!(self.worker.config().local, Destination::Topic(_)) || self.worker.has_fifo_queue()
     }
 
-    async fn delete(&self, receipts: &[String]) -> Result<(), Failure> {
+    async fn delete(&self, receipts: &[&str]) -> Result<(), Failure> {
         let (mut backoff, mut attempts) = (Backoff::default(), 0);
         while let Err(failure) = self.source.delete(&self.worker, receipts).await {
             attempts += 1;
             if attempts == DELETE_ATTEMPTS_MAX {
-                self.note_message_error(&Cause::new(
-                    &failure.cause.code,
-                    &format!("cannot delete stored messages: {}", failure.cause.detail),
-                ));
+                let detail = format!("cannot delete stored messages: {}", failure.cause.detail);
+                self.note_message_error(&Cause {
+                    detail,
+                    ..failure.cause.clone()
+                });
                 return Err(failure);
             }
             if failure.cause.code == "unreachable" {
@@ -194,33 +282,45 @@ impl Puller {
         Ok(())
     }
 
+    fn failed_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        let failed_at = self.message_failed_at.lock();
+        failed_at.unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn note_message_error(&self, cause: &Cause) {
-        *self
-            .message_failed_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.failed_at() = Some(Instant::now());
         self.worker.status.set(Part::Message, Some(cause));
     }
 
-    pub(super) fn expire_message_error(&self) {
-        let mut failed_at = self
-            .message_failed_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if failed_at
-            .take_if(|it| it.elapsed() >= MESSAGE_ERROR_MAX)
-            .is_some()
-        {
+    pub(super) fn clear_message_error(&self) {
+        if self.failed_at().take().is_some() {
             self.worker.status.set(Part::Message, None);
         }
     }
+
+    pub(super) fn expire_message_error(&self) {
+        let failed_at = *self.failed_at();
+        if failed_at.is_some_and(|it| it.elapsed() >= MESSAGE_ERROR_MAX) {
+            self.clear_message_error();
+        }
+    }
+}
+
+pub(super) fn receipts(messages: &[Message]) -> Vec<&str> {
+    messages.iter().map(|it| it.receipt.as_str()).collect()
+}
+
+fn size(message: &Message) -> usize {
+    let event = &message.event;
+    let extensions = event.extensions.iter().map(|(_, it)| it.text().len());
+    event.data.bytes().len() + extensions.sum::<usize>()
 }
 
 /// How many of the first messages go into one command.
 fn fitting(messages: &[Message]) -> usize {
     let mut bytes = 0;
     let fits = |it: &&Message| {
-        bytes += it.event.data.bytes().len();
+        bytes += size(it);
         bytes <= limit::LINK_BATCH_BYTES
     };
     messages.iter().take_while(fits).count().max(1)

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::Event;
-use millrace_model::link::{BatchHead, BatchReceipt, ClusterTag, Path, Progress};
+use millrace_model::link::{BatchHead, BatchReceipt};
 use millrace_model::query::Peeked;
+use millrace_service::Charge;
 use serde_json::json;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use crate::client::parse;
+use super::target::{Echoes, source_of};
+use crate::client::Expect;
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -23,6 +23,7 @@ pub(super) struct Batch {
     events: Vec<Bytes>,
     echoes: u64,
     upto: u64,
+    sources: Vec<u64>,
 }
 
 /// A batch with its response.
@@ -35,6 +36,8 @@ pub(super) struct Sent {
     pub(super) last: u64,
     /// The last sequence that was sent or skipped.
     pub(super) upto: u64,
+    /// The sequences that its events have in the topic.
+    pub(super) sources: Vec<u64>,
     pub(super) took: Duration,
 }
 
@@ -53,6 +56,7 @@ impl Batch {
             events: Vec::new(),
             echoes: 0,
             upto: 0,
+            sources: Vec::new(),
         }
     }
 
@@ -61,20 +65,22 @@ impl Batch {
     }
 
     /// Adds the entries that have not passed the target.
-    pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, progress: &Progress) {
+    pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, echoes: &Echoes) {
         for (entry, event) in entries {
             self.upto = entry.sequence;
-            if is_echo(&event, progress) {
+            if echoes.has(&entry, &event) {
                 self.echoes += 1;
                 continue;
             }
             self.head.sequences.push(entry.sequence);
             self.head.time = self.head.time.max(entry.enqueued_at.0);
+            self.sources.extend(source_of(&entry));
             self.events.push(event);
         }
     }
 
-    pub(super) async fn send(self, worker: Arc<Worker>, _permit: OwnedSemaphorePermit) -> Sent {
+    pub(super) async fn send(mut self, worker: Arc<Worker>, _charges: [Charge; 2]) -> Sent {
+        let sources = std::mem::take(&mut self.sources);
         let (began, events) = (Instant::now(), self.events.len() as u64);
         let (echoes, upto, last) = (
             self.echoes,
@@ -92,6 +98,7 @@ impl Batch {
             echoes,
             last,
             upto,
+            sources,
             took: began.elapsed(),
         }
     }
@@ -105,8 +112,8 @@ impl Batch {
                 queue.as_ref().expect("the configuration was checked")
             ),
         };
-        let receipt: BatchReceipt =
-            parse(&worker.client.native(&path, self.into_body(), 0).await?)?;
+        let reply = worker.client.native(&path, self.into_body(), Expect::SMALL);
+        let receipt: BatchReceipt = worker.client.json(reply.await?).await?;
         if receipt.count > COUNT_MAX {
             return Err(Failure::new(
                 "invalid_response",
@@ -127,16 +134,4 @@ impl Batch {
         body.extend_from_slice(if self.events.is_empty() { b"}" } else { b"]}" });
         body
     }
-}
-
-/// Whether a stored event has passed the target.
-pub(super) fn is_echo(event: &Bytes, progress: &Progress) -> bool {
-    [progress.target, progress.former_target]
-        .into_iter()
-        .filter(|it| *it != 0)
-        .map(ClusterTag)
-        .any(|target| {
-            memchr::memmem::find(event, target.to_string().as_bytes()).is_some()
-                && Event::from_json(event.clone()).is_ok_and(|it| Path::of(&it).visits(target) > 0)
-        })
 }

@@ -1,6 +1,7 @@
 //! Pulls from Tencent CMQ, by the API at `/v2/index.php`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use http::Request;
 use http::header::{CONTENT_TYPE, HOST};
@@ -9,14 +10,15 @@ use millrace_model::Timestamp;
 use millrace_trust::qcloud;
 use serde::Deserialize;
 
-use super::{Limits, Message, Reply, Source, converted, queue_name};
-use crate::client::{host, origin, parse};
+use super::{Answer, Arrival, Ask, Limits, Message, Source, bounded, queue_name};
+use crate::client::{Expect, Reply, host, origin};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
 const PATH: &str = "/v2/index.php";
 const INVALID_RECEIPT: i64 = 4430;
 const NO_MESSAGE: i64 = 7000;
+const LEASE_MS_MAX: u64 = 12 * 3_600_000;
 
 pub(super) struct Cmq;
 
@@ -40,6 +42,8 @@ struct Leased {
     msg_body: String,
     receipt_handle: String,
     enqueue_time: u64,
+    next_visible_time: Option<u64>,
+    dequeue_count: Option<u32>,
     msg_tag: Option<Vec<String>>,
 }
 
@@ -54,40 +58,44 @@ impl Source for Cmq {
             batch: 16,
             receives: 16,
             wait_seconds_min: 1,
+            // TDMQ delays messages by up to the length of a longer poll.
+            wait_seconds_max: 3,
         }
     }
 
-    fn receive<'a>(
-        &self,
-        worker: &'a Worker,
-        max: u32,
-        wait_seconds: u32,
-    ) -> Reply<'a, Vec<Message>> {
-        let input = [("numOfMsg", max), ("pollingWaitSeconds", wait_seconds)]
-            .map(|(name, value)| (name.to_owned(), value.to_string()));
+    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>> {
+        let input = [
+            ("numOfMsg", ask.max),
+            ("pollingWaitSeconds", ask.wait_seconds),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_string()));
         Box::pin(async move {
-            let response = call(worker, "BatchReceiveMessage", input.into(), wait_seconds).await?;
-            Ok(response
-                .msg_info_list
-                .into_iter()
-                .flatten()
-                .take(max as usize)
-                .map(|it| it.convert(worker))
-                .collect())
+            let reply = call(worker, "BatchReceiveMessage", input.into(), ask.expect()).await?;
+            let arrival = Arrival::new(worker, queue_name(worker), &reply.charge);
+            let parse = move |Reply { text, .. }| {
+                let mut response: Response = bounded(&text)?;
+                let messages = response.msg_info_list.take().into_iter().flatten();
+                let messages = messages
+                    .take(ask.max as usize)
+                    .map(|it| it.convert(&arrival));
+                Ok((response, messages.collect::<Result<_, _>>()?))
+            };
+            let (response, messages) = worker.client.parse(reply, parse).await?;
+            response.check(worker).map(|_| messages)
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [String]) -> Reply<'a, ()> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
         let input = (1..)
             .zip(receipts)
-            .map(|(at, it)| (format!("receiptHandle.{at}"), it.clone()))
+            .map(|(at, it)| (format!("receiptHandle.{at}"), (*it).to_owned()))
             .collect();
-        Box::pin(async move { call(worker, "BatchDeleteMessage", input, 0).await.map(drop) })
+        Box::pin(async move { small(worker, "BatchDeleteMessage", input).await.map(drop) })
     }
 
-    fn backlog<'a>(&self, worker: &'a Worker) -> Reply<'a, u64> {
+    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {
         Box::pin(async {
-            let it = call(worker, "GetQueueAttributes", BTreeMap::new(), 0).await?;
+            let it = small(worker, "GetQueueAttributes", BTreeMap::new()).await?;
             Ok([it.active_msg_num, it.inactive_msg_num, it.delay_msg_num]
                 .into_iter()
                 .flatten()
@@ -96,31 +104,60 @@ impl Source for Cmq {
     }
 }
 
+impl Response {
+    fn check(self, worker: &Worker) -> Result<Self, Failure> {
+        let errors = self.error_list.as_deref().unwrap_or_default();
+        let are_expired = !errors.is_empty() && errors.iter().all(|it| it.code == INVALID_RECEIPT);
+        if matches!(self.code, 0 | NO_MESSAGE) || are_expired {
+            return Ok(self);
+        }
+        let detail = format!("{} responded with an error", origin(worker.client.url()));
+        let text = self.message.unwrap_or_default();
+        Err(worker.client.told(&self.code.to_string(), &detail, &text))
+    }
+}
+
 impl Leased {
-    fn convert(self, worker: &Worker) -> Message {
+    fn convert(self, arrival: &Arrival) -> serde_json::Result<Message> {
+        let time = |seconds: u64| Timestamp(seconds.saturating_mul(1_000));
+        let tags = self.msg_tag.filter(|it| !it.is_empty());
         let message = PulledMessage {
             id: self.msg_id,
-            queue: queue_name(worker).to_owned(),
-            sent_at: Timestamp(self.enqueue_time.saturating_mul(1_000))
-                .min(worker.service.context().clock().now()),
+            queue: arrival.queue.clone(),
+            sent_at: time(self.enqueue_time).min(arrival.now),
             body: self.msg_body,
-            extensions: Vec::from_iter(
-                self.msg_tag
-                    .filter(|it| !it.is_empty())
-                    .map(|it| ("tags", it.join(","))),
-            ),
+            extensions: Vec::from_iter(tags.map(|it| ("tags", it.join(",")))),
             attributes: MessageAttributes::default(),
         };
-        converted(worker, message, self.receipt_handle)
+        let receives = self.dequeue_count.unwrap_or(0);
+        let mut message = arrival.converted(message, self.receipt_handle, receives)?;
+        message.is_new = receives == 1;
+        // The length of a lease is a setting of the queue.
+        if let Some(until) = self.next_visible_time {
+            let ms = time(until).since(arrival.now).min(LEASE_MS_MAX);
+            message.leased_until = arrival.at + Duration::from_millis(ms);
+        }
+        Ok(message)
     }
+}
+
+/// Calls an action that returns no messages.
+async fn small(
+    worker: &Worker,
+    action: &str,
+    parameters: BTreeMap<String, String>,
+) -> Result<Response, Failure> {
+    let reply = call(worker, action, parameters, Expect::SMALL).await?;
+    let response: Response = worker.client.parse(reply, |it| bounded(&it.text)).await?;
+    response.check(worker)
 }
 
 async fn call(
     worker: &Worker,
     action: &str,
     mut parameters: BTreeMap<String, String>,
-    wait_seconds: u32,
-) -> Result<Response, Failure> {
+    expect: Expect,
+) -> Result<Reply, Failure> {
     let (url, credentials, context) = (
         worker.client.url(),
         &worker.client.credentials,
@@ -162,25 +199,5 @@ async fn call(
     let request = Request::post(origin(url) + PATH)
         .header(HOST, host(url))
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let response: Response = parse(
-        &worker
-            .client
-            .send(request, body.into(), wait_seconds)
-            .await?,
-    )?;
-    let are_expired = response
-        .error_list
-        .as_ref()
-        .is_some_and(|all| !all.is_empty() && all.iter().all(|it| it.code == INVALID_RECEIPT));
-    if matches!(response.code, 0 | NO_MESSAGE) || are_expired {
-        return Ok(response);
-    }
-    Err(Failure::new(
-        &response.code.to_string(),
-        format!(
-            "{} responded: {}",
-            origin(url),
-            worker.client.redact(response.message.unwrap_or_default())
-        ),
-    ))
+    worker.client.send(request, body.into(), expect).await
 }

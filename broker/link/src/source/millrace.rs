@@ -1,15 +1,28 @@
 //! Pulls from a queue of Millrace, by its own API.
 
+use std::collections::BTreeSet;
+use std::fmt;
+
+use millrace_model::letter::{Death, Letter};
 use millrace_model::link::ClusterTag;
 use millrace_model::queue::QueueCounters;
-use millrace_model::{Timestamp, digest, limit};
-use serde::Deserialize;
-use serde_json::json;
+use millrace_model::{QueueId, Timestamp, digest, limit};
+use millrace_service::Past;
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-use super::{Limits, Message, Reply, Source, VISIBILITY_SECONDS, queue_name};
-use crate::client::parse;
+use super::{Answer, Arrival, Ask, Limits, Message, Source, VISIBILITY_SECONDS, queue_name};
+use crate::client::{Expect, Reply};
+use crate::failure::Failure;
 use crate::worker::Worker;
+
+/// The fields of a received message beside its event.
+const FRAME_BYTES_MAX: usize = 2_048;
+
+/// A queue with all its labels, a user with all policies, or 1,000 failed receipts.
+const DOCUMENT: Expect = Expect::at_once(512 << 10);
 
 pub(super) struct Millrace;
 
@@ -25,7 +38,7 @@ struct Queue {
 
 #[derive(Deserialize)]
 struct Received<'a> {
-    #[serde(borrow)]
+    #[serde(borrow, deserialize_with = "one_batch")]
     messages: Vec<Leased<'a>>,
 }
 
@@ -33,10 +46,37 @@ struct Received<'a> {
 struct Leased<'a> {
     receipt: String,
     sequence: u64,
+    #[serde(default)]
+    receive_count: u32,
     #[serde(with = "millrace_model::time::text")]
     enqueued_at: Timestamp,
+    dead_letter: Option<DeadLetter>,
     #[serde(borrow)]
     event: &'a RawValue,
+}
+
+#[derive(Deserialize)]
+struct DeadLetter {
+    queue: String,
+    sequence: u64,
+    reason: String,
+    detail: Option<String>,
+    receives: u32,
+    #[serde(default, with = "millrace_model::time::text::optional")]
+    first_received_at: Option<Timestamp>,
+    #[serde(with = "millrace_model::time::text")]
+    dead_at: Timestamp,
+}
+
+#[derive(Deserialize)]
+struct Extended {
+    failed: Vec<Failed>,
+}
+
+#[derive(Deserialize)]
+struct Failed {
+    receipt: String,
+    code: String,
 }
 
 impl Source for Millrace {
@@ -45,75 +85,131 @@ impl Source for Millrace {
             batch: limit::RECEIVE_MESSAGES_MAX,
             receives: 4,
             wait_seconds_min: 0,
+            wait_seconds_max: 20,
         }
     }
 
-    fn identify<'a>(&self, worker: &'a Worker) -> Reply<'a, Option<ClusterTag>> {
+    fn identify<'a>(&self, worker: &'a Worker) -> Answer<'a, Option<ClusterTag>> {
         Box::pin(async {
-            Ok(parse::<Me>(&worker.client.native("/v1/me", Vec::new(), 0).await?)?.cluster)
+            let reply = worker.client.native("/v1/me", Vec::new(), DOCUMENT).await?;
+            Ok(worker.client.json::<Me>(reply).await?.cluster)
         })
     }
 
-    fn receive<'a>(
-        &self,
-        worker: &'a Worker,
-        max: u32,
-        wait_seconds: u32,
-    ) -> Reply<'a, Vec<Message>> {
-        let request = json!({"max": max, "wait_seconds": wait_seconds,
+    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>> {
+        let mut request = json!({"max": ask.max, "wait_seconds": ask.wait_seconds,
             "visibility_seconds": VISIBILITY_SECONDS});
+        if worker.has_fifo_queue() {
+            request["attempt"] = format!("link-{:x}", ask.attempt).into();
+        }
+        let (max, largest) = (ask.max as usize, limit::STORED_EVENT_BYTES_MAX);
+        let events = (max * largest).min(limit::RECEIVE_BYTES_MAX as usize);
+        let expect = Expect {
+            bytes_max: events + (max + 1) * FRAME_BYTES_MAX,
+            wait_seconds: ask.wait_seconds,
+        };
         Box::pin(async move {
-            let queue = queue_name(worker);
-            let body = worker
-                .client
-                .native(
-                    &format!("/v1/queues/{queue}/receive"),
-                    request.to_string().into(),
-                    wait_seconds,
-                )
-                .await?;
-            let message = |it: Leased<'_>| {
-                let text = body.slice_ref(it.event.get().as_bytes());
-                // Restored clusters, and queues of other clusters, use the same sequences.
-                let id = format!(
-                    "{queue}/{}/{}/{:.16}",
-                    it.sequence,
-                    it.enqueued_at.0,
-                    digest::of(&text).to_string()
-                );
-                Message::parse(id, it.receipt, it.enqueued_at, text)
+            let reply = post(worker, "receive", &request, expect).await?;
+            let arrival = Arrival::new(worker, queue_name(worker), &reply.charge);
+            let parse = move |Reply { text, .. }| {
+                let Received { messages } = serde_json::from_slice(&text)?;
+                let messages = messages.into_iter().take(max);
+                messages.map(|it| it.convert(&arrival, &text)).collect()
             };
-            Ok(parse::<Received<'_>>(&body)?
-                .messages
-                .into_iter()
-                .take(max as usize)
-                .map(message)
-                .collect())
+            worker.client.parse(reply, parse).await
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [String]) -> Reply<'a, ()> {
-        let (path, request) = (
-            format!("/v1/queues/{}/ack", queue_name(worker)),
-            json!({ "receipts": receipts }),
-        );
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
+        let request = json!({"receipts": receipts, "late": true});
+        Box::pin(async move { post(worker, "ack", &request, DOCUMENT).await.map(drop) })
+    }
+
+    fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {
+        let request = json!({"receipts": receipts, "visibility_seconds": VISIBILITY_SECONDS});
         Box::pin(async move {
-            worker
-                .client
-                .native(&path, request.to_string().into(), 0)
-                .await
-                .map(drop)
+            let reply = post(worker, "extend", &request, DOCUMENT).await?;
+            let Extended { failed } = worker.client.json(reply).await?;
+            if failed.iter().any(|it| it.code == "queue_moving") {
+                return Err(Failure::new("queue_moving", "the remote queue is moving"));
+            }
+            let failed = BTreeSet::from_iter(failed.iter().map(|it| it.receipt.as_str()));
+            Ok(receipts.iter().map(|it| !failed.contains(it)).collect())
         })
     }
 
-    fn backlog<'a>(&self, worker: &'a Worker) -> Reply<'a, u64> {
+    fn release<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
+        let request = json!({ "receipts": receipts });
+        Box::pin(async move { post(worker, "release", &request, DOCUMENT).await.map(drop) })
+    }
+
+    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {
         let path = format!("/v1/queues/{}", queue_name(worker));
         Box::pin(async move {
-            Ok(
-                parse::<Queue>(&worker.client.native(&path, Vec::new(), 0).await?)?
-                    .counters
-                    .entries(),
-            )
+            let reply = worker.client.native(&path, Vec::new(), DOCUMENT).await?;
+            let Queue { counters } = worker.client.json(reply).await?;
+            let counts = [counters.ready, counters.leased, counters.delayed];
+            Ok(counts.into_iter().fold(0, u64::saturating_add))
         })
     }
+}
+
+async fn post(worker: &Worker, verb: &str, body: &Value, expect: Expect) -> Result<Reply, Failure> {
+    let path = format!("/v1/queues/{}/{verb}", queue_name(worker));
+    let body = body.to_string().into();
+    worker.client.native(&path, body, expect).await
+}
+
+impl Leased<'_> {
+    fn convert(self, arrival: &Arrival, body: &bytes::Bytes) -> serde_json::Result<Message> {
+        let text = body.slice_ref(self.event.get().as_bytes());
+        // Restored clusters, and queues of other clusters, use the same sequences.
+        let (at, digest) = (self.enqueued_at, digest::of(&text).to_string());
+        let id = format!("{}/{}/{}/{digest:.16}", arrival.queue, self.sequence, at.0);
+        let past = Past {
+            receives: self.receive_count.saturating_sub(1),
+            sent_at: Some(at.min(arrival.now)),
+            letter: self.dead_letter.map(|it| it.into_letter(arrival.now)),
+        };
+        arrival.message((id, self.receipt), text, past)
+    }
+}
+
+impl DeadLetter {
+    fn into_letter(self, now: Timestamp) -> Letter {
+        Letter {
+            queue: QueueId(0),
+            name: self.queue,
+            sequence: self.sequence,
+            receive_count: self.receives,
+            first_received_at: self.first_received_at,
+            dead_at: self.dead_at.min(now),
+            death: serde_json::from_value(self.reason.into()).unwrap_or(Death::Rejected),
+            reason: self.detail,
+        }
+    }
+}
+
+/// Reads a list of messages, and fails before it is longer than a batch can be.
+fn one_batch<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Leased<'a>>, D::Error> {
+    struct Batch;
+    impl<'de> Visitor<'de> for Batch {
+        type Value = Vec<Leased<'de>>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a batch of messages")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+            let mut all = Vec::new();
+            while let Some(item) = items.next_element()? {
+                if all.len() == limit::RECEIVE_MESSAGES_MAX as usize {
+                    return Err(A::Error::invalid_length(all.len() + 1, &self));
+                }
+                all.push(item);
+            }
+            Ok(all)
+        }
+    }
+    from.deserialize_seq(Batch)
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use http::Request;
 use http::header::AUTHORIZATION;
+use http::{Request, Uri};
 use millrace_compat::{MessageAttributes, PulledMessage};
-use millrace_model::Timestamp;
+use millrace_model::event::message::{SQS_ID, SQS_SOURCE};
+use millrace_model::{Feature, Timestamp};
 use millrace_trust::sigv4;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Limits, Message, Reply, Source, VISIBILITY_SECONDS, converted};
-use crate::client::{host, origin, parse};
+use super::{Answer, Arrival, Ask, Limits, Message, Source, VISIBILITY_SECONDS, bounded};
+use crate::client::{Expect, Reply, host, origin};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -23,18 +23,29 @@ const KEPT: [(&str, &str); 3] = [
     ("AWSTraceHeader", "awstraceheader"),
 ];
 
+/// Those that are kept where all nodes know their extensions.
+const KEPT_LATER: [(&str, &str); 2] = [
+    ("SenderId", "authid"),
+    ("DeadLetterQueueSourceArn", SQS_SOURCE),
+];
+
 const COUNTS: [&str; 3] = [
     "ApproximateNumberOfMessages",
     "ApproximateNumberOfMessagesNotVisible",
     "ApproximateNumberOfMessagesDelayed",
 ];
 
-/// The codes of a delete whose receipt has expired.
-const EXPIRED: [&str; 2] = ["ReceiptHandleIsInvalid", "InvalidParameterValue"];
+/// The codes for a receipt that has expired.
+const EXPIRED: [&str; 4] = [
+    "ReceiptHandleIsInvalid",
+    "InvalidParameterValue",
+    "MessageNotInflight",
+    "AWS.SimpleQueueService.MessageNotInflight",
+];
 
 pub(super) struct Sqs;
 
-/// The response to any of the three actions. SQS omits empty lists.
+/// The response to any action. SQS omits empty lists.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Response {
@@ -56,133 +67,166 @@ struct Leased {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Failed {
+    #[serde(default)]
+    id: String,
     code: String,
-
     message: Option<String>,
 }
 
 impl Source for Sqs {
     fn limits(&self, worker: &Worker) -> Limits {
-        // Some imitations of SQS hand one message group to several concurrent long polls.
-        let is_fifo = worker.client.url().path().ends_with(".fifo");
         Limits {
             batch: 10,
-            receives: if is_fifo { 1 } else { 16 },
+            // Some imitations of SQS hand one message group to several concurrent long polls.
+            receives: if is_fifo(worker) { 1 } else { 16 },
             wait_seconds_min: 1,
+            wait_seconds_max: 20,
         }
     }
 
-    fn receive<'a>(
-        &self,
-        worker: &'a Worker,
-        max: u32,
-        wait_seconds: u32,
-    ) -> Reply<'a, Vec<Message>> {
-        let request = json!({
-            "MaxNumberOfMessages": max,
-            "WaitTimeSeconds": wait_seconds,
+    fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>> {
+        let mut request = json!({
+            "MaxNumberOfMessages": ask.max,
+            "WaitTimeSeconds": ask.wait_seconds,
             "VisibilityTimeout": VISIBILITY_SECONDS,
             "MessageAttributeNames": ["All"],
             "MessageSystemAttributeNames": ["All"],
         });
+        if is_fifo(worker) {
+            request["ReceiveRequestAttemptId"] = format!("link-{:x}", ask.attempt).into();
+        }
         Box::pin(async move {
-            let response = call(worker, "ReceiveMessage", request, wait_seconds).await?;
-            Ok(response
-                .messages
-                .into_iter()
-                .flatten()
-                .take(max as usize)
-                .map(|it| it.convert(worker))
-                .collect())
+            let reply = call(worker, "ReceiveMessage", request, ask.expect()).await?;
+            let queue = worker.client.url().path().rsplit('/').next();
+            let arrival = Arrival::new(worker, queue.unwrap_or_default(), &reply.charge);
+            let parse = move |reply| {
+                let messages = response(&reply)?.messages.into_iter().flatten();
+                let messages = messages.take(ask.max as usize);
+                messages.map(|it| it.convert(&arrival)).collect()
+            };
+            worker.client.parse(reply, parse).await
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [String]) -> Reply<'a, ()> {
-        let entries: Value = receipts
-            .iter()
-            .enumerate()
-            .map(|(at, it)| json!({"Id": at.to_string(), "ReceiptHandle": it}))
-            .collect();
-        Box::pin(async move {
-            let response = call(
-                worker,
-                "DeleteMessageBatch",
-                json!({ "Entries": entries }),
-                0,
-            )
-            .await?;
-            match response
-                .failed
-                .into_iter()
-                .flatten()
-                .find(|it| !EXPIRED.contains(&it.code.as_str()))
-            {
-                Some(failed) => Err(Failure::new(
-                    &failed.code,
-                    failed.message.unwrap_or_default(),
-                )),
-                None => Ok(()),
-            }
-        })
-    }
-
-    fn backlog<'a>(&self, worker: &'a Worker) -> Reply<'a, u64> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
         Box::pin(async {
-            let response = call(
-                worker,
-                "GetQueueAttributes",
-                json!({ "AttributeNames": COUNTS }),
-                0,
-            )
-            .await?;
-            Ok(COUNTS
+            let deleted = settle(worker, "DeleteMessageBatch", receipts, json!({}));
+            deleted.await.map(drop)
+        })
+    }
+
+    fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {
+        let entry = json!({ "VisibilityTimeout": VISIBILITY_SECONDS });
+        Box::pin(settle(
+            worker,
+            "ChangeMessageVisibilityBatch",
+            receipts,
+            entry,
+        ))
+    }
+
+    fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {
+        Box::pin(async {
+            let request = json!({ "AttributeNames": COUNTS });
+            let attributes = small(worker, "GetQueueAttributes", request)
+                .await?
+                .attributes;
+            let counts = COUNTS
                 .iter()
-                .filter_map(|it| response.attributes.get(*it)?.parse().ok())
-                .fold(0, u64::saturating_add))
+                .filter_map(|it| attributes.get(*it)?.parse().ok());
+            Ok(counts.fold(0, u64::saturating_add))
         })
     }
 }
 
+fn is_fifo(worker: &Worker) -> bool {
+    worker.client.url().path().ends_with(".fifo")
+}
+
+/// Calls a batch action with `entry` for each receipt. Returns for each whether it was valid.
+async fn settle(
+    worker: &Worker,
+    action: &str,
+    receipts: &[&str],
+    mut entry: Value,
+) -> Result<Vec<bool>, Failure> {
+    let entries = receipts.iter().enumerate().map(|(at, receipt)| {
+        (entry["Id"], entry["ReceiptHandle"]) = (at.to_string().into(), (*receipt).into());
+        entry.clone()
+    });
+    let request = json!({ "Entries": Value::from_iter(entries) });
+    let failed = small(worker, action, request)
+        .await?
+        .failed
+        .unwrap_or_default();
+    if let Some(failed) = failed
+        .iter()
+        .find(|it| !EXPIRED.contains(&it.code.as_str()))
+    {
+        let (detail, text) = (format!("{action} has failed"), failed.message.as_deref());
+        return Err(worker
+            .client
+            .told(&failed.code, &detail, text.unwrap_or_default()));
+    }
+    let is_valid = |at: usize| failed.iter().all(|it| it.id.parse() != Ok(at));
+    Ok((0..receipts.len()).map(is_valid).collect())
+}
+
 impl Leased {
-    fn convert(self, worker: &Worker) -> Message {
-        let (mut system, now) = (
-            self.attributes.unwrap_or_default(),
-            worker.service.context().clock().now(),
-        );
+    fn convert(self, arrival: &Arrival) -> serde_json::Result<Message> {
+        let mut system = self.attributes.unwrap_or_default();
+        let number = |name: &str| system.get(name).and_then(|it| it.parse::<u64>().ok());
+        let sent_at = number("SentTimestamp").map_or(arrival.now, Timestamp);
+        let receives = number("ApproximateReceiveCount").and_then(|it| it.try_into().ok());
+        let is_current = arrival.format.has(Feature::AccountableLinks);
+        let kept = KEPT
+            .into_iter()
+            .chain(KEPT_LATER.into_iter().filter(|_| is_current));
+        let kept = kept.filter_map(|(name, extension)| Some((extension, system.remove(name)?)));
+        let id = is_current.then(|| (SQS_ID, self.message_id.clone()));
         let message = PulledMessage {
+            extensions: kept.chain(id).collect(),
             id: self.message_id,
-            queue: worker
-                .client
-                .url()
-                .path()
-                .rsplit('/')
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
-            sent_at: system
-                .get("SentTimestamp")
-                .and_then(|it| it.parse().ok())
-                .map_or(now, Timestamp)
-                .min(now),
+            queue: arrival.queue.clone(),
+            sent_at: sent_at.min(arrival.now),
             body: self.body,
-            extensions: KEPT
-                .into_iter()
-                .filter_map(|(name, extension)| Some((extension, system.remove(name)?)))
-                .collect(),
             attributes: self.message_attributes.unwrap_or_default(),
         };
-        converted(worker, message, self.receipt_handle)
+        arrival.converted(message, self.receipt_handle, receives.unwrap_or(1))
     }
+}
+
+fn response(reply: &Reply) -> serde_json::Result<Response> {
+    match reply.text.is_empty() {
+        true => Ok(Response::default()),
+        false => bounded(&reply.text),
+    }
+}
+
+/// Calls an action that returns no messages.
+async fn small(worker: &Worker, action: &str, input: Value) -> Result<Response, Failure> {
+    let reply = call(worker, action, input, Expect::SMALL).await?;
+    worker.client.parse(reply, |it| response(&it)).await
 }
 
 async fn call(
     worker: &Worker,
     action: &str,
     mut input: Value,
-    wait_seconds: u32,
-) -> Result<Response, Failure> {
-    let (url, credentials) = (worker.client.url(), &worker.client.credentials);
-    input["QueueUrl"] = url.to_string().into();
+    expect: Expect,
+) -> Result<Reply, Failure> {
+    let (queue, credentials) = (worker.client.url(), &worker.client.credentials);
+    input["QueueUrl"] = queue.to_string().into();
+    let endpoint = worker
+        .config()
+        .remote
+        .endpoint
+        .as_deref()
+        .map(str::parse::<Uri>);
+    let endpoint = endpoint
+        .transpose()
+        .map_err(|it| Failure::new("invalid_url", it.to_string()))?;
+    let (url, path) = endpoint.as_ref().map_or((queue, "/"), |it| (it, it.path()));
     let (body, target) = (
         input.to_string().into_bytes(),
         format!("AmazonSQS.{action}"),
@@ -202,13 +246,13 @@ async fn call(
             .map(|it| ("x-amz-security-token", it.as_str())),
     );
     let mut request = headers.iter().fold(
-        Request::post(origin(url) + "/"),
+        Request::post(origin(url) + path),
         |request, (name, value)| request.header(*name, *value),
     );
     if let Some((key, secret)) = credentials.get("key_id").zip(credentials.get("secret")) {
         let signed = sigv4::Request {
             method: "POST",
-            path: "/",
+            path,
             query: "",
             headers: &headers,
             body: &body,
@@ -219,10 +263,5 @@ async fn call(
             sigv4::authorization(key, secret, (region, "sqs"), signed),
         );
     }
-    let body: Bytes = worker.client.send(request, body, wait_seconds).await?;
-    if body.is_empty() {
-        Ok(Response::default())
-    } else {
-        parse(&body)
-    }
+    worker.client.send(request, body, expect).await
 }

@@ -69,6 +69,11 @@ impl Machine<dyn Tables> {
         mut store: impl FnMut(&mut Self, &T) -> Result<Step, Fault>,
     ) -> Result<Outcome, Fault> {
         let (before, refused) = self.read_mark(scope, origin)?.unwrap_or_default();
+        if before == 0
+            && let Some(refusal) = self.too_many_streams(scope)?
+        {
+            return Ok(Outcome::Refused(refusal));
+        }
         let mut done = Imported {
             position: before,
             refused,
@@ -91,6 +96,9 @@ impl Machine<dyn Tables> {
         }
         if done.position > before {
             self.raise_mark(scope, origin, done.position, done.refused)?;
+            if before == 0 {
+                self.count_stream(scope)?;
+            }
         }
         Ok(Outcome::Imported(done))
     }

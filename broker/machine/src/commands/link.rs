@@ -2,16 +2,19 @@
 //!
 //! The records of both ends are deduplication rows, so they move with their topic or queue.
 
-use millrace_model::command::{Confirm, Transfer, Transferred};
+use millrace_model::command::{Confirm, Pull, Transfer, Transferred};
 use millrace_model::link::{Mark, Progress};
 use millrace_model::query::States;
+use millrace_model::totals::Entrance;
 use millrace_model::{
-    Answer, Fault, KeyScope, Outcome, PayloadRef, Query, QueueId, Refusal, Tables,
+    Answer, Fault, Feature, KeyScope, Outcome, PayloadRef, Query, QueueId, Refusal, Tables, limit,
 };
 
 use super::keyed::results;
+use super::publish::{SendMode, is_new};
 use crate::deduplication::{Deduplications, Marker};
 use crate::machine::Machine;
+use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
     pub(crate) fn transfer(
@@ -24,16 +27,24 @@ impl Machine<dyn Tables> {
             if let Some(refusal) = self.unsettled(scope) {
                 return Ok(Outcome::Refused(refusal));
             }
-            mark = self.link_record(scope, head.stream)?.into();
+            mark = self
+                .link_record(scope, Marker::Link.key(head.stream))?
+                .into();
             if mark.position != head.after {
                 return Ok(Outcome::Refused(Refusal::LinkMoved));
+            }
+            if mark.count == 0
+                && let Some(refusal) = self.too_many_streams(scope)?
+            {
+                return Ok(Outcome::Refused(refusal));
             }
         }
         let outcome = match &transfer.events {
             Transferred::Publish(publish) => self.publish(publish, places, true)?,
-            Transferred::Send(send) => self.send(send, places, true)?,
+            Transferred::Send(send) => self.send(send, places, SendMode::InOrder)?,
         };
         if let (Some(head), Outcome::Accepted(results)) = (&transfer.head, &outcome) {
+            let is_first = mark.count == 0;
             for (sequence, _) in head.sequences.iter().zip(results.iter().flatten()) {
                 mark = Mark {
                     position: *sequence,
@@ -42,21 +53,77 @@ impl Machine<dyn Tables> {
                 };
             }
             if mark.position != head.after {
-                self.write_link_record(scope, head.stream, &mark.values())?;
+                self.write_link_record(scope, Marker::Link.key(head.stream), &mark.values())?;
+                if is_first {
+                    self.count_stream(scope)?;
+                }
             }
         }
         Ok(outcome)
     }
 
-    pub(crate) fn confirm(&mut self, confirm: &Confirm) -> Result<Outcome, Fault> {
+    pub(crate) fn pull(&mut self, pull: &Pull, places: &[PayloadRef]) -> Result<Outcome, Fault> {
+        let outcome = match &pull.events {
+            Transferred::Publish(publish) => self.publish(publish, places, true)?,
+            Transferred::Send(send) => self.send(send, places, SendMode::Pulled(pull))?,
+        };
+        let scope = pull.events.scope();
+        // During a move, the count may not have arrived. Nodes count as well.
+        if let (Some(link), Outcome::Accepted(results)) = (pull.link, &outcome)
+            && results.iter().any(is_new)
+            && self.unsettled(scope).is_none()
+        {
+            let key = Marker::Link.key(link);
+            let [count] = self.link_record(scope, key)?;
+            let stored = results.iter().filter(|it| is_new(it)).count() as u64;
+            self.write_link_record(scope, key, &[count.saturating_add(stored)])?;
+        }
+        Ok(outcome)
+    }
+
+    /// Gives the arrival of event `at` what it keeps from its source.
+    pub(super) fn mark_pulled(&self, arrival: &mut Arrival, pull: &Pull, at: usize) {
+        let origin = pull.origins.get(at).cloned().unwrap_or_default();
+        // The other clock may be ahead.
+        arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.at));
+        arrival.letter = origin.letter;
+        arrival.is_repair = true;
+        if pull.is_rejected {
+            arrival.how = Entrance::DeadLetter;
+        }
+    }
+
+    /// The refusal of one more stream or origin, whose row would never be deleted.
+    pub(super) fn too_many_streams(&self, scope: KeyScope) -> Result<Option<Refusal>, Fault> {
+        let [count] = self.link_record(scope, Marker::Streams.key(0))?;
+        let what = "link streams and import origins of one topic or queue";
+        let refusal = || Refusal::LimitReached(what.to_owned(), limit::LINK_STREAMS_MAX);
+        Ok((count >= limit::LINK_STREAMS_MAX).then(refusal))
+    }
+
+    pub(super) fn count_stream(&mut self, scope: KeyScope) -> Result<(), Fault> {
+        if !self.format.has(Feature::AccountableLinks) {
+            return Ok(());
+        }
+        let key = Marker::Streams.key(0);
+        let [count] = self.link_record(scope, key)?;
+        self.write_link_record(scope, key, &[count + 1])
+    }
+
+    pub(crate) fn confirm(&mut self, confirm: &Confirm, tally: &[u64]) -> Result<Outcome, Fault> {
         let scope = KeyScope::Queue(confirm.queue);
         if let Some(refusal) = self.unsettled(scope) {
             return Ok(Outcome::Refused(refusal));
         }
-        if Progress::from(self.link_record(scope, 0)?).step + 1 != confirm.progress.step {
+        let key = Marker::Link.key(0);
+        if Progress::from(self.link_record(scope, key)?).step + 1 != confirm.progress.step {
             return Ok(Outcome::Refused(Refusal::LinkMoved));
         }
-        self.write_link_record(scope, 0, &confirm.progress.values())?;
+        self.write_link_record(
+            scope,
+            key,
+            &[&confirm.progress.values()[..], tally].concat(),
+        )?;
         let queue = self
             .queues
             .touch(confirm.queue)
@@ -102,8 +169,12 @@ impl Machine<dyn Tables> {
         }
     }
 
-    fn link_record<const N: usize>(&self, scope: KeyScope, stream: u64) -> Result<[u64; N], Fault> {
-        let stored = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
+    fn link_record<const N: usize>(
+        &self,
+        scope: KeyScope,
+        key: [u8; 16],
+    ) -> Result<[u64; N], Fault> {
+        let stored = Deduplications::stored(&self.tables, scope, key)?;
         let mut numbers = stored.into_iter().flat_map(|it| it.outcome).flatten();
         Ok(std::array::from_fn(|_| {
             numbers.next().map_or(0, |it| it.sequence)
@@ -113,13 +184,13 @@ impl Machine<dyn Tables> {
     fn write_link_record(
         &mut self,
         scope: KeyScope,
-        stream: u64,
+        key: [u8; 16],
         numbers: &[u64],
     ) -> Result<(), Fault> {
         self.deduplications.overwrite(
             &mut self.tables,
             &self.state,
-            (scope, Marker::Link.key(stream)),
+            (scope, key),
             results(numbers),
         )
     }

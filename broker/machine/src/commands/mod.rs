@@ -38,6 +38,7 @@ use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
 pub use hand_over::{Departure, Portion};
 
 use crate::machine::Machine;
+use publish::SendMode;
 
 impl Machine<dyn Tables> {
     /// Runs one command. Its payloads are at `places`, in the `body` of its batch.
@@ -55,9 +56,11 @@ impl Machine<dyn Tables> {
             Command::Adopt(adopt) => return self.adopt(adopt),
             Command::Publish(publish) => return self.publish(&publish, places, false),
             Command::Conclude(conclude) => return self.conclude(&conclude, places),
-            Command::Send(send) => return self.send(&send, places, false),
+            Command::Send(send) => return self.send(&send, places, SendMode::Each),
             Command::Transfer(transfer) => return self.transfer(&transfer, places),
-            Command::Confirm(confirm) => return self.confirm(&confirm),
+            Command::Confirm(confirm) => return self.confirm(&confirm, &[]),
+            Command::ConfirmWithTally(it) => return self.confirm(&it.confirm, &it.tally.values()),
+            Command::Pull(pull) => return self.pull(&pull, places),
             Command::Receive(receive) => return self.receive(&receive, None),
             Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => return self.rewind(&rewind),

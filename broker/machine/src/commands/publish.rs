@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use millrace_model::command::{
-    Deduplication, Delivery, Elsewhere, EventOptions, Once, Publish, Routed, Send,
+    Deduplication, Delivery, Elsewhere, EventOptions, Once, Publish, Pull, Routed, Send,
 };
 use millrace_model::intake::Intake;
 use millrace_model::outcome::Accepted;
@@ -18,6 +18,17 @@ use super::payloads::{place, take_payloads};
 use crate::deduplication::{Deduplications, EventResult, whole};
 use crate::machine::Machine;
 use crate::queue::Arrival;
+
+/// How the events of a send are accepted.
+#[derive(Clone, Copy)]
+pub(crate) enum SendMode<'a> {
+    /// Each by itself.
+    Each,
+    /// Until the first refusal.
+    InOrder,
+    /// As the messages of a link, which keep something of their source.
+    Pulled(&'a Pull),
+}
 
 impl Machine<dyn Tables> {
     /// Accepts events of a topic. The plans must have been made against what this group knows.
@@ -253,7 +264,7 @@ impl Machine<dyn Tables> {
         &mut self,
         send: &Send,
         places: &[PayloadRef],
-        in_order: bool,
+        mode: SendMode<'_>,
     ) -> Result<Outcome, Fault> {
         if send.events.len() != places.len() {
             return Err(Fault::new(
@@ -276,9 +287,15 @@ impl Machine<dyn Tables> {
             return Ok(outcome);
         }
         let is_batch = places.len() > 1;
+        let in_order = match mode {
+            SendMode::Each => false,
+            SendMode::InOrder => true,
+            // A partition may pass one key on, and keep the next.
+            SendMode::Pulled(_) => send.partitions.is_none(),
+        };
         let mut accepted = Vec::with_capacity(places.len());
         for (at, (options, payload)) in send.events.iter().zip(places).enumerate() {
-            let arrival = Arrival {
+            let mut arrival = Arrival {
                 payload: *payload,
                 delay_ms: options.delay_ms_at(self.state.at),
                 letter: None,
@@ -287,6 +304,9 @@ impl Machine<dyn Tables> {
                 how: Entrance::Sent { is_batch },
                 is_repair: false,
             };
+            if let SendMode::Pulled(pull) = mode {
+                self.mark_pulled(&mut arrival, pull, at);
+            }
             accepted.push(self.once(scope, options, |machine| {
                 machine.send_one(send.queue, arrival, options)
             })?);
@@ -318,7 +338,11 @@ impl Machine<dyn Tables> {
         {
             return Ok(Err(Refusal::OtherPartition(next)));
         }
-        if !queue.vacancy().takes(Intake::New, 1) {
+        let intake = match arrival.payload.len.into() {
+            bytes if arrival.is_repair => Intake::Repair { bytes },
+            _ => Intake::New,
+        };
+        if arrival.how != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
             return Ok(Err(queue.full()));
         }
         let (payload, stamp) = (arrival.payload, arrival.marks.stamp);

@@ -85,11 +85,12 @@ impl Queue {
             sequence,
             state,
             enqueued_at: entry.enqueued_at,
-            receive_count: entry.receive_count,
+            receive_count: entry.receive_count.max(entry.stamp.earlier_receives()),
             first_received_at: entry.first_received_at,
             visible_at,
             dead_letter: entry.letter,
             payload: entry.payload,
+            stamp: entry.stamp,
         }
     }
 

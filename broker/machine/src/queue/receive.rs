@@ -141,7 +141,8 @@ impl Queue {
     ) -> Lease {
         let is_first = entry.receive_count == 0;
         self.row.totals.receive(is_first, entry.bytes());
-        entry.receive_count = entry.receive_count.saturating_add(1);
+        let before = entry.receive_count.max(entry.stamp.earlier_receives());
+        entry.receive_count = before.saturating_add(1);
         entry.first_received_at.get_or_insert(at);
         let lease = self.told(sequence, &entry, term);
         self.begin_lease(tables, sequence, entry, term);

@@ -15,6 +15,8 @@ impl Queue {
             Stamp::None if is_sent || !self.rules.format.has(Feature::UniqueIds) => Stamp::None,
             Stamp::None if arrival.letter.is_some() => Stamp::OldLetter(at),
             Stamp::None | Stamp::OldLetter(_) => Stamp::Appended(at),
+            // The count starts anew for a dead letter, and after a repair.
+            Stamp::Received(value, _) if !is_sent => Stamp::Random(value),
             stamp => stamp,
         }
     }

@@ -17,3 +17,9 @@ pub const LINK_BATCH_BYTES: usize = 960 * 1024;
 
 /// Most clusters that an event can pass.
 pub const LINK_HOPS_MAX: usize = 32;
+
+/// Most link streams and import origins that one topic or queue remembers.
+pub const LINK_STREAMS_MAX: u64 = 10_000;
+
+/// The memory of all links of a node, for the batches and responses that they hold.
+pub const LINK_MEMORY_BYTES_MAX: usize = 256 << 20;

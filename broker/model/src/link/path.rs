@@ -44,13 +44,16 @@ impl TryFrom<String> for ClusterTag {
 
 /// The clusters that an event has left, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Path(String);
+pub struct Path(Vec<ClusterTag>);
 
 impl Path {
-    /// The path of an event.
+    /// The path of an event. Anybody can set the attribute, so what is no tag is ignored.
     #[must_use]
     pub fn of(event: &Event) -> Self {
-        Self(event.attribute(PATH).unwrap_or_default().into_owned())
+        let text = event.attribute(PATH).unwrap_or_default();
+        let tags = text.split(',').filter(|it| it.len() == 16);
+        let tags = tags.filter_map(|it| u64::from_str_radix(it, 16).ok());
+        Self(tags.map(ClusterTag).collect())
     }
 
     /// Whether the event has come by no link.
@@ -62,49 +65,33 @@ impl Path {
     /// How often the event has left `cluster`.
     #[must_use]
     pub fn visits(&self, cluster: ClusterTag) -> usize {
-        self.0
-            .split(',')
-            .filter(|it| u64::from_str_radix(it, 16) == Ok(cluster.0))
-            .count()
+        self.0.iter().filter(|it| **it == cluster).count()
     }
 
     /// Adds `cluster` to the path of an event.
     ///
     /// # Errors
-    /// As [`Self::write`], or the path is too long.
+    /// The path is too long.
     pub fn extend(event: &mut Event, cluster: ClusterTag) -> Result<(), Problem> {
-        let (Self(path), most) = (Self::of(event), limit::LINK_HOPS_MAX);
-        if path.len() >= most * 17 - 1 {
-            return Err(Problem::new(
-                format!("/{PATH}"),
-                "too_many_hops",
-                format!("the event has passed {most} links already"),
-            ));
+        let (mut path, most) = (Self::of(event), limit::LINK_HOPS_MAX);
+        if path.0.len() >= most {
+            let detail = format!("the event has passed {most} links already");
+            return Err(Problem::new(format!("/{PATH}"), "too_many_hops", detail));
         }
-        let separator = if path.is_empty() { "" } else { "," };
-        Self(format!("{path}{separator}{cluster}")).write(event)
+        path.0.push(cluster);
+        path.write(event);
+        Ok(())
     }
 
     /// Makes this the path of an event.
-    ///
-    /// # Errors
-    /// The event cannot have another extension.
-    pub fn write(self, event: &mut Event) -> Result<(), Problem> {
+    pub fn write(self, event: &mut Event) {
         if self == Self::of(event) {
-            return Ok(());
+            return;
         }
+        let tags = Vec::from_iter(self.0.into_iter().map(String::from));
         event.extensions.retain(|(name, _)| name != PATH);
-        if event.extensions.len() >= limit::EXTENSIONS_MAX {
-            let detail = format!(
-                "a link adds `{PATH}`, and the event has {} extensions already",
-                limit::EXTENSIONS_MAX
-            );
-            return Err(Problem::new("", "out_of_range", detail));
-        }
-        event
-            .extensions
-            .push((PATH.to_owned(), Attribute::Text(self.0)));
+        let text = Attribute::Text(tags.join(","));
+        event.extensions.push((PATH.to_owned(), text));
         event.text = None;
-        Ok(())
     }
 }

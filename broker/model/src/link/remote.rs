@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::push::{Headers, is_endpoint};
-use crate::{Name, Problem, digest, limit};
+use crate::{Name, Problem, Timestamp, digest, limit};
 
 /// The other end of a link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -29,16 +29,27 @@ pub struct Remote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64)]
     pub region: Option<String>,
+    /// SQS: where requests go, if that is not the server in the queue URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
     /// PEM certificates of the authorities to trust, instead of the system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 16_384)]
     pub ca: Option<String>,
     /// Millrace: `token`. SQS and CMQ: `key_id`, `secret` and optionally `session_token`. Responses
     /// show `null` values. `null` or an absent field keeps what is stored, and `{}` removes it.
-    /// Values must be given again when `urls` or `ca` changes.
+    /// Values must be given again when `urls`, `endpoint` or `ca` changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub credentials: Option<Headers>,
+    /// When temporary credentials expire. The link warns a day before.
+    #[serde(
+        default,
+        with = "crate::time::text::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub credentials_expire_at: Option<Timestamp>,
 }
 
 /// The kind of system at the other end of a link.
@@ -97,13 +108,26 @@ impl Remote {
                 detail,
             ));
         }
+        match &self.endpoint {
+            Some(_) if self.kind != RemoteKind::Sqs => {
+                return Some(invalid("endpoint", "only SQS has an endpoint: use `urls`"));
+            }
+            Some(url) if !is_endpoint(url) || url.contains('?') => {
+                return Some(invalid("endpoint", "must be a URL without a user or query"));
+            }
+            _ => {}
+        }
         if self.ca.as_ref()?.len() > limit::PUSH_CA_BYTES_MAX {
             return Some(invalid(
                 "ca",
                 &format!("must have at most {} bytes", limit::PUSH_CA_BYTES_MAX),
             ));
         }
-        self.urls
+        let contacted = self
+            .endpoint
+            .as_ref()
+            .map_or(&self.urls[..], std::slice::from_ref);
+        contacted
             .iter()
             .any(|it| !it.starts_with("https://"))
             .then(|| invalid("ca", "a certificate authority requires https:// URLs"))
@@ -159,7 +183,8 @@ impl Remote {
             .iter()
             .flat_map(|it| it.split_whitespace())
             .collect();
-        digest::of(format!("link {} {ca}", self.urls.join(",")).as_bytes()).to_string()
+        let urls = Vec::from_iter(self.urls.iter().chain(&self.endpoint).map(String::as_str));
+        digest::of(format!("link {} {ca}", urls.join(",")).as_bytes()).to_string()
     }
 
     /// Turns new credentials into their stored form. `encrypt` returns `None` without a key.
@@ -205,6 +230,13 @@ impl Remote {
             .missing_values(&self.server())
             .pop()
             .map(|_| invalid("credentials", detail))
+    }
+
+    /// Whether this brings credentials of its own, and so uses none that are stored.
+    #[must_use]
+    pub fn has_own_credentials(&self) -> bool {
+        let is_given = |it: &Headers| it.names().next().is_some();
+        self.credentials.as_ref().is_some_and(is_given) && self.missing_credentials(None).is_none()
     }
 
     /// Takes the omitted credentials from `before`.

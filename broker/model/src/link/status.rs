@@ -24,6 +24,11 @@ pub struct Cause {
     )]
     #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
     pub since: Option<Timestamp>,
+    /// Text of the other end or of a check, which can contain an event. It is in no log, and a
+    /// response has it only through [`Self::reveal`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schema(ignore)]
+    pub quote: String,
 }
 
 impl Cause {
@@ -34,6 +39,22 @@ impl Cause {
             code: code[..code.floor_char_boundary(128)].to_owned(),
             detail: problem::excerpt(detail),
             since: None,
+            quote: String::new(),
+        }
+    }
+
+    /// The same cause with a quote.
+    #[must_use]
+    pub fn quoting(self, quote: &str) -> Self {
+        let quote = problem::excerpt(quote);
+        Self { quote, ..self }
+    }
+
+    /// Moves the quote into the detail if the reader may see events, and otherwise drops it.
+    pub fn reveal(&mut self, may_peek: bool) {
+        let quote = std::mem::take(&mut self.quote);
+        if may_peek && !quote.is_empty() {
+            self.detail = format!("{} ({quote})", self.detail);
         }
     }
 }
@@ -62,15 +83,15 @@ pub struct LinkCounters {
     pub lag: Option<u64>,
     /// How long the next event has waited, in seconds.
     pub lag_seconds: u64,
-    /// Events that it has transferred. Updated every few seconds.
+    /// Events that its destination has stored.
     pub transferred: u64,
-    /// Events that it has moved to its dead-letter queue. Updated every few seconds.
+    /// Events that it has moved to its dead-letter queue.
     pub dead_lettered: u64,
     /// Events that the target lacks: `incidents` has the causes.
     pub lost: u64,
     /// Why it is failing.
     pub error: Option<Cause>,
-    /// Past losses and restores, and the last dead letter.
+    /// Past losses and restores, the last dead letter, and warnings.
     pub incidents: Vec<Cause>,
 }
 
@@ -94,6 +115,8 @@ pub struct Activity {
     pub lost: u64,
     /// Messages in the remote queue of an inbound link.
     pub backlog: Option<u64>,
+    /// Why they cannot be counted.
+    pub backlog_error: Option<Cause>,
     /// When the last pulled message was sent, unless the remote queue was empty since.
     pub sent_at: Option<Timestamp>,
     /// Why the link is failing.

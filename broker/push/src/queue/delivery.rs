@@ -250,7 +250,11 @@ impl Pushed {
                 blame,
                 reason,
                 retry_after,
-            } => self.failed((*blame, attempt), reason, *retry_after),
+            } => {
+                // What follows the status is the endpoint's own text, which can quote an event.
+                let status = reason.split(": ").next().unwrap_or_default();
+                self.failed((*blame, attempt), status, *retry_after);
+            }
             Verdict::Silent(reason) => self.failed((Blame::Endpoint, attempt), reason, None),
             Verdict::Gone => {
                 // The task of a paused queue ends a moment later: nothing may go out until then.

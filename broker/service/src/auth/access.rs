@@ -2,6 +2,7 @@
 
 mod delivery;
 mod lease;
+mod links;
 mod revocation;
 mod signer;
 
@@ -247,14 +248,15 @@ impl<'a> Auth<'a> {
         if who == Who::Nobody || self.is_revoked_operator(who) {
             return Some(Box::pin(async { Err(unknown()) }));
         }
-        if let Some(refusal) = self.reserved_for_link(who, action, resource) {
-            return Some(Box::pin(async { Err(refusal.into()) }));
-        }
-        if !who.is_user() {
+        let link = self.guarding_link(who, action, resource);
+        if !who.is_user() && link.is_none() {
             return None;
         }
         let deed = principal.context(Deed::new(action, resource));
         let deed = deed.within(self.context.account());
+        if let Some(link) = link {
+            return Some(Box::pin(self.authorize_buffer(principal, deed, link)));
+        }
         if self.may(who, &deed) && self.state.lease.is_current() {
             return None;
         }

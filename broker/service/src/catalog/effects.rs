@@ -6,8 +6,9 @@
 use millrace_model::access::Deed;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::cursor::Start;
+use millrace_model::link::{Direction, LinkConfig};
 use millrace_model::queue::Overflow;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::subscription::{Destination, DestinationRef};
 use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
@@ -83,6 +84,40 @@ impl CatalogApi<'_> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Authorizes what a link with this configuration would do with credentials that are stored, or
+    /// with a source that needs none.
+    pub(crate) async fn authorize_link_effects(
+        self,
+        principal: Principal,
+        name: &Name,
+        before: Option<&LinkConfig>,
+        after: &LinkConfig,
+    ) -> Result<(), ServiceError> {
+        if let Some(parts) = after.parts(name) {
+            let own = Resource::Subscription(parts.topic.as_str(), parts.subscription.as_str());
+            self.auth().check_not_denied(principal, Action::Put, own)?;
+        }
+        let Some(before) = before.filter(|_| !after.remote.has_own_credentials()) else {
+            return Ok(());
+        };
+        let diverts = after.dead_letter.is_some() && before.dead_letter != after.dead_letter;
+        let rewrites = (&before.filter, &before.plugins) != (&after.filter, &after.plugins);
+        let (action, resource) = match (after.direction, &after.local) {
+            (Direction::Inbound, Destination::Queue(queue)) if diverts => {
+                (Action::Receive, Resource::Queue(queue.as_str()))
+            }
+            (Direction::Inbound, Destination::Topic(topic)) if diverts => {
+                (Action::Peek, Resource::Topic(topic.as_str()))
+            }
+            // A plugin can make any event, as a publisher can.
+            (Direction::Outbound, Destination::Topic(topic)) if rewrites => {
+                (Action::Publish, Resource::Topic(topic.as_str()))
+            }
+            _ => return Ok(()),
+        };
+        self.auth().authorize(principal, action, resource).await
     }
 
     /// Authorizes delivering a topic's events from `start` on. Events that are there already need

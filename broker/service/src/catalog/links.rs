@@ -64,10 +64,17 @@ impl NamedResource for Link {
         catalog: &Catalog,
         config: &LinkConfig,
     ) -> Result<(), ServiceError> {
-        let before = catalog
-            .links
-            .get(change.name)
-            .map(|it| &it.settings.config.remote);
+        let before = catalog.links.get(change.name).map(|it| &it.settings.config);
+        change
+            .api
+            .authorize_link_effects(change.principal, change.name, before, config)
+            .await?;
+        let remote = &config.remote;
+        if remote.endpoint.is_some() || remote.credentials_expire_at.is_some() {
+            let what = "`endpoint` or `credentials_expire_at`";
+            check_feature(catalog, Feature::AccountableLinks, what)?;
+        }
+        let before = before.map(|it| &it.remote);
         ServiceError::check(Vec::from_iter(config.remote.missing_credentials(before)))?;
         let Some(parts) = config.parts(change.name) else {
             return Ok(());

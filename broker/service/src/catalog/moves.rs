@@ -101,15 +101,10 @@ impl CatalogApi<'_> {
                 self.messaging().check_may_leave(queue, group).await?;
             }
         }
-        // Only in its topic's group does a link's buffer keep its order and its limits.
-        let parts = catalog
-            .links
-            .values()
-            .filter_map(|it| it.parts())
-            .filter(|it| matches!(resource, Movable::Topic(name) if *name == it.topic));
+        // Only in its topic's group does a link's buffer keep its limits.
         let resources = [resource.clone()]
             .into_iter()
-            .chain(parts.map(|it| Movable::Queue(it.buffer)))
+            .chain(buffers_of(catalog, resource))
             .collect();
         self.commit_move(principal, request(resources)).await
     }
@@ -120,6 +115,9 @@ impl CatalogApi<'_> {
         resource: Movable,
     ) -> Result<MoveStatus, ServiceError> {
         let (group, moving) = resource.place(catalog)?;
+        // The move of a topic is over when the buffers of its links have followed.
+        let buffers = || buffers_of(catalog, &resource).filter_map(|it| it.place(catalog).ok()?.1);
+        let moving = moving.or_else(|| buffers().next());
         let ids = moving
             .iter()
             .flat_map(|it| catalog.placement.moving(it.revision));
@@ -212,4 +210,11 @@ impl CatalogApi<'_> {
         }
         None
     }
+}
+
+/// The buffers of the links that read `resource`, if it is a topic.
+fn buffers_of(catalog: &Catalog, resource: &Movable) -> impl Iterator<Item = Movable> {
+    let parts = catalog.links.values().filter_map(|it| it.parts());
+    let own = parts.filter(move |it| matches!(resource, Movable::Topic(name) if *name == it.topic));
+    own.map(|it| Movable::Queue(it.buffer))
 }

@@ -139,7 +139,7 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, plugin)
             .await?;
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
-        let charge = self.context.responses().take(bytes).await?;
+        let charge = self.context.charge(bytes).await?;
         let mut shipped = self.context.shipped().iter();
         if let Some(shipped) = shipped.find(|it| it.version.digest == version.digest) {
             return Ok((shipped.component.to_vec(), charge));

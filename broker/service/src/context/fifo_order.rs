@@ -45,12 +45,14 @@ impl Context {
                 )
             };
         }
+        let transferred = |events: &Transferred| match events {
+            Transferred::Publish(it) => planned!(it, event => event),
+            Transferred::Send(_) => Addressed::new(),
+        };
         match command {
             Command::Publish(it) => planned!(it, event => event),
-            Command::Transfer(it) => match &it.events {
-                Transferred::Publish(it) => planned!(it, event => event),
-                Transferred::Send(_) => Addressed::new(),
-            },
+            Command::Transfer(it) => transferred(&it.events),
+            Command::Pull(it) => transferred(&it.events),
             Command::Conclude(it) => planned!(it, concluded => concluded.event),
             Command::RedriveParked(it) => planned!(it, event => event),
             Command::Advance(it) => planned!(it, event => event),
@@ -93,7 +95,8 @@ impl Context {
             let may_pass =
                 queue.partitioning.raised_from.is_some() || (queue.is_partitioned() && !is_routed);
             let is_direct = queue.moving.is_none() && queue.group == group && !may_pass;
-            (is_fifo(queue) || bounded.iter().any(|it| it.id == id)).then_some((queue, is_direct))
+            (is_ordered(&catalog, queue) || bounded.iter().any(|it| it.id == id))
+                .then_some((queue, is_direct))
         });
         relay(home, queues)
     }
@@ -140,7 +143,7 @@ impl Context {
                 let has_stayed = |queue: &Queue| {
                     queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
                 };
-                let fifo = queues.into_iter().filter(|it| is_fifo(it));
+                let fifo = queues.into_iter().filter(|it| is_ordered(&catalog, it));
                 relay(home, fifo.map(|it| (it, has_stayed(it))))
             };
             if let Some(relay) = relay {
@@ -151,8 +154,10 @@ impl Context {
     }
 }
 
-fn is_fifo(queue: &Queue) -> bool {
+/// Whether a queue is a FIFO queue, or the buffer of a link, which promises the same order.
+fn is_ordered(catalog: &Catalog, queue: &Queue) -> bool {
     queue.settings.config.kind == QueueKind::Fifo
+        || catalog.buffer_owner(queue.name.as_str()).is_some()
 }
 
 /// The relay for `queues`, each with whether it is reached directly.

@@ -27,7 +27,10 @@ use tokio::sync::watch;
 
 use crate::limits::memory::Admission;
 use crate::limits::quotas::InFlightRequest;
-use crate::{Clock, Entropy, MemoryBudget, Permit, ServiceError, ShippedPlugin, ShippedPlugins};
+use crate::{
+    Charge, Clock, Entropy, Holder, MemoryBudget, Permit, ServiceError, ShippedPlugin,
+    ShippedPlugins,
+};
 use scope::AccountScope;
 
 /// The handles that every part of the service needs. Cheap to clone.
@@ -248,6 +251,15 @@ impl Context {
     #[must_use]
     pub fn responses(&self) -> &MemoryBudget {
         &self.budgets.responses
+    }
+
+    /// Takes memory for a response from the share of this context's account.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub async fn charge(&self, bytes: usize) -> Result<Charge, ServiceError> {
+        let holder = Holder::account(self.account());
+        self.responses().take(holder, bytes).await
     }
 
     /// Admits a request that brings data to the node.

@@ -61,6 +61,9 @@ impl Jobs<'_> {
                 }
             }
         }
+        if order.to.is_none() {
+            self.messaging().check_paced_redrive(queue)?;
+        }
         let started = self.context.locate(queue, |catalog, queue| async move {
             let to = order.to.as_ref();
             let to = to.map(|name| lookup::queue(&catalog, name.as_str()));

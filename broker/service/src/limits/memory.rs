@@ -57,7 +57,8 @@ impl<T: AsRef<[u8]>> AsRef<[u8]> for ChargedBody<T> {
 
 impl MemoryBudget {
     /// Room for so many bytes.
-    pub(crate) fn new(bytes: usize) -> Self {
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
         let units_max = units(bytes);
         Self {
             units: Arc::new(Semaphore::new(units_max as usize)),
@@ -71,19 +72,18 @@ impl MemoryBudget {
         &self.shares
     }
 
-    /// Like [`MemoryBudget::take`], within the part of the budget that one queue may hold.
-    /// Responses that a socket buffer can take whole are not counted against that part.
-    pub(crate) async fn take_for(
-        &self,
-        holder: Holder,
-        bytes: usize,
-    ) -> Result<Charge, ServiceError> {
+    /// Takes memory within the part of the budget that `holder` may have, and waits a while for it.
+    /// What a socket buffer can take whole is not counted against that part.
+    ///
+    /// # Errors
+    /// `overloaded` when there is none in time.
+    pub async fn take(&self, holder: Holder, bytes: usize) -> Result<Charge, ServiceError> {
         if bytes as u64 <= limit::RECEIVE_ALONG_BYTES_MAX {
-            return self.take(bytes).await;
+            return self.take_units(bytes).await;
         }
         let taking = async {
             let share = self.shares.take(holder, bytes).await;
-            Ok(self.take(bytes).await?.with(share))
+            self.take_shared(share, bytes).await
         };
         // Boxed, to keep the future of a long poll small.
         let taken = Box::pin(tokio::time::timeout(BUDGET_WAIT_MAX, taking)).await;
@@ -101,13 +101,30 @@ impl MemoryBudget {
         }
     }
 
-    /// Takes room for an answer, waiting for it for a while. An answer that is larger than all of
-    /// the room takes all of it.
+    /// As [`Self::take`], but without waiting.
     ///
     /// # Errors
-    /// `overloaded` when there is none in time.
-    pub async fn take(&self, bytes: usize) -> Result<Charge, ServiceError> {
-        if let Ok(charge) = self.try_take(bytes) {
+    /// `overloaded`.
+    pub fn try_take(&self, holder: Holder, bytes: usize) -> Result<Charge, ServiceError> {
+        let mut share = self.shares.open(holder);
+        if bytes as u64 > limit::RECEIVE_ALONG_BYTES_MAX && !share.try_grow(bytes) {
+            return Err(ServiceError::Overloaded(RESPONSES_FULL));
+        }
+        Ok(self.try_take_units(bytes)?.with(share))
+    }
+
+    /// Takes the memory for a share that was granted already.
+    pub(crate) async fn take_shared(
+        &self,
+        share: Share,
+        bytes: usize,
+    ) -> Result<Charge, ServiceError> {
+        Ok(self.take_units(bytes).await?.with(share))
+    }
+
+    /// More than the whole budget takes all of it.
+    async fn take_units(&self, bytes: usize) -> Result<Charge, ServiceError> {
+        if let Ok(charge) = self.try_take_units(bytes) {
             return Ok(charge);
         }
         let units = Arc::clone(&self.units).acquire_many_owned(units(bytes).min(self.units_max));
@@ -116,11 +133,7 @@ impl MemoryBudget {
         Ok(Charge::new(permit.expect("the semaphore is never closed")))
     }
 
-    /// Takes room that is there.
-    ///
-    /// # Errors
-    /// `overloaded`.
-    pub fn try_take(&self, bytes: usize) -> Result<Charge, ServiceError> {
+    fn try_take_units(&self, bytes: usize) -> Result<Charge, ServiceError> {
         let units = units(bytes).min(self.units_max);
         let taken = Arc::clone(&self.units).try_acquire_many_owned(units);
         let units = taken.map_err(|_| ServiceError::Overloaded(RESPONSES_FULL))?;
@@ -141,7 +154,7 @@ impl Charge {
     }
 
     /// The same charge, which also holds a queue's share until it is dropped.
-    pub(crate) fn with(mut self, share: Share) -> Self {
+    fn with(mut self, share: Share) -> Self {
         self.share = Some(share);
         self
     }
@@ -281,13 +294,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_an_answer_takes_comes_back_when_its_text_is_gone() {
         let budget = MemoryBudget::new(10 * UNIT_BYTES);
-        let all = budget.take(99 * UNIT_BYTES).await.expect("all of it");
+        let holder = Holder::account(millrace_model::Account::DEFAULT);
+        let all = budget
+            .take(holder, 99 * UNIT_BYTES)
+            .await
+            .expect("all of it");
         let text = all.hold("x");
         assert_eq!(&text[..], b"x");
-        assert!(budget.check().is_err() && budget.try_take(1).is_err());
-        let waits = budget.take(1);
+        assert!(budget.check().is_err() && budget.try_take(holder, 1).is_err());
+        let waits = budget.take(holder, 1);
         assert_eq!(waits.await.expect_err("no room").code(), "overloaded");
-        let (charge, ()) = tokio::join!(budget.take(1), async { drop(text) });
+        let (charge, ()) = tokio::join!(budget.take(holder, 1), async { drop(text) });
         charge.expect("room again");
         budget.check().expect("room again");
     }

@@ -120,6 +120,22 @@ impl Quotas {
         let quotas = Arc::clone(self);
         Ok(InFlightRequest { quotas, limited })
     }
+
+    /// Counts work of the broker for an account, such as a link's, against its `bytes_per_second`.
+    pub(crate) fn for_job(
+        self: &Arc<Self>,
+        catalog: &Catalog,
+        account: Account,
+    ) -> InFlightRequest {
+        let limits = catalog.account(account).map(|it| it.limits.of_requests());
+        let limits = limits.filter(|it| it.bytes_per_second.is_some());
+        let limited = Vec::from_iter(limits.map(|it| (Holder::Account(account), it)));
+        for (holder, _) in &limited {
+            lock(&self.0).of(holder).in_flight += 1;
+        }
+        let quotas = Arc::clone(self);
+        InFlightRequest { quotas, limited }
+    }
 }
 
 impl Used {

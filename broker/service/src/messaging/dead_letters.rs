@@ -45,7 +45,7 @@ impl Messaging<'_> {
         ServiceError::check_range("/max", request.max.into(), 1, most.into())?;
         self.context.await_arrival(queue).await?;
         // Each step is bounded, and may find only entries that have to stay.
-        let (mut moved, mut cursor) = (0, None);
+        let (mut moved, mut cursor, mut is_repeat) = (0, None, false);
         for number in 0.. {
             let left = u64::from(request.max) - moved;
             let key = key.map(|key| key.step(number));
@@ -55,6 +55,7 @@ impl Messaging<'_> {
                 Execution::First(step) => (step.moved, step.next.is_some(), step.next),
                 // The cursor is not remembered: a step that is still to do starts at the front.
                 Execution::Repeat(record) => {
+                    is_repeat = true;
                     let [moved, has_more] = numbers(&record)?;
                     (moved, has_more == 1, None)
                 }
@@ -63,6 +64,10 @@ impl Messaging<'_> {
             if !has_more || moved >= u64::from(request.max) {
                 break;
             }
+        }
+        let left = u64::from(request.max).saturating_sub(moved);
+        if request.to.is_none() && !is_repeat && left > 0 {
+            moved += Box::pin(self.redrive_to_links(principal, queue, None, left)).await?;
         }
         Ok(moved)
     }

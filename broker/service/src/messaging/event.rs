@@ -4,6 +4,7 @@ use bytes::Bytes;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{EventOptions, Once};
 use millrace_model::event::Attribute;
+use millrace_model::event::message::{NOTIFICATION, PATH};
 use millrace_model::{
     Data, DeduplicationKey, Event, QueueConfig, QueueKind, Timestamp, TopicConfig, digest, limit,
 };
@@ -17,6 +18,8 @@ pub struct Incoming {
     /// The event. What is added to it later does not count.
     pub event: Event,
     bytes: usize,
+    /// What counts towards rates. It is more than `bytes` if the size check allows for additions.
+    charged: usize,
 }
 
 /// Why one event of a request is refused, with the id of the event if it has one.
@@ -140,23 +143,41 @@ impl Incoming {
     #[must_use]
     pub fn new(event: Event) -> Self {
         let bytes = published_bytes(&event);
-        Self { event, bytes }
+        Self::of_size(event, bytes)
     }
 
     /// An event that counts as so many bytes: other protocols do not count what they add.
     #[must_use]
     pub fn of_size(event: Event, bytes: usize) -> Self {
-        Self { event, bytes }
+        Self {
+            event,
+            bytes,
+            charged: bytes,
+        }
     }
 
-    /// An event that another broker has accepted. Its encoding on the link does not count, nor do
-    /// the attributes that brokers and protocols have added since.
-    pub(crate) fn linked(event: Event) -> Self {
+    /// An event that another broker has accepted. Its encoding does not count towards its size, nor
+    /// do the attributes that brokers and protocols have added since. One from a queue may be an
+    /// SNS notification, whose envelope is such an addition.
+    pub(crate) fn linked(event: Event, is_from_queue: bool) -> Self {
         const ADDED_BYTES_MAX: usize = 2_048;
-        let bytes = content_bytes(&event)
-            .saturating_sub(ADDED_BYTES_MAX)
-            .max(event.data.bytes().len());
-        Self::of_size(event, bytes.min(limit::EVENT_BYTES_MAX))
+        let charged = content_bytes(&event);
+        let path = event.attribute(PATH).map_or(0, |it| it.len());
+        let added = ADDED_BYTES_MAX + path + event.attribute_encoding_bytes();
+        let mut bytes = charged.saturating_sub(added).max(event.data.bytes().len());
+        if is_from_queue && event.kind == NOTIFICATION {
+            bytes = bytes.min(limit::EVENT_BYTES_MAX);
+        }
+        Self {
+            event,
+            bytes,
+            charged,
+        }
+    }
+
+    /// The bytes that count towards `bytes_per_second`.
+    pub(crate) fn charged(&self) -> usize {
+        self.charged
     }
 
     /// The size of the event when it was published, in bytes.
@@ -197,7 +218,9 @@ impl Incoming {
 
     /// The event in its stored form, if it is no larger than allowed.
     pub(crate) fn taken(self, bytes_max: usize) -> Result<CheckedEvent, Refused> {
-        let Self { mut event, bytes } = self;
+        let Self {
+            mut event, bytes, ..
+        } = self;
         if bytes > bytes_max {
             return Err(refused(event, too_large(bytes, bytes_max)));
         }

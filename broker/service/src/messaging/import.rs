@@ -1,6 +1,8 @@
 //! Imports messages and parked events that another broker holds. They are stored as they are: no
 //! subscription, plugin, schema or deduplication window sees them.
 
+mod partitions;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -20,7 +22,7 @@ use crate::{Incoming, Messaging, ParkedList, Principal, ServiceError};
 const ORIGIN_BYTES_MAX: u64 = 1_024;
 
 /// The id of a dead letter's queue that does not exist here. A redrive needs `to` for it.
-const NO_QUEUE: QueueId = QueueId(u32::MAX);
+pub(crate) const NO_QUEUE: QueueId = QueueId(u32::MAX);
 
 /// One item of an origin, as a protocol has read it.
 #[derive(Debug)]
@@ -87,6 +89,10 @@ impl<T> Draft<T> {
                 .as_ref()
                 .map_err(Clone::clone)
                 .and_then(|event| {
+                    let bytes = Incoming::linked(event.clone(), true).bytes();
+                    if bytes > limit::EVENT_BYTES_MAX {
+                        return Err(too_large(bytes, limit::EVENT_BYTES_MAX));
+                    }
                     let (stored, max) = (event.stored(), limit::STORED_EVENT_BYTES_MAX);
                     if stored.len() > max {
                         return Err(too_large(stored.len(), max));
@@ -173,14 +179,18 @@ impl Messaging<'_> {
         }
         let origin = key_of("import", origin.as_bytes()).key;
         let imported = self.context.locate(queue, |catalog, queue| async move {
-            if queue.settings.config.transactions.is_some() || queue.is_partitioned() {
-                let detail =
-                    "messages cannot be imported into a queue with `transactions` or `partitions`";
+            if queue.settings.config.transactions.is_some() {
+                let detail = "messages cannot be imported into a queue with `transactions`";
                 return Err(ServiceError::problem("", "conflicting_settings", detail));
             }
             let draft = Draft::new(messages, |event, state, payload| {
                 self.copy_message(&catalog, &queue, (event, payload), state)
             });
+            if queue.is_partitioned() {
+                let imported = Box::pin(self.import_partitioned(&queue, origin, &draft)).await?;
+                let refusals = draft.refusals;
+                return Ok(imported.map(|imported| ImportResult { imported, refusals }));
+            }
             let target = ImportTarget::Queue(queue.id, draft.items);
             let (command, payloads) = (Import { origin, target }, draft.payloads);
             let imported = self
@@ -305,6 +315,6 @@ fn letter_queues(messages: &[ImportEntry<MessageState>]) -> BTreeSet<&str> {
     letters.map(|it| it.name.as_str()).collect()
 }
 
-fn cut(text: &str, bytes_max: usize) -> String {
+pub(crate) fn cut(text: &str, bytes_max: usize) -> String {
     text[..text.floor_char_boundary(bytes_max)].to_owned()
 }

@@ -1,23 +1,36 @@
 //! The local operations of links.
 
 mod buffer;
+mod gap;
+mod letters;
+mod pulled;
 mod target;
 
 use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
-use millrace_model::command::Once;
 use millrace_model::outcome::Accepted;
 use millrace_model::subscription::{Destination, DestinationRef};
 use millrace_model::{Event, GroupId, KeyScope, Query, Refusal};
 
 use super::Messaging;
-use super::event::{Incoming, Options, Refused, key_of};
+use super::event::{Incoming, Options, Refused};
 use super::transfer::Origin;
 use crate::base::error::ServiceError;
 use crate::context::commit::GroupResult;
 use crate::context::leadership::Leadership;
 use crate::limits::memory::Permit;
+
+pub use pulled::{Capacity, Past, Pulled};
+
+/// What became of the events of a link's batch.
+#[derive(Debug)]
+pub struct BatchResult {
+    /// For each event before the first that was not stored, whether it was here already.
+    pub duplicates: Vec<bool>,
+    /// That event.
+    pub stopped: Option<Stopped>,
+}
 
 /// The first event of a link's batch that was not stored.
 #[derive(Debug)]
@@ -64,46 +77,31 @@ impl Leadership {
 }
 
 impl Messaging<'_> {
-    /// Stores messages of a link in order, each once for its id within `window_ms`. Needs an
-    /// unscoped context.
-    ///
-    /// # Errors
-    /// An error that is not about one message. A retry is safe.
-    pub async fn store_pulled(
+    /// The events that a link has stored in a local topic or queue.
+    pub(crate) async fn count_stored(
         self,
+        link: u64,
         to: DestinationRef<'_>,
-        messages: Vec<(&str, Result<Event, Refused>)>,
-        window_ms: u64,
-    ) -> Result<Option<Stopped>, ServiceError> {
-        let (DestinationRef::Queue(name) | DestinationRef::Topic(name)) = to;
-        self.check_storage_in(name.account().unwrap_or_default())?;
-        let (keys, events) = messages
-            .into_iter()
-            .map(|(id, event)| {
-                (
-                    Once {
-                        key: key_of("link", id.as_bytes()),
-                        window_ms,
-                    },
-                    event,
-                )
-            })
-            .unzip();
-        self.store_linked(
-            to,
-            events,
-            &Origin::Pulled(keys),
-            &mut self.context.admit()?,
-        )
-        .await
-    }
-
-    /// How many messages the consumers ask for that wait on an empty queue which this node leads.
-    #[must_use]
-    pub fn demand(self, queue: &str) -> u32 {
-        self.context.known_queue(queue).map_or(0, |it| {
-            self.context.unscoped().log().demand(it.group, it.id)
-        })
+    ) -> Result<u64, ServiceError> {
+        let places: Vec<_> = match to {
+            DestinationRef::Topic(name) => {
+                let topic = self.context.topic(name.as_str()).await?;
+                vec![(topic.group, KeyScope::Topic(topic.id))]
+            }
+            DestinationRef::Queue(name) => {
+                let queue = self.context.queue(name.as_str()).await?;
+                let partitions = queue.partitions();
+                partitions
+                    .map(|it| (it.group, KeyScope::Queue(it.id)))
+                    .collect()
+            }
+        };
+        let mut sum = 0_u64;
+        for (group, scope) in places {
+            let [count] = self.link_record(group, scope, link).await??;
+            sum = sum.saturating_add(count);
+        }
+        Ok(sum)
     }
 
     async fn store_linked(
@@ -112,12 +110,12 @@ impl Messaging<'_> {
         events: Vec<Result<Event, Refused>>,
         origin: &Origin,
         permit: &mut Permit,
-    ) -> Result<Option<Stopped>, ServiceError> {
+    ) -> Result<BatchResult, ServiceError> {
+        let (mut options, is_pulled) = (Options::default(), matches!(origin, Origin::Pulled(_)));
         let events = events
             .into_iter()
-            .map(|it| it.map(Incoming::linked))
+            .map(|it| it.map(|event| Incoming::linked(event, is_pulled)))
             .collect();
-        let (mut options, is_pulled) = (Options::default(), matches!(origin, Origin::Pulled(_)));
         let published = match to {
             DestinationRef::Topic(name) => {
                 let topic = self.context.topic(name.as_str()).await?;
@@ -139,12 +137,19 @@ impl Messaging<'_> {
                     .await?
             }
         };
-        Ok(published.events().enumerate().find_map(|(at, (_, it))| {
-            Some(Stopped {
-                at,
-                error: it.result.clone().err()?,
-            })
-        }))
+        let results = || published.events().map(|(_, it)| &it.result);
+        let duplicates = results().map_while(|it| Some(it.as_ref().ok()?.is_duplicate));
+        let duplicates = Vec::from_iter(duplicates);
+        let stopped = results()
+            .find_map(|it| it.clone().err())
+            .map(|error| Stopped {
+                at: duplicates.len(),
+                error,
+            });
+        Ok(BatchResult {
+            duplicates,
+            stopped,
+        })
     }
 
     async fn link_record<const N: usize>(

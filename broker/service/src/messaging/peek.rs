@@ -69,7 +69,7 @@ impl Messaging<'_> {
         let next = entries.last().filter(|_| is_full || is_cut);
         let next = next.map(|entry| entry.sequence);
         let bytes = answer_bytes(entries.iter().map(|it| it.payload));
-        let charge = self.context.responses().take(bytes).await?;
+        let charge = self.context.charge(bytes).await?;
         let mut events = Vec::new();
         for (index, group) in groups {
             let places = entries
@@ -97,7 +97,7 @@ impl Messaging<'_> {
     ) -> Result<Listed<T>, ServiceError> {
         let places: Vec<_> = items.iter().map(place).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let charge = self.context.responses().take(bytes).await?;
+        let charge = self.context.charge(bytes).await?;
         let events = self.context.log().payloads(group, places).await?;
         Ok(Listed {
             items: items.into_iter().zip(events).collect(),

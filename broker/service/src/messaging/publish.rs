@@ -225,7 +225,7 @@ impl Messaging<'_> {
     ) -> Result<Published, ServiceError> {
         self.check_storage()?;
         self.context
-            .take_bytes(events.iter().flatten().map(Incoming::bytes))?;
+            .take_bytes(events.iter().flatten().map(Incoming::charged))?;
         let config = &topic.settings.config;
         // With an admission plugin, the topic's rules are checked later, after the plugin has run.
         let is_judged = !config.has_admission();

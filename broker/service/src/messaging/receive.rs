@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::Either;
+use millrace_model::QueueId;
 use millrace_model::catalog::Queue;
 use millrace_model::command::{Receive, Settle, Verb};
 use millrace_model::ports::Message;
@@ -53,6 +54,7 @@ struct Leased {
     context: Context,
     group: GroupId,
     holder: Holder,
+    queue: QueueId,
     messages: Vec<Message>,
 }
 
@@ -61,8 +63,8 @@ impl Drop for Leased {
         // Without a runtime the node has stopped, and the leases end by themselves.
         if let (false, Ok(runtime)) = (self.messages.is_empty(), Handle::try_current()) {
             let messages = std::mem::take(&mut self.messages);
-            let (context, group, holder) = (self.context.clone(), self.group, self.holder);
-            runtime.spawn(async move { return_leases(&context, group, holder, &messages).await });
+            let (context, group, queue) = (self.context.clone(), self.group, self.queue);
+            runtime.spawn(async move { return_leases(&context, group, queue, &messages).await });
         }
     }
 }
@@ -227,7 +229,8 @@ impl<'a> Messaging<'a> {
             group: queue
                 .partition_with(messages.first().map_or(0, |it| it.lease.receipt.sequence))
                 .group,
-            holder: Holder::of(queue),
+            holder: Holder::of(queue, self.context.account()),
+            queue: queue.id,
             messages,
         }
     }
@@ -245,7 +248,7 @@ impl<'a> Messaging<'a> {
                 let mut messages = std::mem::take(&mut leased.messages);
                 // Clients see one queue, and the sequence identifies the partition.
                 for message in &mut messages {
-                    message.lease.receipt.queue = leased.holder.queue;
+                    message.lease.receipt.queue = leased.queue;
                 }
                 self.state.metrics.received.inc_by(messages.len() as u64);
                 spans::link(&messages);
@@ -272,8 +275,8 @@ impl<'a> Messaging<'a> {
         let bytes = answer_bytes(messages.iter().map(|one| one.lease.payload));
         let budget = self.context.responses();
         let charge = match share {
-            Some(share) => budget.take(bytes).await?.with(share),
-            None => budget.take_for(leased.holder, bytes).await?,
+            Some(share) => budget.take_shared(share, bytes).await?,
+            None => budget.take(leased.holder, bytes).await?,
         };
         if messages.iter().any(|message| message.event.is_empty()) {
             self.context.log().fill(leased.group, messages).await?;
@@ -284,7 +287,7 @@ impl<'a> Messaging<'a> {
     /// Returns messages that cannot be handed out, and waits until that is done. If the future is
     /// dropped, `leased` returns them itself.
     async fn give_back(self, mut leased: Leased) {
-        return_leases(self.context, leased.group, leased.holder, &leased.messages).await;
+        return_leases(self.context, leased.group, leased.queue, &leased.messages).await;
         leased.messages.clear();
     }
 
@@ -338,11 +341,9 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 }
 
 /// Ends leases that nobody saw. When that fails, they end by themselves.
-async fn return_leases(context: &Context, group: GroupId, holder: Holder, messages: &[Message]) {
+async fn return_leases(context: &Context, group: GroupId, queue: QueueId, messages: &[Message]) {
     let receipts = messages.iter().map(|one| one.lease.receipt);
-    let queue = messages
-        .first()
-        .map_or(holder.queue, |it| it.lease.receipt.queue);
+    let queue = messages.first().map_or(queue, |it| it.lease.receipt.queue);
     let settle = Settle::all(queue, receipts, Verb::unseen(context.format()));
     if let Err(error) = context.commit_bare(group, settle).await {
         tracing::debug!(code = error.code(), "cannot release leases");

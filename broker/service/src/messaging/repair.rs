@@ -120,8 +120,16 @@ impl Messaging<'_> {
             matches!(repair, Repair::Redrive(_)) && queue.settings.config.kind == QueueKind::Fifo;
         let processed = match repair {
             Repair::Redrive(to) => {
-                self.redrive_selected(name, queue.id, &sequences, to)
-                    .await?
+                let goes_back = to.is_none() && !sequences.is_empty();
+                let mut moved = self
+                    .redrive_selected(name, queue.id, &sequences, to)
+                    .await?;
+                if goes_back {
+                    let left = sequences.len() as u64 - moved;
+                    let rest = self.redrive_to_links(principal, name, Some(&sequences), left);
+                    moved += Box::pin(rest).await?;
+                }
+                moved
             }
             Repair::Purge => join_all(
                 sequences

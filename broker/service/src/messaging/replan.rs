@@ -85,6 +85,9 @@ impl Messaging<'_> {
         let mut plans = self.plan(request).await?;
         for (plan, input) in plans.iter_mut().zip(inputs.as_deref().unwrap_or_default()) {
             keep_path(plan, input);
+            // The queues behind the target decide what an expiry time means.
+            let marks = plan.deliveries.iter_mut().map(|it| &mut it.marks);
+            marks.for_each(|it| *it = it.without_expiry());
         }
         Ok(plans)
     }
@@ -94,11 +97,10 @@ impl Messaging<'_> {
 fn keep_path(plan: &mut Plan, input: &Event) {
     for body in &mut plan.bodies {
         let path = Path::of(input);
-        // The target rejects an output that has no space for a path.
         if !path.is_empty()
             && let Ok(mut output) = Event::from_json(body.clone())
-            && path.write(&mut output).is_ok()
         {
+            path.write(&mut output);
             *body = output.stored();
         }
     }

@@ -164,7 +164,7 @@ impl<T> Matches<T> {
         place: fn(&T) -> PayloadRef,
     ) -> Result<Listed<T>, ServiceError> {
         let bytes = answer_bytes(self.items.iter().map(|(item, _)| place(item)));
-        let charge = messaging.context.responses().take(bytes).await?;
+        let charge = messaging.context.charge(bytes).await?;
         Ok(Listed {
             items: self.items,
             next: None,

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Queue;
 use millrace_model::command::Transferred;
 use millrace_model::command::{EventOptions, Send};
-use millrace_model::{
-    DeduplicationKey, Event, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp,
-};
+use millrace_model::{DeduplicationKey, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp};
 use tracing::Instrument as _;
 
 use super::retries::{may_hide_repeat, unknown};
@@ -85,12 +83,16 @@ impl Messaging<'_> {
         (options, origin): (Options, Option<&Origin>),
         check: &Check<'_>,
     ) -> Result<Published, ServiceError> {
-        let bytes = events.iter().flatten().map(Incoming::bytes).sum();
+        let bytes = events.iter().flatten().map(Incoming::charged).sum();
         let config = &queue.settings.config;
         let delay = (self.context.clock().now(), options.delay_ms);
-        let events = events.into_iter().map(|event| {
-            let event = event?.fits(config.kind)?.in_time(queue, delay)?;
-            event.taken(config.event_bytes_max())
+        let events = events.into_iter().map(|event| match Origin::pulls(origin) {
+            Some(pulls) if pulls.is_rejected => event?.taken(usize::MAX),
+            Some(_) => event?.fits(config.kind)?.taken(config.event_bytes_max()),
+            None => {
+                let event = event?.fits(config.kind)?.in_time(queue, delay)?;
+                event.taken(config.event_bytes_max())
+            }
         });
         let mut events: Vec<_> = events.collect();
         if origin.is_some() {
@@ -184,14 +186,14 @@ impl Sending<'_> {
             queue: queue.id,
             deduplication: key.map(|key| deduplication(key, key_ms, &pending)),
             events,
-            marks: marks(passed, config.kind, self.messaging.stamp_seed()),
+            marks: self.marks(config.kind),
             partitions: None,
         };
         let context = self.messaging.context;
         let outcome = match self.origin {
             Some(origin) => {
-                Box::pin(origin.commit(context, queue.group, Transferred::Send(command), payloads))
-                    .await?
+                let events = (Transferred::Send(command), 0..passed.len());
+                Box::pin(origin.commit(context, queue.group, events, payloads)).await?
             }
             None => {
                 context
@@ -241,15 +243,23 @@ impl Sending<'_> {
             None => Ok(Ok(None)),
         }
     }
-}
 
-/// The marks that the queue needs for each event. Empty if no event has any.
-fn marks(events: &[Event], kind: QueueKind, seed: Option<u64>) -> Vec<Marks> {
-    let marks = (0..).zip(events).map(|(at, event)| Marks {
-        stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + at)),
-        ..kind.marks(event, "")
-    });
-    let marks: Vec<_> = marks.collect();
-    let has_any = marks.iter().any(|marks| *marks != Marks::default());
-    if has_any { marks } else { Vec::new() }
+    /// The marks that the queue needs for each event. Empty if no event has any.
+    fn marks(self, kind: QueueKind) -> Vec<Marks> {
+        let (seed, pulls) = (self.messaging.stamp_seed(), Origin::pulls(self.origin));
+        let events = self.request.passed.events.iter().enumerate();
+        let marks = events.map(|(at, event)| {
+            let mut marks = Marks {
+                stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + at as u64)),
+                ..kind.marks(event, "")
+            };
+            if let Some(pulls) = pulls {
+                pulls.adapt(at, &mut marks);
+            }
+            marks
+        });
+        let marks: Vec<_> = marks.collect();
+        let has_any = marks.iter().any(|marks| *marks != Marks::default());
+        if has_any { marks } else { Vec::new() }
+    }
 }

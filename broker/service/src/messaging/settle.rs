@@ -37,6 +37,8 @@ pub enum SettleAction {
     },
     /// Nobody saw the messages: they are ready again, and the receive does not count.
     Return,
+    /// As `Return`, but refused at format 1, where the receive would count.
+    Release,
     /// An endpoint accepted the messages. It counts even if their leases have ended.
     Succeed,
     /// An endpoint did not accept the messages. The queue decides whether they come again.
@@ -62,7 +64,7 @@ impl SettleAction {
     fn action(&self) -> Action {
         match self {
             Self::Ack { .. } | Self::Succeed => Action::Ack,
-            Self::Nack(_) | Self::Return => Action::Nack,
+            Self::Nack(_) | Self::Return | Self::Release => Action::Nack,
             Self::Reject(_) | Self::Fail { .. } => Action::Reject,
             Self::Extend { .. } => Action::Extend,
         }
@@ -70,7 +72,7 @@ impl SettleAction {
 
     fn check(&self) -> Result<(), ServiceError> {
         match self {
-            Self::Ack { .. } | Self::Return | Self::Succeed => Ok(()),
+            Self::Ack { .. } | Self::Return | Self::Release | Self::Succeed => Ok(()),
             Self::Nack(seconds) => {
                 let most = limit::DURATION_SECONDS_MAX;
                 ServiceError::check_range("/delay_seconds", seconds.unwrap_or(0), 0, most)
@@ -102,7 +104,7 @@ impl SettleAction {
             Self::Extend { seconds, .. } => Verb::Extend {
                 visibility_ms: u64::from(*seconds) * 1_000,
             },
-            Self::Return => Verb::unseen(format),
+            Self::Return | Self::Release => Verb::unseen(format),
             Self::Succeed => Verb::Succeed,
             Self::Fail { rest_seconds, .. } => Verb::Fail {
                 delay_ms: rest_seconds.saturating_mul(1_000),
@@ -129,6 +131,10 @@ impl Messaging<'_> {
             .authorize(principal, settling.action(), Resource::Queue(queue))
             .await?;
         settling.check()?;
+        if matches!(settling, SettleAction::Release) && !self.has_uncounted_return() {
+            let detail = "a release requires format 2: finish the cluster's upgrade, or nack";
+            return Err(ServiceError::problem("", "upgrade_first", detail));
+        }
         let most = limit::RECEIVE_MESSAGES_MAX;
         if receipts.len() > most as usize {
             let detail =

@@ -1,9 +1,11 @@
 //! How a publish or send differs when its events come from a link.
 
 use bytes::Bytes;
-use millrace_model::command::{EventOptions, Once, Paired, Publish, Transfer, Transferred};
+use millrace_model::command::{
+    EventOptions, Once, Paired, Publish, Pull, PullOrigin, Transfer, Transferred,
+};
 use millrace_model::link::BatchHead;
-use millrace_model::{Command, GroupId, Proposal};
+use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestamp};
 
 use super::event::Refused;
 use crate::context::Context;
@@ -15,36 +17,94 @@ use crate::context::commit::GroupResult;
 pub(crate) enum Origin {
     /// The position in an outbound link's stream.
     Stream(BatchHead),
-    /// A key for each pulled message.
-    Pulled(Vec<Once>),
+    /// Messages that a queue has accepted before. They are not judged again for their delay or
+    /// expiry.
+    Pulled(Pulls),
+}
+
+#[derive(Debug)]
+pub(crate) struct Pulls {
+    /// See [`Pull::link`].
+    pub(crate) link: Option<u64>,
+    /// See [`Pull::is_rejected`].
+    pub(crate) is_rejected: bool,
+    pub(crate) items: Vec<PulledItem>,
+    pub(crate) now: Timestamp,
+}
+
+#[derive(Debug)]
+pub(crate) struct PulledItem {
+    pub(crate) once: Once,
+    pub(crate) origin: PullOrigin,
+    /// Its earlier receives, if they count here.
+    pub(crate) receives: u32,
+    /// When the `ttl_seconds` of its queue end, if its age counts here.
+    pub(crate) ttl_ends: Option<Timestamp>,
 }
 
 impl Origin {
-    /// The options of the event at index `at`.
-    pub(crate) fn options(origin: Option<&Self>, at: usize, usual: EventOptions) -> EventOptions {
-        let once = match origin {
-            None => return usual,
-            Some(Self::Stream(_)) => None,
-            Some(Self::Pulled(keys)) => Some(keys[at]),
-        };
-        EventOptions { once, ..usual }
+    pub(crate) fn pulls(origin: Option<&Self>) -> Option<&Pulls> {
+        match origin? {
+            Self::Pulled(pulls) => Some(pulls),
+            Self::Stream(_) => None,
+        }
     }
 
+    /// The options of the event at index `at`.
+    pub(crate) fn options(origin: Option<&Self>, at: usize, usual: EventOptions) -> EventOptions {
+        match origin {
+            None => usual,
+            Some(Self::Stream(_)) => EventOptions {
+                once: None,
+                ..usual
+            },
+            Some(Self::Pulled(pulls)) => EventOptions {
+                once: Some(pulls.items[at].once),
+                deliver_at: None,
+                ..usual
+            },
+        }
+    }
+
+    /// Commits `events`, which are those at these indexes.
     pub(crate) async fn commit(
         &self,
         context: &Context,
         group: GroupId,
-        events: Transferred,
+        (events, indexes): (Transferred, impl Iterator<Item = usize>),
         payloads: Vec<Bytes>,
     ) -> GroupResult<<Publish as Paired>::Outcome> {
-        let head = match self {
-            Self::Stream(head) => Some(head.clone()),
-            Self::Pulled(_) => None,
+        let transfer = |head, events| Command::Transfer(Box::new(Transfer { head, events }));
+        let command = match (self, events) {
+            (Self::Stream(head), events) => transfer(Some(head.clone()), events),
+            (Self::Pulled(pulls), events) if context.format().has(Feature::AccountableLinks) => {
+                Command::Pull(Box::new(Pull {
+                    link: pulls.link,
+                    is_rejected: pulls.is_rejected,
+                    origins: indexes.map(|at| pulls.items[at].origin.clone()).collect(),
+                    events,
+                }))
+            }
+            // A transfer would repeat a partition's refusal of one key for all later keys.
+            (Self::Pulled(_), Transferred::Send(send)) if send.partitions.is_some() => send.into(),
+            (Self::Pulled(_), events) => transfer(None, events),
         };
-        let command = Command::Transfer(Box::new(Transfer { head, events }));
         context
             .commit_any(group, Proposal { command, payloads }, Publish::told)
             .await
+    }
+}
+
+impl Pulls {
+    /// Adapts the marks of the message at index `at`. Its source still had it, so an expiry time
+    /// that has passed was cleared there, as that of every dead letter is.
+    pub(crate) fn adapt(&self, at: usize, marks: &mut Marks) {
+        let item = &self.items[at];
+        let counts = |it: &Timestamp| *it > self.now && item.origin.letter.is_none();
+        marks.expires_at = marks.expires_at.or(item.ttl_ends).filter(counts);
+        if let (Stamp::Random(value), count @ 1..) = (marks.stamp, item.receives) {
+            marks.stamp = Stamp::Received(value, count);
+        }
     }
 }
 

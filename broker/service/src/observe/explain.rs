@@ -97,7 +97,7 @@ impl Observe<'_> {
                 items: event.items,
                 next: event.next,
                 bytes,
-                charge: self.context.responses().take(bytes).await?,
+                charge: self.context.charge(bytes).await?,
             },
             subscriptions,
         })

@@ -1,20 +1,31 @@
 //! The current state of links.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::Timestamp;
-use millrace_model::access::{Action, Resource};
+use millrace_model::access::{Action, Deed, Resource};
 use millrace_model::board::Thing;
 use millrace_model::catalog::Link;
 use millrace_model::cursor::Cursor;
-use millrace_model::link::{Activity, Cause, LinkCounters, LinkState};
+use millrace_model::link::{
+    Activity, Cause, Direction, LinkConfig, LinkCounters, LinkState, Progress, Record, Tally,
+};
 use millrace_model::metric::{Figures, LinkFigures, SubscriptionFigures};
+use millrace_model::subscription::{Destination, DestinationRef};
+use millrace_model::{Feature, Timestamp};
+use tokio::time::timeout;
 
 use super::Observe;
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
 use crate::jobs::cursor::is_advisory;
+
+/// A group without a leader must not hold up the other counters.
+const COUNT_WAIT: Duration = Duration::from_secs(1);
+
+/// How long before its credentials expire a link warns.
+const EXPIRY_WARNING_MS: u64 = 24 * 3_600_000;
 
 impl Observe<'_> {
     /// The counters of `links`, whose names match `pattern`.
@@ -34,50 +45,85 @@ impl Observe<'_> {
             return Ok(Vec::new());
         }
         let nodes = self.state.reports.links().await;
-        Ok(join_all(links.iter().map(|link| {
+        let counted = links.iter().map(|link| {
             let id = link.id(self.context.account());
             let mut activities = nodes.values().flatten().filter_map(|it| it.get(&id));
-            self.count_link(
-                link,
-                id,
-                activities.find(|it| it.running == Some(link.settings.version)),
-            )
-        }))
-        .await)
+            let activity = activities.find(|it| it.running == Some(link.settings.version));
+            self.count_link(principal, link, id, activity)
+        });
+        Ok(join_all(counted).await)
     }
 
-    async fn count_link(self, link: &Link, id: u64, activity: Option<&Activity>) -> LinkCounters {
-        let figures = self
-            .state
-            .watch
-            .now(Thing::Link(id))
+    async fn count_link(
+        self,
+        principal: Principal,
+        link: &Link,
+        id: u64,
+        activity: Option<&Activity>,
+    ) -> LinkCounters {
+        let (config, now) = (&link.settings.config, self.context.clock().now());
+        let figures = self.state.watch.now(Thing::Link(id));
+        let figures = figures
             .and_then(|it| LinkFigures::read(&it))
             .unwrap_or_default();
+        let notes = activity
+            .into_iter()
+            .flat_map(|it| [&it.last_dead_letter, &it.backlog_error]);
         let mut counters = LinkCounters {
             lag: activity.and_then(|it| it.backlog),
             transferred: figures.transferred,
             dead_lettered: figures.dead_lettered,
             lost: figures.lost,
-            incidents: Vec::from_iter(activity.and_then(|it| it.last_dead_letter.clone())),
+            incidents: notes.flatten().cloned().collect(),
             error: activity.and_then(|it| it.error.clone()),
             ..LinkCounters::default()
         };
         if let Err(error) = self.count_outbound(link, &mut counters).await {
-            counters
-                .error
-                .get_or_insert_with(|| Cause::new(error.code(), &error.to_string()));
+            let cause = || Cause::new(error.code(), &error.to_string());
+            counters.error.get_or_insert_with(cause);
+        }
+        self.count_stored(link, id, &mut counters).await;
+        counters.incidents.extend(expiry_warning(config, now));
+        if self.context.full_catalog().recovery.is_held() {
+            let detail = "the cluster is on hold: run `millrace cluster end-hold`";
+            counters.incidents.insert(0, Cause::new("on_hold", detail));
         }
         if figures.oldest > 0 && counters.lag != Some(0) {
-            counters.lag_seconds =
-                (self.context.clock().now().0 / 1_000).saturating_sub(figures.oldest);
+            counters.lag_seconds = (now.0 / 1_000).saturating_sub(figures.oldest);
         }
         counters.state = match activity {
-            _ if link.settings.config.paused => LinkState::Paused,
+            _ if config.paused => LinkState::Paused,
             _ if counters.error.is_some() => LinkState::Failing,
             Some(_) => LinkState::Running,
             None => LinkState::Starting,
         };
+        let local = match &config.local {
+            Destination::Queue(name) => Resource::Queue(name.as_str()),
+            Destination::Topic(name) => Resource::Topic(name.as_str()),
+        };
+        let may_peek = self
+            .auth()
+            .may_do(principal, Deed::new(Action::Peek, local));
+        let causes = counters.error.iter_mut().chain(&mut counters.incidents);
+        causes.for_each(|it| it.reveal(may_peek));
         counters
+    }
+
+    /// Raises the counts of the nodes, which a crash cuts short, to those stored with the events.
+    async fn count_stored(self, link: &Link, id: u64, counters: &mut LinkCounters) {
+        let config = &link.settings.config;
+        let inbound = (config.direction == Direction::Inbound).then(|| config.local.as_ref());
+        let dead = config.dead_letter.as_ref().map(DestinationRef::Queue);
+        for (to, count) in [
+            (inbound, &mut counters.transferred),
+            (dead, &mut counters.dead_lettered),
+        ] {
+            let Some(to) = to else { continue };
+            if let Ok(Ok(stored)) = timeout(COUNT_WAIT, self.messaging().count_stored(id, to)).await
+            {
+                *count = stored.max(*count);
+            }
+        }
     }
 
     /// Adds what the groups store of an outbound link.
@@ -99,9 +145,10 @@ impl Observe<'_> {
             )
             .await??;
         counters.lag = Some(cursor.lag(last) + self.catalog().count(buffer).await??.entries());
-        let progress = self.messaging().link_progress(buffer).await?;
+        let Record { progress, tally } = self.messaging().link_progress(buffer).await?;
+        counters.transferred = counters.transferred.max(tally.transferred);
         let (missed, lost) = (cursor.missed, progress.lost);
-        counters.lost = missed + lost;
+        counters.lost = missed + lost + tally.skipped;
         counters.error = counters.error.take().or_else(|| cursor_error(&cursor));
         let mut add = |code, at, detail: &str| {
             counters.incidents.push(Cause {
@@ -133,18 +180,19 @@ impl Observe<'_> {
             );
         }
         if lost > 0 {
+            let advice = match self.context.format().has(Feature::AccountableLinks) {
+                true => replay_advice(link, &tally),
+                false => format!(
+                    "Replay subscription {} to send them again",
+                    subscription.name
+                ),
+            };
             let detail = format!(
-                "the target lacks {lost} events that it had confirmed: it was restored or replaced. \
-                 Replay subscription {} to send them again",
-                subscription.name
+                "the target lost {lost} events that it had: it was restored or replaced. {advice}"
             );
             add("target_restored", progress.lost_at, &detail);
         }
-        if progress.restored_at > 0 {
-            let detail = "this cluster was restored: events that were waiting at the time of the \
-                          backup may have reached the target twice";
-            add("source_restored", progress.restored_at, detail);
-        }
+        add_notes(&progress, &tally, add);
         Ok(())
     }
 }
@@ -155,5 +203,56 @@ pub(super) fn cursor_error(cursor: &Cursor) -> Option<Cause> {
         .obstacle
         .as_ref()
         .filter(|it| it.code != "queue_full" && !is_advisory(it))?;
-    Some(Cause::new(&obstacle.code, &obstacle.detail))
+    Some(match &obstacle.plugin {
+        Some(plugin) => {
+            let detail = format!("plugin {plugin} fails on an event");
+            Cause::new(&obstacle.code, &detail).quoting(&obstacle.detail)
+        }
+        None => Cause::new(&obstacle.code, &obstacle.detail),
+    })
+}
+
+fn add_notes(progress: &Progress, tally: &Tally, mut add: impl FnMut(&'static str, u64, &str)) {
+    if tally.skipped > 0 {
+        let detail = format!(
+            "{} events had passed too many links to be sent, the last with sequence {}: set \
+                 `dead_letter` to keep such events",
+            tally.skipped, tally.last_skipped
+        );
+        add("too_many_hops", 0, &detail);
+    }
+    if progress.restored_at > 0 {
+        let detail = "this cluster was restored: events that were waiting at the time of the \
+                          backup may have reached the target twice";
+        add("source_restored", progress.restored_at, detail);
+    }
+}
+
+/// What to do about the events that a target has lost.
+fn replay_advice(link: &Link, tally: &Tally) -> String {
+    let Some(parts) = link.parts() else {
+        return String::new();
+    };
+    let (topic, name) = (parts.topic, parts.subscription);
+    let (from, to) = (
+        tally.missing_from.max(tally.replayed_to + 1),
+        tally.missing_to,
+    );
+    match (tally.missing, tally.replayed_to) {
+        (0, 0) => "The topic no longer retains them".to_owned(),
+        (0, _) => "A replay has sent those again that the topic retained".to_owned(),
+        (count, _) => format!(
+            "Send {count} of them again with `millrace subscription replay {topic} {name} --from \
+             {} --to {to}`",
+            from.min(to)
+        ),
+    }
+}
+
+fn expiry_warning(config: &LinkConfig, now: Timestamp) -> Option<Cause> {
+    let at = config.remote.credentials_expire_at?;
+    let verb = if at > now { "expire" } else { "expired" };
+    let detail =
+        format!("the credentials {verb} at {at}: set new ones with `millrace link update`");
+    (at.since(now) <= EXPIRY_WARNING_MS).then(|| Cause::new("credentials_expiring", &detail))
 }

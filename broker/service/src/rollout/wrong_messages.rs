@@ -273,7 +273,7 @@ impl Rollout<'_> {
         cut(&mut places, |place| *place);
         let read: Vec<_> = entries.drain(..places.len()).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let _charge = self.context.responses().take(bytes).await?;
+        let _charge = self.context.charge(bytes).await?;
         let texts = self.context.log().payloads(group, places).await?;
         let keys = read.iter().zip(texts).filter_map(|(entry, text)| {
             let bytes = output::byte_hash(&text);

@@ -7,6 +7,7 @@ use millrace_model::limit::{EVENT_FORMS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
 use millrace_model::router::PlanError;
 use millrace_model::state::Write;
 
+use super::cost::Cost;
 use super::piece::{Piece, Site};
 use crate::binding::{Binding, Verdict, kept};
 use crate::contract::Output;
@@ -72,6 +73,12 @@ impl<'e> Flow<'e> {
         pieces.map(|piece| &*piece.event).collect()
     }
 
+    /// What each event has cost so far, and how many of [`Self::inputs`] are its own.
+    pub(super) fn costs(&self) -> impl Iterator<Item = (Cost, usize)> {
+        let passages = self.passages.iter();
+        passages.map(|it| (Cost::of(&it.verdict), it.pieces.len()))
+    }
+
     /// Applies the verdicts of a stage for [`Self::inputs`]. The results count in `room`.
     ///
     /// # Errors
@@ -97,6 +104,7 @@ impl<'e> Flow<'e> {
             passage.verdict.stage = index;
             passage.verdict.fuel += own.iter().map(|it| it.fuel).sum::<u64>();
             passage.verdict.time += own.iter().map(|it| it.time).sum::<Duration>();
+            passage.verdict.ran += own.iter().map(|it| it.ran).sum::<Duration>();
             let results = pieces.iter().zip(own);
             let passed = match index + 1 == self.stages {
                 true => passage.conclude(results),

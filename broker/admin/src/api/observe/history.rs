@@ -152,7 +152,8 @@ pub(crate) async fn show(call: Call) -> Reply {
     };
     let text = json::text(&view, 0);
     // The answer is in memory already, so fail at once instead of waiting for memory budget.
-    let charge = service.context().responses().try_take(text.len())?;
+    let holder = millrace_service::Holder::account(service.context().account());
+    let charge = service.context().responses().try_take(holder, text.len())?;
     Ok(json::charged(charge, text))
 }
 

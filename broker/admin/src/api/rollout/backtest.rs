@@ -94,8 +94,7 @@ pub(crate) async fn list(call: Call) -> Reply {
     let tasks = rollout.backtests(call.principal, target).await?;
     let page = single_page(tasks.iter().map(BacktestView::from));
     let text = json::text(&page, 0);
-    let budget = call.service().context().responses();
-    let charge = budget.take(text.len()).await?;
+    let charge = call.service().context().charge(text.len()).await?;
     Ok(json::charged(charge, text))
 }
 

@@ -77,6 +77,6 @@ pub(crate) async fn run(mut call: Call) -> Reply {
         results: results.iter().map(TrialResultView::from).collect(),
     };
     let text = json::text(&answer, 0);
-    let charge = service.context().responses().take(text.len()).await?;
+    let charge = service.context().charge(text.len()).await?;
     Ok(json::charged(charge, text))
 }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::response::{self, Fault, items, text};
+use crate::credentials::Credentials;
 use crate::failure;
 
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -50,12 +51,6 @@ impl Service {
             Self::Tdmq => "tdmq",
         }
     }
-}
-
-pub(super) struct Credentials {
-    pub(super) key_id: String,
-    pub(super) secret: String,
-    pub(super) session_token: Option<String>,
 }
 
 pub(super) struct Api {

@@ -110,6 +110,11 @@ impl Resources {
             }
             let action = format!("ModifyCmq{kind}Attribute");
             for (resource, described) in created {
+                if let Some(seconds) = needed_retention(described).filter(|_| kind == "Queue") {
+                    let why =
+                        format!("its retention is raised to {seconds} s, the least that fits");
+                    findings.omit(&format!("{resource}, MsgRetentionSeconds"), why);
+                }
                 for (setting, mut input) in self.changes(described) {
                     input[&key] = described[&key].clone();
                     let result = target.call(&action, &input).await;
@@ -129,7 +134,11 @@ impl Resources {
 
     /// One request per setting, so that a rejected one does not take the others with it.
     fn changes(&self, described: &Value) -> Vec<(String, Value)> {
-        let mut changes = Vec::new();
+        let (mut changes, mut described) = (Vec::new(), described.clone());
+        if let Some(seconds) = needed_retention(&described) {
+            described["MsgRetentionSeconds"] = seconds.into();
+        }
+        let described = &described;
         for name in SETTINGS.into_iter().filter(|it| is_set(&described[it])) {
             changes.push((name.to_owned(), pick(described, &[name])));
         }
@@ -172,6 +181,15 @@ impl Resources {
         }
         Ok(())
     }
+}
+
+/// The retention that a queue needs here, if TDMQ's is too short: it allows 30 seconds, and less
+/// than the rewind period.
+fn needed_retention(queue: &Value) -> Option<u64> {
+    let number = |name: &str| queue[name].as_u64().filter(|it| *it > 0);
+    let least = number("RewindSeconds").unwrap_or(0).max(60);
+    let retention = number("MsgRetentionSeconds").unwrap_or(4 * 86_400);
+    (retention < least).then_some(least)
 }
 
 /// The name of a queue's dead-letter queue. TDMQ does not document whether it returns a name or an

@@ -1,13 +1,14 @@
 //! Where a cloud's APIs are and how to sign for them: from flags, else from the vendor's variables.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Args;
 use hyper::Uri;
 use millrace_trust::{ClientTls, Guard, HttpClient, Proxy, Route};
 
-use super::api::{Api, Credentials, Service};
+use super::api::{Api, Service};
+use crate::credentials::{self, variable};
 use crate::failure::Usage;
 
 /// A value of `--from` that is not a URL.
@@ -36,7 +37,8 @@ const CLOUD: &str = "SQS, SNS and CMQ";
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct CloudArgs {
-    /// Region to read [default: AWS_REGION, AWS_DEFAULT_REGION or TENCENTCLOUD_REGION]
+    /// Region to read [default: AWS_REGION, AWS_DEFAULT_REGION, the AWS profile's, or
+    /// TENCENTCLOUD_REGION]
     #[arg(long, value_name = "NAME", help_heading = CLOUD)]
     region: Option<String>,
     /// Read only queues and topics whose names start with this text
@@ -75,15 +77,18 @@ impl Options<'_> {
             // The vendors' own tools also take the proxy from the environment.
             proxy: Proxy::new("env", "localhost,127.0.0.0/8,::1").map_err(Usage::new)?,
         };
-        let tls = match self.ca {
-            Some(_) => ClientTls::new(self.ca).map_err(invalid_ca)?,
+        let tls = match self.ca() {
+            Some(ca) => ClientTls::new(Some(&ca)).map_err(invalid_ca)?,
             None => ClientTls::system(),
         };
         Ok(Api {
             service,
             url: self.endpoint(service, &region)?,
             region,
-            credentials: self.credentials()?,
+            credentials: match self.cloud {
+                Cloud::Cmq => credentials::tencent()?,
+                _ => credentials::aws()?,
+            },
             http: HttpClient::http1(&route, &tls),
         })
     }
@@ -115,7 +120,8 @@ impl Options<'_> {
             _ => (&["AWS_REGION", "AWS_DEFAULT_REGION"], "us-east-1"),
         };
         let inherited = || names.iter().copied().find_map(variable);
-        let Some(region) = self.args.region.clone().or_else(inherited) else {
+        let given = self.args.region.clone().or_else(inherited);
+        let Some(region) = given.or_else(|| self.of_profile("region")) else {
             let why = format!("no region: pass --region, or set {}", names[0]);
             return Err(Usage::new(why));
         };
@@ -143,23 +149,20 @@ impl Options<'_> {
         }
     }
 
-    fn credentials(&self) -> Result<Credentials, Usage> {
-        let (vendor, id, secret) = match self.cloud {
-            Cloud::Cmq => ("TENCENTCLOUD", "SECRET_ID", "SECRET_KEY"),
-            _ => ("AWS", "ACCESS_KEY_ID", "SECRET_ACCESS_KEY"),
+    /// `--from-ca`, or else the CA that the tools of AWS would trust.
+    fn ca(&self) -> Option<PathBuf> {
+        let of_aws = || variable("AWS_CA_BUNDLE").or_else(|| self.of_profile("ca_bundle"));
+        let inherited = || {
+            of_aws()
+                .filter(|_| self.cloud != Cloud::Cmq)
+                .map(PathBuf::from)
         };
-        let read = |name: &str| match variable(&format!("{vendor}_{name}")) {
-            Some(value) if !value.bytes().all(|it| it.is_ascii_graphic()) => Err(Usage::new(
-                format!("{vendor}_{name} must be printable ASCII without spaces"),
-            )),
-            value => Ok(value),
-        };
-        let missing = format!("no credentials: set {vendor}_{id} and {vendor}_{secret}");
-        Ok(Credentials {
-            key_id: read(id)?.ok_or_else(|| Usage::new(&missing))?,
-            secret: read(secret)?.ok_or_else(|| Usage::new(&missing))?,
-            session_token: read("SESSION_TOKEN")?,
-        })
+        self.ca.map(Path::to_owned).or_else(inherited)
+    }
+
+    fn of_profile(&self, setting: &str) -> Option<String> {
+        let profile = (self.cloud != Cloud::Cmq).then(credentials::aws_profile)?;
+        profile.ok()?.remove(setting)
     }
 }
 
@@ -167,15 +170,15 @@ fn invalid_ca(why: impl std::fmt::Display) -> Usage {
     Usage::new(format!("--from-ca: {why}"))
 }
 
-fn variable(name: &str) -> Option<String> {
-    let value = std::env::var(name).ok()?;
-    Some(value.trim().to_owned()).filter(|it| !it.is_empty())
-}
-
 fn public_url(service: Service, region: &str) -> String {
     let domain = match service {
         Service::Tdmq => "tencentcloudapi.com",
         _ if region.starts_with("cn-") => "amazonaws.com.cn",
+        _ if region.starts_with("eusc-") => "amazonaws.eu",
+        _ if region.starts_with("us-iso-") => "c2s.ic.gov",
+        _ if region.starts_with("us-isob-") => "sc2s.sgov.gov",
+        _ if region.starts_with("us-isof-") => "csp.hci.ic.gov",
+        _ if region.starts_with("eu-isoe-") => "cloud.adc-e.uk",
         _ => "amazonaws.com",
     };
     format!("https://{}.{region}.{domain}", service.name())
@@ -203,6 +206,11 @@ mod tests {
                 Service::Sns,
                 "cn-north-1",
                 "sns.cn-north-1.amazonaws.com.cn",
+            ),
+            (
+                Service::Sqs,
+                "eusc-de-east-1",
+                "sqs.eusc-de-east-1.amazonaws.eu",
             ),
             (
                 Service::Tdmq,

@@ -8,9 +8,10 @@ use anyhow::{Context, Result};
 use millrace_trust::{ClientTls, Guard, HttpClient, Proxy, Route};
 use tempfile::TempDir;
 
-use super::api::{Api, Credentials, Service};
+use super::api::{Api, Service};
 use crate::client::Client;
 use crate::config::{self, Things};
+use crate::credentials::Credentials;
 use crate::process::{Process, wait_until_ready};
 
 /// The kinds of resources that the vendors' APIs create.
@@ -72,6 +73,7 @@ impl Scratch {
                 key_id: "AKID".to_owned(),
                 secret: "any".to_owned(),
                 session_token: None,
+                expiration: None,
             },
             http: HttpClient::http1(&route, &ClientTls::system()),
         })

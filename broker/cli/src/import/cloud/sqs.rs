@@ -109,8 +109,15 @@ impl Queues {
     }
 
     /// The `remote` of a link from each queue.
-    pub(super) fn remotes(&self, region: &str) -> BTreeMap<String, Value> {
-        let remote = |queue: &Queue| json!({ "urls": [queue.url], "region": region });
+    pub(super) fn remotes(&self, source: &Api) -> BTreeMap<String, Value> {
+        let endpoint = source.url.to_string();
+        let remote = |queue: &Queue| {
+            let mut remote = json!({ "urls": [queue.url], "region": source.region });
+            if source.url.path() != "/" || !queue.url.starts_with(&endpoint) {
+                remote["endpoint"] = json!(endpoint);
+            }
+            remote
+        };
         let all = self.0.iter();
         all.map(|(name, it)| (name.clone(), remote(it))).collect()
     }

@@ -34,6 +34,7 @@ pub fn messaging_routes() -> Vec<Route> {
         post("/v1/queues/{queue}/receive", "receive", receive::receive).never_held_back().takes::<receive::ReceiveBody<'_>>(false).gives::<receive::ReceiveAnswer>(200).refuses(VERB),
         post("/v1/queues/{queue}/ack", "ack", settle::ack).never_held_back().takes::<settle::AckBody<'_>>(true).gives::<settle::AckAnswer<'_>>(200).refuses(VERB),
         post("/v1/queues/{queue}/nack", "nack", settle::nack).never_held_back().takes::<settle::NackBody<'_>>(true).gives::<settle::NackAnswer<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/release", "release", settle::release).never_held_back().takes::<settle::ReleaseBody<'_>>(true).gives::<settle::ReleaseAnswer<'_>>(200).refuses(VERB),
         post("/v1/queues/{queue}/reject", "reject", settle::reject).never_held_back().takes::<settle::RejectBody<'_>>(true).gives::<settle::RejectAnswer<'_>>(200).refuses(VERB),
         post("/v1/queues/{queue}/extend", "extend", settle::extend).never_held_back().takes::<settle::ExtendBody<'_>>(true).gives::<settle::ExtendAnswer<'_>>(200).refuses(VERB),
         post("/v1/queues/{queue}/rewind", "rewind", rewind::rewind).keyed().takes::<rewind::RewindBody>(true).gives::<rewind::RewindAnswer>(200).refuses(VERB),

@@ -1,5 +1,5 @@
-//! `POST /v1/queues/{queue}/ack`, `…/nack`, `…/reject` and `…/extend`: what consumers do with their
-//! leases.
+//! `POST /v1/queues/{queue}/ack`, `…/nack`, `…/release`, `…/reject` and `…/extend`: what consumers
+//! do with their leases.
 
 use std::borrow::Cow;
 
@@ -47,6 +47,16 @@ pub(crate) struct NackBody<'a> {
     #[schema(minimum = 0, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     delay_seconds: Option<u64>,
+}
+
+/// The body of a release.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReleaseBody<'a> {
+    /// The receipts.
+    #[serde(borrow)]
+    #[schema(max_items = 1_000)]
+    receipts: Vec<ReceiptText<'a>>,
 }
 
 /// The body of a reject.
@@ -107,6 +117,15 @@ pub(crate) struct NackAnswer<'a> {
     failed: Vec<FailedReceipt<'a>>,
 }
 
+/// The response to a release.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ReleaseAnswer<'a> {
+    /// Number of messages returned to the queue.
+    released: u32,
+    /// The receipts that failed.
+    failed: Vec<FailedReceipt<'a>>,
+}
+
 /// The response to a reject.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RejectAnswer<'a> {
@@ -141,6 +160,16 @@ pub(crate) async fn nack(mut call: Call) -> Result<Response, Failure> {
     let settling = SettleAction::Nack(body.delay_seconds);
     let (nacked, failed) = settle(&call, &body.receipts, settling).await?;
     Ok(json::answer(StatusCode::OK, &NackAnswer { nacked, failed }))
+}
+
+/// Ends leases of messages that were not tried: they are ready again, and the receive does not
+/// count.
+pub(crate) async fn release(mut call: Call) -> Result<Response, Failure> {
+    let text = json::read(&mut call).await?;
+    let body: ReleaseBody<'_> = json::parse(&text)?;
+    let (released, failed) = settle(&call, &body.receipts, SettleAction::Release).await?;
+    let answer = ReleaseAnswer { released, failed };
+    Ok(json::answer(StatusCode::OK, &answer))
 }
 
 /// Ends leases: the messages are dead letters.

@@ -25,12 +25,14 @@ impl Machine<dyn Tables> {
         })
     };
 }
+        let transferred = |events: &Transferred| {
+            matches!(events, Transferred::Publish(it)
+                if is_closed(moves.phase(it.topic)) || parks!(it))
+        };
         match command {
             Command::Publish(it) => is_closed(moves.phase(it.topic)) || parks!(it),
-            Command::Transfer(transfer) => {
-                matches!(&transfer.events, Transferred::Publish(it)
-                    if is_closed(moves.phase(it.topic)) || parks!(it))
-            }
+            Command::Transfer(it) => transferred(&it.events),
+            Command::Pull(it) => transferred(&it.events),
             Command::Conclude(it) => {
                 it.events.iter().filter_map(|it| it.topic).any(topic) || parks!(it.event)
             }

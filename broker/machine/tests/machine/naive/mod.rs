@@ -86,6 +86,8 @@ impl Naive {
             | Command::Import(_)
             | Command::Transfer(_)
             | Command::Confirm(_)
+            | Command::Pull(_)
+            | Command::ConfirmWithTally(_)
             | Command::Keyed(_)
             | Command::Within(_)
             | Command::Close(_)

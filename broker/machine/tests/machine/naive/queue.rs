@@ -399,6 +399,7 @@ impl Entry {
             visible_at,
             dead_letter: self.letter.clone().map(Box::new),
             payload: self.payload,
+            stamp: self.stamp,
         }
     }
 }

@@ -2,9 +2,8 @@
 
 use millrace_model::access::{Action, Asker, Deed, Kind, Resource, decide};
 use millrace_model::subscription::DestinationRef;
-use millrace_model::{Account, Name, Refusal, link};
+use millrace_model::{Name, Refusal};
 
-use super::Who;
 use super::{ForeignDecision, Principal};
 use crate::{Auth, ServiceError};
 
@@ -104,31 +103,6 @@ impl Auth<'_> {
              topic/{account}:TOPIC, and must not deny it to the account"
         );
         Err(ServiceError::problem("", "forbidden", detail))
-    }
-
-    /// The refusal to send to or consume from a link's buffer, whatever the caller's rights.
-    pub(super) fn reserved_for_link(
-        self,
-        who: Who,
-        action: Action,
-        resource: Resource<'_>,
-    ) -> Option<Refusal> {
-        let (
-            Action::Send | Action::Receive | Action::Redrive | Action::PutPolicy | Action::Purge,
-            Resource::Queue(name),
-        ) = (action, resource)
-        else {
-            return None;
-        };
-        if who == Who::Broker || !Account::split(name).1.starts_with(link::PREFIX) {
-            return None;
-        }
-        Some(
-            self.context
-                .full_catalog()
-                .buffer_owner(&self.context.account().full(name))?
-                .reserved(),
-        )
     }
 }
 

@@ -50,10 +50,11 @@ impl Jobs<'_> {
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         check_run(found)?;
-        Ok(self
-            .messaging()
-            .cursor_of(route.topic.group, found.id)
-            .await??)
+        let read = self.messaging().cursor_of(route.topic.group, found.id);
+        let (mut cursor, last) = read.await??;
+        self.auth()
+            .conceal(principal, (topic, name), &mut cursor.obstacle);
+        Ok((cursor, last))
     }
 
     /// Has a subscription that runs from events go through a part of the past again, or pass over
@@ -100,13 +101,16 @@ impl Jobs<'_> {
             has_new_ids: order.has_new_ids,
         };
         let target = self.context.topic_target(&route.topic, key);
-        match self.change(target, replay).await? {
-            Execution::First(cursor) => Ok((cursor, last)),
-            Execution::Repeat(_) => Ok(self
-                .messaging()
-                .cursor_of(route.topic.group, found.id)
-                .await??),
-        }
+        let (mut cursor, last) = match self.change(target, replay).await? {
+            Execution::First(cursor) => (cursor, last),
+            Execution::Repeat(_) => {
+                let read = self.messaging().cursor_of(route.topic.group, found.id);
+                read.await??
+            }
+        };
+        self.auth()
+            .conceal(principal, (topic, name), &mut cursor.obstacle);
+        Ok((cursor, last))
     }
 
     /// Refuses the options of a replay if `from` only skips events.

@@ -14,6 +14,9 @@ use crate::ServiceError;
 const TURNS: usize = 12;
 const ACCOUNT_TURNS: usize = 8;
 
+/// A step that takes this long without a turn for slow cursors gives up, and waits for one.
+pub(super) const OVERRUN: Duration = Duration::from_secs(1);
+
 /// A plugin is reported as slow when its events take this long in `SLOW_STEPS` consecutive steps.
 const SLOW_EVENT: Duration = Duration::from_millis(50);
 const SLOW_STEPS: u32 = 3;
@@ -64,6 +67,11 @@ impl Pace {
             None | Some(SLOW | THROTTLED | BUSY) => self.size.items(limit::PAGE_ITEMS_MAX),
             Some(_) => 1,
         }
+    }
+
+    /// Whether the next step takes one of the turns for slow cursors.
+    pub(super) fn has_overrun(&self) -> bool {
+        self.has_overrun
     }
 
     /// Records that a step finished `done` items in `time`, and ended at `obstacle`.

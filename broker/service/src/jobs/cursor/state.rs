@@ -72,7 +72,7 @@ impl Jobs<'_> {
             next: last.map(|(key, _)| key.clone()),
             size: cursor.state,
             bytes,
-            charge: self.context.responses().take(bytes).await?,
+            charge: self.context.charge(bytes).await?,
             entries,
         })
     }

@@ -11,8 +11,8 @@ use millrace_model::cursor::{Cursor, Obstacle, Replaying};
 use millrace_model::query::KeptEvent;
 use millrace_model::router::{Rejection, Scope};
 use millrace_model::subscription::{DestinationRef, OnFailure};
-use millrace_model::{Event, Name, Proposal, Revision, SubscriptionConfig, limit};
-use tokio::time::Instant;
+use millrace_model::{Event, Feature, Name, Proposal, Revision, Stamp, SubscriptionConfig, limit};
+use tokio::time::{Instant, timeout};
 
 use super::pace::{self, Pace};
 use crate::messaging::cross_group;
@@ -107,7 +107,12 @@ impl Jobs<'_> {
         let began = Instant::now();
         let taken = &events[..events.len().min(pace.items(here.cursor) as usize)];
         let filled = self.fill_step((here, memory), taken, (tried, counted), &mut step);
-        if let Err(error) = filled.await {
+        let filled = match pace.has_overrun() {
+            true => filled.await,
+            // The step keeps the events that are finished, as after an error.
+            false => timeout(pace::OVERRUN, filled).await.unwrap_or(Ok(())),
+        };
+        if let Err(error) = filled {
             step.obstacle = Some(pace::failure(&error));
         }
         let done = events.partition_point(|(event, _)| event.sequence <= step.upto);
@@ -203,10 +208,17 @@ impl Jobs<'_> {
             .replan(place, scope, accepted, lent)
             .await?;
         let now = self.context.clock().now();
+        let (topic, name) = (here.route.topic.name.as_str(), subscription.name.as_str());
+        let is_link = here.catalog.has(Feature::AccountableLinks)
+            && here.catalog.subscription_owner(topic, name).is_some();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {
             *since = plan.since.max(*since);
             let own = (&**here.catalog, subscription.id);
             delay_until(own, &mut plan, event.deliver_at(), now);
+            if is_link {
+                let deliveries = plan.deliveries.iter_mut();
+                deliveries.for_each(|it| it.marks.stamp = Stamp::Retained(sequence));
+            }
             let is_last = memory.is_some() && failed(&plan);
             let mut plan = replanned(sequence, plan, subscription.id);
             if let Some((replanned, bodies)) = plan.as_mut().filter(|_| renames.is_some()) {

@@ -1,4 +1,4 @@
-//! Divides a memory budget among queues, so that slow readers of one cannot exhaust it.
+//! Divides a memory budget among accounts and their queues or links, so that none can exhaust it.
 //!
 //! A queue may take more only while it holds less than what is left for the others. With `n` slow
 //! queues each ends up with about one part in `n + 1`, and one part stays free.
@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Link, Queue};
 use millrace_model::{Account, QueueId, limit};
 use tokio::sync::Notify;
 
@@ -20,19 +20,44 @@ const SMALL_BYTES: usize = 256 * 1024;
 /// An account may hold this many times what is free: four fifths of the budget at most.
 const ACCOUNT_TIMES_FREE: usize = 4;
 
-/// The queue that memory is charged to, with its account.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Holder {
-    pub(crate) queue: QueueId,
+/// Whom memory is charged to. No budget can be taken without one, and each has an account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Holder {
     account: Account,
+    part: Part,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Queue(QueueId),
+    Link(u64),
+    /// All that the account holds besides.
+    Rest,
 }
 
 impl Holder {
-    pub(crate) fn of(queue: &Queue) -> Self {
+    /// `scope` is the account whose view of the catalog has the queue, by its short name.
+    pub(crate) fn of(queue: &Queue, scope: Account) -> Self {
         Self {
-            queue: queue.id,
-            account: Account::split(queue.name.as_str()).0.unwrap_or_default(),
+            account: queue.name.account().unwrap_or(scope),
+            part: Part::Queue(queue.id),
         }
+    }
+
+    /// A link of the whole catalog.
+    #[must_use]
+    pub fn link(link: &Link) -> Self {
+        Self {
+            account: link.name.account().unwrap_or_default(),
+            part: Part::Link(link.id(Account::DEFAULT)),
+        }
+    }
+
+    /// For what belongs to no queue or link, such as a search.
+    #[must_use]
+    pub fn account(account: Account) -> Self {
+        let part = Part::Rest;
+        Self { account, part }
     }
 }
 
@@ -47,7 +72,7 @@ pub(crate) struct Shares {
 #[derive(Debug, Default)]
 struct Usage {
     all: usize,
-    by_queue: BTreeMap<QueueId, usize>,
+    by_holder: BTreeMap<Holder, usize>,
     by_account: BTreeMap<Account, usize>,
 }
 
@@ -91,12 +116,12 @@ impl Shares {
     }
 
     fn admits(&self, held: &Usage, holder: Holder, bytes: usize) -> bool {
-        let of_queue = held.by_queue.get(&holder.queue).unwrap_or(&0) + bytes;
+        let of_holder = held.by_holder.get(&holder).unwrap_or(&0) + bytes;
         let of_account = held.by_account.get(&holder.account).unwrap_or(&0) + bytes;
         let free_of = |budget: usize| budget.saturating_sub(held.all + bytes);
-        let queue_fits = of_queue <= bytes.max(SMALL_BYTES)
-            || of_queue <= free_of(self.total.min(CONTENDED_BYTES));
-        held.all == 0 || (queue_fits && of_account <= ACCOUNT_TIMES_FREE * free_of(self.total))
+        let holder_fits = of_holder <= bytes.max(SMALL_BYTES)
+            || of_holder <= free_of(self.total.min(CONTENDED_BYTES));
+        held.all == 0 || (holder_fits && of_account <= ACCOUNT_TIMES_FREE * free_of(self.total))
     }
 
     fn lock(&self) -> MutexGuard<'_, Usage> {
@@ -127,7 +152,7 @@ impl Usage {
     fn add(&mut self, holder: Holder, bytes: usize) {
         if bytes > 0 {
             self.all += bytes;
-            *self.by_queue.entry(holder.queue).or_default() += bytes;
+            *self.by_holder.entry(holder).or_default() += bytes;
             *self.by_account.entry(holder.account).or_default() += bytes;
         }
     }
@@ -140,7 +165,7 @@ impl Drop for Share {
         }
         let mut held = self.shares.lock();
         held.all -= self.bytes;
-        subtract(&mut held.by_queue, &self.holder.queue, self.bytes);
+        subtract(&mut held.by_holder, &self.holder, self.bytes);
         subtract(&mut held.by_account, &self.holder.account, self.bytes);
         drop(held);
         self.shares.released.notify_waiters();
@@ -162,7 +187,7 @@ mod tests {
 
     fn holder(queue: u32, account: &str) -> Holder {
         Holder {
-            queue: QueueId(queue),
+            part: Part::Queue(QueueId(queue)),
             account: account.parse().expect("an account"),
         }
     }
@@ -187,6 +212,6 @@ mod tests {
         assert_eq!(other.bytes, MIB);
         drop((slow, other));
         let held = shares.lock();
-        assert!(held.all == 0 && held.by_queue.is_empty() && held.by_account.is_empty());
+        assert!(held.all == 0 && held.by_holder.is_empty() && held.by_account.is_empty());
     }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::command::Confirm;
-use millrace_model::link::Progress;
+use millrace_model::command::{Confirm, ConfirmWithTally, Paired as _};
+use millrace_model::link::Record;
 use millrace_model::query::Peeked;
-use millrace_model::{KeyScope, Query, limit};
+use millrace_model::{Command, Feature, KeyScope, Proposal, Query, limit};
 
 use crate::base::error::ServiceError;
 use crate::messaging::Messaging;
@@ -17,7 +17,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `queue_moving`, or an availability error.
-    pub async fn link_progress(self, buffer: &Queue) -> Result<Progress, ServiceError> {
+    pub async fn link_progress(self, buffer: &Queue) -> Result<Record, ServiceError> {
         let read = self.context.locate(buffer.name.as_str(), |_, queue| {
             self.link_record(queue.group, KeyScope::Queue(buffer.id), 0)
         });
@@ -71,7 +71,7 @@ impl Messaging<'_> {
             .await??)
     }
 
-    /// Deletes the entries up to the sequence `upto`, and stores `progress` as the next step.
+    /// Deletes the entries up to the sequence `upto`, and stores `record` as the next step.
     ///
     /// # Errors
     /// As [`Self::link_progress`]; `precondition_failed` if another task has stored a step.
@@ -79,18 +79,21 @@ impl Messaging<'_> {
         self,
         buffer: &Queue,
         upto: u64,
-        progress: &mut Progress,
+        record: &mut Record,
     ) -> Result<(), ServiceError> {
-        progress.step += 1;
+        record.progress.step += 1;
+        let Record { progress, tally } = *record;
+        let confirm = Confirm {
+            queue: buffer.id,
+            upto,
+            progress,
+        };
+        let command = match self.context.format().has(Feature::AccountableLinks) {
+            true => Command::ConfirmWithTally(Box::new(ConfirmWithTally { confirm, tally })),
+            false => confirm.into(),
+        };
         self.context
-            .commit_bare(
-                buffer.group,
-                Confirm {
-                    queue: buffer.id,
-                    upto,
-                    progress: *progress,
-                },
-            )
+            .commit_any(buffer.group, Proposal::bare(command), Confirm::told)
             .await??;
         Ok(())
     }

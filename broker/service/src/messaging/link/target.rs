@@ -80,6 +80,7 @@ impl Messaging<'_> {
             match self
                 .store_linked(to, events, &Origin::Stream(head.clone()), permit)
                 .await
+                .map(|it| it.stopped)
             {
                 Ok(None) => drop(
                     self.state
@@ -99,17 +100,28 @@ impl Messaging<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let Mark {
-            position,
-            count,
-            time,
-        } = self.mark(to, head.stream).await?;
+        self.receipt(to, head.stream, refusal).await
+    }
+
+    async fn receipt(
+        self,
+        to: DestinationRef<'_>,
+        stream: u64,
+        refusal: Option<BatchRefusal>,
+    ) -> Result<BatchReceipt, ServiceError> {
+        let (mark, context) = (self.mark(to, stream).await?, self.context);
+        let created_at = match to {
+            DestinationRef::Topic(name) => context.topic(name.as_str()).await?.settings.created_at,
+            DestinationRef::Queue(name) => context.queue(name.as_str()).await?.settings.created_at,
+        };
         Ok(BatchReceipt {
-            cluster: self.context.cluster_tag()?,
-            position,
-            count,
-            time,
+            cluster: context.cluster_tag()?,
+            position: mark.position,
+            count: mark.count,
+            time: mark.time,
             refusal,
+            created_at: Some(created_at.0),
+            backup_at: context.full_catalog().recovery.backup_at.map(|it| it.0),
         })
     }
 

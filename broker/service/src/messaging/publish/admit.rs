@@ -80,14 +80,10 @@ impl Messaging<'_> {
                 Ok(Some(mut changed)) => {
                     // Without its path, an event of a link would echo.
                     let path = Path::of(&incoming.event);
-                    let kept = if path.is_empty() {
-                        Ok(())
-                    } else {
-                        path.write(&mut changed)
-                    };
-                    *slot = kept
-                        .map(|()| Incoming::new(changed))
-                        .map_err(|it| ServiceError::Problem(it).into());
+                    if !path.is_empty() {
+                        path.write(&mut changed);
+                    }
+                    *slot = Ok(Incoming::new(changed));
                 }
                 Err(rejection) => {
                     let id = Some(std::mem::take(&mut incoming.event.id));

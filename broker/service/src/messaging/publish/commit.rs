@@ -180,7 +180,7 @@ impl Publishing<'_> {
                     .commit(
                         context,
                         group,
-                        Transferred::Publish(proposal.command),
+                        (Transferred::Publish(proposal.command), 0..0),
                         proposal.payloads,
                     )
                     .await
@@ -264,9 +264,13 @@ impl Publishing<'_> {
                 refused: Some(refused.denied.clone()),
                 ..PendingResult::default()
             },
-            Slot::Passed(_) => {
+            Slot::Passed(at) => {
                 let ((mut plan, headers), stored) =
                     plans.next().expect("each that goes on has a plan");
+                if let Some(pulls) = Origin::pulls(self.origin) {
+                    let deliveries = plan.deliveries.iter_mut();
+                    deliveries.for_each(|it| pulls.adapt(*at, &mut it.marks));
+                }
                 let refused = refusals.next().flatten().or_else(|| stopped.clone());
                 let refused = refused.or_else(|| late(catalog, &plan, headers.0.delay_ms_at(now)));
                 let entry = pending_result(&mut plan, refused);

@@ -38,7 +38,10 @@ impl Messaging<'_> {
         request: ReceiveRequest,
         after: Option<u64>,
     ) -> Result<Received, ServiceError> {
-        let (holder, shares) = (Holder::of(queue), self.context.responses().shares());
+        let (holder, shares) = (
+            Holder::of(queue, self.context.account()),
+            self.context.responses().shares(),
+        );
         let mut needed = 1;
         loop {
             drop(shares.take(holder, needed).await);

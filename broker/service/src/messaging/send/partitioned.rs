@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{EventOptions, Once, Send};
+use millrace_model::command::{EventOptions, Once, Send, Transferred};
 use millrace_model::outcome::Accepted;
 use millrace_model::{KeyScope, Marks, Proposal, Refusal, Unavailable, partition};
 use tokio::time::Instant;
 
-use super::{Sending, marks};
+use super::Sending;
 use crate::base::backoff::wait;
 use crate::base::error::ServiceError;
 use crate::context::commit::GroupResult;
@@ -108,7 +108,7 @@ impl Sending<'_> {
         let (config, events) = (&queue.settings.config, &self.request.passed.events);
         let rules = DeduplicationRules::of_queue(config);
         let window_ms = self.options.window_ms.unwrap_or(rules.window_ms);
-        let marks = marks(events, config.kind, self.messaging.stamp_seed());
+        let marks = self.marks(config.kind);
         let any = self.messaging.any_partition(queue, &BTreeSet::new());
         let item = |(position, slot): (u128, &Slot)| {
             let &Slot::Passed(at) = slot else { return None };
@@ -209,16 +209,23 @@ impl Sending<'_> {
             partitions: Some(queue.partition_count()),
         };
         let payloads = batch.iter().map(|it| stored[it.at].clone()).collect();
+        let indexes = Vec::from_iter(batch.iter().map(|it| it.at));
         let sent = async {
             if !self.ids_have_arrived(partition, &command.events).await? {
                 return Err(moving(queue.name.as_str()).into());
             }
-            Ok::<_, ServiceError>(
-                self.messaging
-                    .context
-                    .commit(partition.group, Proposal { command, payloads })
-                    .await??,
-            )
+            let (context, group) = (self.messaging.context, partition.group);
+            Ok::<_, ServiceError>(match self.origin {
+                Some(origin) => {
+                    let events = (Transferred::Send(command), indexes.into_iter());
+                    Box::pin(origin.commit(context, group, events, payloads)).await??
+                }
+                None => {
+                    context
+                        .commit(group, Proposal { command, payloads })
+                        .await??
+                }
+            })
         };
         match sent.await {
             Ok(results) => {

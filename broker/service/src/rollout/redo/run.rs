@@ -31,7 +31,7 @@ use crate::messaging::cross_group;
 use crate::messaging::replan::{delay_until, readable, replanned, stays};
 use crate::rollout::backtest::with_pipeline;
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
-use crate::{Rollout, ServiceError};
+use crate::{Holder, Rollout, ServiceError};
 
 /// Events that are read at once, and wrong ones after which a step ends: batches wait while they
 /// are put right.
@@ -227,7 +227,8 @@ impl Rollout<'_> {
         }
         let places: Vec<PayloadRef> = events.iter().map(|(event, _)| event.payload).collect();
         let bytes = answer_bytes(places.iter().copied());
-        let _charge = self.context.responses().take(bytes).await?;
+        let holder = Holder::account(route.topic.name.account().unwrap_or_default());
+        let _charge = self.context.responses().take(holder, bytes).await?;
         let texts = self.context.log().payloads(group, places).await?;
         let taken: Vec<Taken> = events.into_iter().zip(texts).collect();
         let at = |((event, _), _): &Taken| event.accepted_at;

@@ -70,7 +70,7 @@ fn set(event: &mut Event, attribute: &str, text: String) -> bool {
         "dataschema" => event.schema = Some(text),
         // The media type is Content-Type, and the data is the body.
         "datacontenttype" | "data" | "data_base64" => return false,
-        _ if event.extensions.len() > limit::EXTENSIONS_MAX => {}
+        _ if event.extension_count() > limit::EXTENSIONS_MAX => {}
         _ => event
             .extensions
             .push((attribute.to_owned(), Attribute::Text(text))),

@@ -1,0 +1,197 @@
+//! Finds the credentials of AWS and Tencent Cloud where the vendors' own tools keep them: in
+//! variables, and then in profiles. No server is asked, so SSO and roles need `credential_process`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use configparser::ini::Ini;
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use crate::failure::Usage;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Credentials {
+    #[serde(rename = "AccessKeyId")]
+    pub(crate) key_id: String,
+    #[serde(rename = "SecretAccessKey")]
+    pub(crate) secret: String,
+    pub(crate) session_token: Option<String>,
+    /// In RFC 3339.
+    pub(crate) expiration: Option<String>,
+}
+
+/// The settings of one profile.
+type Settings = BTreeMap<String, String>;
+
+/// The value of a variable, unless it is blank.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok()?;
+    Some(value.trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+pub(crate) fn aws() -> Result<Credentials, Usage> {
+    let names = [
+        "AWS_ACCESS_KEY_ID",
+        "AWS_SECRET_ACCESS_KEY",
+        "AWS_SESSION_TOKEN",
+    ];
+    let missing = "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
+    if variable(names[0]).is_some() {
+        let mut credentials = pick(names, variable, missing)?;
+        credentials.expiration = variable("AWS_CREDENTIAL_EXPIRATION");
+        return credentials.checked();
+    }
+    let (name, profile) = (profile_name(), aws_profile()?);
+    let is_indirect = |it: &String| it == "role_arn" || it.starts_with("sso_");
+    // The keys of a profile with a role are those that assume it.
+    if profile.keys().any(is_indirect) && !profile.contains_key("credential_process") {
+        return Err(Usage::new(format!(
+            "AWS profile {name} uses SSO or a role: select a profile with `credential_process = \
+             aws configure export-credentials --profile {name}`"
+        )));
+    }
+    let names = [
+        "aws_access_key_id",
+        "aws_secret_access_key",
+        "aws_session_token",
+    ];
+    let has_keys = profile.contains_key(names[0]) && !profile.keys().any(is_indirect);
+    match profile.get("credential_process") {
+        Some(command) if !has_keys => from_process(command)?.checked(),
+        _ => pick(names, |it| profile.get(it).cloned(), missing)?.checked(),
+    }
+}
+
+pub(crate) fn tencent() -> Result<Credentials, Usage> {
+    let missing = "no credentials: set TENCENTCLOUD_SECRET_ID and TENCENTCLOUD_SECRET_KEY";
+    let names = [
+        "TENCENTCLOUD_SECRET_ID",
+        "TENCENTCLOUD_SECRET_KEY",
+        "TENCENTCLOUD_SESSION_TOKEN",
+    ];
+    if variable(names[0]).is_some() {
+        return pick(names, variable, missing)?.checked();
+    }
+    let file = file("TENCENTCLOUD_CREDENTIALS_FILE", ".tencentcloud/credentials");
+    let profile = section(file, &["default"])?.unwrap_or_default();
+    let names = ["secret_id", "secret_key", "token"];
+    pick(names, |it| profile.get(it).cloned(), missing)?.checked()
+}
+
+/// The selected profile of AWS. Its credentials file wins over its configuration.
+pub(crate) fn aws_profile() -> Result<Settings, Usage> {
+    let name = profile_name();
+    let titles = [&format!("profile {name}")[..], &name];
+    let titles = if name == "default" {
+        &titles[..]
+    } else {
+        &titles[..1]
+    };
+    let config = section(file("AWS_CONFIG_FILE", ".aws/config"), titles)?;
+    let keys = section(
+        file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
+        &[&name],
+    )?;
+    if config.is_none() && keys.is_none() && name != "default" {
+        let why = format!("AWS profile {name} is in neither ~/.aws/config nor ~/.aws/credentials");
+        return Err(Usage::new(why));
+    }
+    Ok(config.into_iter().chain(keys).flatten().collect())
+}
+
+fn profile_name() -> String {
+    let name = variable("AWS_PROFILE").or_else(|| variable("AWS_DEFAULT_PROFILE"));
+    name.unwrap_or_else(|| "default".to_owned())
+}
+
+fn file(name: &str, in_home: &str) -> Option<PathBuf> {
+    let usual = || Some(PathBuf::from(variable("HOME")?).join(in_home));
+    variable(name).map(PathBuf::from).or_else(usual)
+}
+
+/// The first of these sections in a file; `None` if the file or all of them are missing.
+fn section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Settings>, Usage> {
+    let Some(file) = file.filter(|it| it.is_file()) else {
+        return Ok(None);
+    };
+    let text = millrace_trust::text::read(&file).map_err(|it| Usage::new(format!("{it:#}")))?;
+    let mut ini = Ini::new_cs();
+    ini.set_default_section("");
+    ini.set_inline_comment_symbols(Some(&[]));
+    // The parser's error could quote a secret.
+    let invalid = |_| Usage::new(format!("{} is not an INI file", file.display()));
+    let mut sections = ini.read(text).map_err(invalid)?;
+    let found = titles.iter().find_map(|it| sections.remove(*it));
+    Ok(found.map(|all| {
+        let set = all
+            .into_iter()
+            .filter_map(|(key, it)| Some((key.to_lowercase(), it?)));
+        set.filter(|(_, it)| !it.is_empty()).collect()
+    }))
+}
+
+fn pick(
+    names: [&str; 3],
+    get: impl Fn(&str) -> Option<String>,
+    missing: &str,
+) -> Result<Credentials, Usage> {
+    let values = names.map(get);
+    for (name, value) in names.iter().zip(&values) {
+        if value
+            .as_ref()
+            .is_some_and(|it| !it.bytes().all(|it| it.is_ascii_graphic()))
+        {
+            return Err(Usage::new(format!(
+                "{name} must be printable ASCII without spaces"
+            )));
+        }
+    }
+    let [Some(key_id), Some(secret), session_token] = values else {
+        return Err(Usage::new(missing));
+    };
+    Ok(Credentials {
+        key_id,
+        secret,
+        session_token,
+        expiration: None,
+    })
+}
+
+/// Runs a `credential_process`, which may talk to the user on the terminal.
+fn from_process(line: &str) -> Result<Credentials, Usage> {
+    let failed = |why: &str| Usage::new(format!("the profile's credential_process {why}"));
+    let words = shlex::split(line).unwrap_or_default();
+    let (program, arguments) = words
+        .split_first()
+        .ok_or_else(|| failed("is not a command"))?;
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .stdin(Stdio::inherit())
+        .stderr(Stdio::inherit());
+    let output = command
+        .output()
+        .map_err(|it| failed(&format!("cannot be run: {it}")))?;
+    if !output.status.success() {
+        return Err(failed(&format!("has failed with {}", output.status)));
+    }
+    let read = serde_json::from_slice(&output.stdout);
+    read.map_err(|_| failed("must print JSON with AccessKeyId and SecretAccessKey"))
+}
+
+impl Credentials {
+    fn checked(self) -> Result<Self, Usage> {
+        let Some(text) = &self.expiration else {
+            return Ok(self);
+        };
+        let why = match text.parse::<Timestamp>() {
+            Ok(at) if at > Timestamp::now() => return Ok(self),
+            Ok(at) => format!("the credentials expired at {at}: get new ones"),
+            Err(_) => "the expiration of the credentials is not an RFC 3339 time".to_owned(),
+        };
+        Err(Usage::new(why))
+    }
+}

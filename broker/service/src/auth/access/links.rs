@@ -1,0 +1,75 @@
+//! Protects the buffers of links like their topics, and failure texts like the events they quote.
+
+use std::sync::Arc;
+
+use millrace_model::access::{Action, Deed, Resource};
+use millrace_model::catalog::Link;
+use millrace_model::cursor::Obstacle;
+use millrace_model::{Account, link};
+
+use super::{Principal, Who};
+use crate::{Auth, ServiceError};
+
+impl Auth<'_> {
+    /// The link whose buffer `resource` is, if the action needs more than its usual permission.
+    pub(super) fn guarding_link(
+        self,
+        who: Who,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Option<Arc<Link>> {
+        use Action::{Peek, Purge, PutPolicy, Receive, Redrive, Send};
+        let (Send | Receive | Redrive | PutPolicy | Purge | Peek, Resource::Queue(name)) =
+            (action, resource)
+        else {
+            return None;
+        };
+        if who == Who::Broker || !Account::split(name).1.starts_with(link::PREFIX) {
+            return None;
+        }
+        let name = self.context.account().full(name);
+        self.context.full_catalog().buffer_owner(&name).cloned()
+    }
+
+    /// Authorizes an action on the buffer of `link`. The usual permission comes first, so that a
+    /// caller without it does not learn that the link exists.
+    pub(super) async fn authorize_buffer(
+        self,
+        principal: Principal,
+        deed: Deed<'_>,
+        link: Arc<Link>,
+    ) -> Result<(), ServiceError> {
+        let is_user = principal.acting().is_user();
+        let is_peek = deed.action == Action::Peek;
+        if is_user {
+            self.authorize_again(principal, deed).await?;
+        }
+        let Some(parts) = link.parts().filter(|_| is_peek) else {
+            return Err(link.reserved().into());
+        };
+        if is_user {
+            let peek = Deed::new(Action::Peek, Resource::Topic(parts.topic.as_str()));
+            let peek = principal.context(peek).within(Account::DEFAULT);
+            self.authorize_again(principal, peek).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the text of a plugin's failure, which can quote an event, unless `principal` may see
+    /// the events or the parked events.
+    pub(crate) fn conceal(
+        self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        obstacle: &mut Option<Obstacle>,
+    ) {
+        let may_peek = |resource| self.may_do(principal, Deed::new(Action::Peek, resource));
+        if let Some(obstacle) = obstacle.as_mut().filter(|it| it.plugin.is_some())
+            && !may_peek(Resource::Topic(topic))
+            && !may_peek(Resource::Subscription(topic, name))
+        {
+            "the plugin fails on an event; the details need `topic:peek`"
+                .clone_into(&mut obstacle.detail);
+        }
+    }
+}

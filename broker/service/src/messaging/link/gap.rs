@@ -1,0 +1,104 @@
+//! Finds the events of a topic that the target of its link lacks.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Link, Queue, TopicRoute};
+use millrace_model::cursor::Start;
+use millrace_model::decision::Made;
+use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::{Catalog, Query, Refusal, SubscriptionId, Timestamp, limit};
+
+use crate::base::error::ServiceError;
+use crate::base::lookup;
+use crate::limits::memory::cut;
+use crate::messaging::Messaging;
+
+impl Messaging<'_> {
+    /// Calls `each` for the retained events that have left `buffer` after its sequence `position`,
+    /// in order, with their numbers of entries. Needs an unscoped context.
+    ///
+    /// # Errors
+    /// An availability error, or the link is gone.
+    pub async fn each_sent_after(
+        self,
+        (link, buffer): (&Link, &Queue),
+        position: u64,
+        mut each: impl FnMut(&KeptEvent, &Bytes, u64),
+    ) -> Result<(), ServiceError> {
+        let catalog = self.context.fresh().await?;
+        let (topic, id) = (topic_of(&catalog, link)?, subscription_of(&catalog, link)?);
+        let topic = &topic.topic;
+        // In this order, an event that enters the buffer meanwhile does not look sent.
+        let end = self.cursor_of(topic.group, id).await??.0.next;
+        let waiting = self.read_buffer(buffer, 0, 1).await?;
+        let waiting = waiting.first().map_or(u64::MAX, |(it, _)| it.sequence);
+        let page = async |from| -> Result<MadeEvents, ServiceError> {
+            let wanted = MadeWanted {
+                topic: topic.id,
+                subscription: id,
+                from,
+                limit: limit::PAGE_ITEMS_MAX,
+            };
+            Ok(self
+                .context
+                .read(topic.group, Query::Made(wanted))
+                .await??)
+        };
+        let count = |made: &Made, range: Range<u64>| {
+            let entries = made.entries.iter();
+            entries.filter(|(_, it)| range.contains(it)).count() as u64
+        };
+        let (first, mut from) = (self.retained_range(topic).await?.0, end);
+        while from > first {
+            from = first.max(from.saturating_sub(limit::PAGE_ITEMS_MAX.into()));
+            let mut events = page(from).await?.events.into_iter();
+            if events.any(|(_, made)| count(&made, 1..position.saturating_add(1)) > 0) {
+                break;
+            }
+        }
+        let sent = position.saturating_add(1)..waiting;
+        while from < end {
+            let MadeEvents { mut events, next } = page(from).await?;
+            from = if next > from { next } else { end };
+            events.retain(|(event, made)| event.sequence < end && count(made, sent.clone()) > 0);
+            if cut(&mut events, |(event, _)| event.payload) {
+                from = events.last().map_or(from, |(it, _)| it.sequence + 1);
+            }
+            let places = events.iter().map(|(it, _)| it.payload).collect();
+            let texts = self.context.log().payloads(topic.group, places).await?;
+            for ((event, made), text) in events.iter().zip(&texts) {
+                each(event, text, count(made, sent.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    /// The sequence of the first event that the topic of an outbound link has accepted after
+    /// `time`, or of its next event.
+    ///
+    /// # Errors
+    /// As [`Self::each_sent_after`].
+    pub async fn first_after(self, link: &Link, time: Timestamp) -> Result<u64, ServiceError> {
+        let catalog = self.context.full_catalog();
+        let start = Start {
+            time: Some(time.plus_ms(1)),
+            ..Start::default()
+        };
+        Ok(self.beginning(topic_of(&catalog, link)?, start).await?.0)
+    }
+}
+
+fn gone(link: &Link) -> ServiceError {
+    Refusal::LinkNotFound(link.name.to_string()).into()
+}
+
+fn topic_of<'c>(catalog: &'c Catalog, link: &Link) -> Result<&'c Arc<TopicRoute>, ServiceError> {
+    let parts = link.parts().ok_or_else(|| gone(link))?;
+    lookup::topic(catalog, parts.topic.as_str())
+}
+
+fn subscription_of(catalog: &Catalog, link: &Link) -> Result<SubscriptionId, ServiceError> {
+    Ok(catalog.link_parts(link).ok_or_else(|| gone(link))?.0.id)
+}

@@ -1,0 +1,156 @@
+//! Redrives the dead letters of links that the state machine cannot move back: those for a topic,
+//! for a queue of another kind, or for one in another group.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Link, Queue};
+use millrace_model::command::Purge;
+use millrace_model::query::{EntryState, Peeked, States};
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Catalog, Event, Name, Query, Refusal, limit};
+
+use super::pulled::{Past, Pulled, home, letter_name};
+use crate::auth::access::{Action, Principal, Resource};
+use crate::base::error::ServiceError;
+use crate::limits::memory::cut;
+use crate::messaging::Messaging;
+use crate::messaging::import::NO_QUEUE;
+
+impl Messaging<'_> {
+    /// Sends up to `max` dead letters of `queue` back to their links, or only those of the
+    /// `selection`. Returns how many.
+    pub(crate) async fn redrive_to_links(
+        self,
+        principal: Principal,
+        queue: &str,
+        selection: Option<&[u64]>,
+        max: u64,
+    ) -> Result<u64, ServiceError> {
+        let (catalog, mut moved) = (self.context.full_catalog(), 0);
+        let Some(queue) = catalog.queues.get(&*self.context.account().full(queue)) else {
+            return Ok(0);
+        };
+        let context = self.context.unscoped();
+        for link in links_of(&catalog, &queue.name) {
+            if home(&catalog, link).is_none() {
+                // An import can give a letter any source that is not a queue here.
+                let (DestinationRef::Topic(topic) | DestinationRef::Queue(topic)) =
+                    link.settings.config.local.as_ref();
+                let topic = self.context.account().short(topic.as_str());
+                self.auth()
+                    .authorize(principal, Action::Publish, Resource::Topic(&topic))
+                    .await?;
+            }
+            for partition in queue.partitions() {
+                let this = self.with(&context);
+                let redrive = this.redrive_to(&catalog, link, partition, selection, max - moved);
+                moved += redrive.await?;
+            }
+        }
+        Ok(moved)
+    }
+
+    /// Refuses a redrive in the background that could move none of a queue's dead letters.
+    pub(crate) fn check_paced_redrive(self, queue: &str) -> Result<(), ServiceError> {
+        let catalog = self.context.full_catalog();
+        let Some(queue) = catalog.queues.get(&*self.context.account().full(queue)) else {
+            return Ok(());
+        };
+        let is_near = |home: &Arc<Queue>| {
+            home.group == queue.group && home.settings.config.kind == queue.settings.config.kind
+        };
+        let mut far = links_of(&catalog, &queue.name);
+        let far = far.find(|it| !home(&catalog, it).is_some_and(is_near));
+        match far.filter(|_| catalog.uses.sources_of(&queue.name).next().is_none()) {
+            Some(link) => Err(Refusal::CannotRedrive(format!(
+                "the dead letters of link {:?} cannot go back in the background: omit `per_second`",
+                link.name
+            ))
+            .into()),
+            None => Ok(()),
+        }
+    }
+
+    async fn redrive_to(
+        self,
+        catalog: &Catalog,
+        link: &Link,
+        queue: &Queue,
+        selection: Option<&[u64]>,
+        max: u64,
+    ) -> Result<u64, ServiceError> {
+        let (home, name) = (home(catalog, link), letter_name(link));
+        let local = link.settings.config.local.as_ref();
+        let to = home.map_or(local, |it| DestinationRef::Queue(&it.name));
+        let is_far = home.is_some_and(|it| it.group != queue.group);
+        let is_wanted = |entry: &Peeked| {
+            let letter = entry.dead_letter.as_ref();
+            entry.state == EntryState::Ready
+                && letter.is_some_and(|it| it.name == name && (is_far || it.queue == NO_QUEUE))
+                && selection.is_none_or(|it| it.contains(&entry.sequence))
+        };
+        let (mut moved, mut after) = (0, selection.and_then(|it| it.first()?.checked_sub(1)));
+        while moved < max && selection.is_none_or(|it| it.last().copied() > after) {
+            let query = Query::Peek {
+                queue: queue.id,
+                states: States::ALL,
+                after,
+                limit: limit::PAGE_ITEMS_MAX,
+            };
+            let mut entries: Vec<Peeked> = self.context.read(queue.group, query).await??;
+            cut(&mut entries, |it| it.payload);
+            let Some(last) = entries.last() else { break };
+            after = Some(last.sequence);
+            for entry in entries.into_iter().filter(is_wanted) {
+                if moved == max {
+                    break;
+                }
+                match self.move_letter(link, (queue, &entry), to).await? {
+                    Some(count) => moved += count,
+                    None => return Ok(moved),
+                }
+            }
+        }
+        Ok(moved)
+    }
+
+    /// Stores a letter at `to`, and then deletes it. Returns 0 if `to` still rejects it, and `None`
+    /// if `to` takes nothing now.
+    async fn move_letter(
+        self,
+        link: &Link,
+        (queue, entry): (&Queue, &Peeked),
+        to: DestinationRef<'_>,
+    ) -> Result<Option<u64>, ServiceError> {
+        let read = self
+            .context
+            .log()
+            .payloads(queue.group, vec![entry.payload]);
+        let text = read.await?.pop().unwrap_or_default();
+        let (sequence, at) = (entry.sequence, entry.enqueued_at.0);
+        let message = Pulled {
+            id: &format!("redrive {} {sequence} {at}", queue.id),
+            event: Event::from_json(text).map_err(|it| ServiceError::Problems(it).into()),
+            past: Past::default(),
+        };
+        let stored = self
+            .store_for(link, (to, None), vec![message], false)
+            .await?;
+        if let Some(stopped) = stored.stopped {
+            return Ok(stopped.is_permanent().then_some(0));
+        }
+        let purge = Purge {
+            queue: queue.id,
+            sequence: Some(sequence),
+        };
+        // A consumer that has leased it meanwhile keeps it.
+        let deleted = self.context.commit_bare(queue.group, purge).await?;
+        Ok(Some(deleted.unwrap_or(0)))
+    }
+}
+
+/// The links that have this dead-letter queue.
+fn links_of<'c>(catalog: &'c Catalog, queue: &'c Name) -> impl Iterator<Item = &'c Arc<Link>> {
+    let links = catalog.links.values();
+    links.filter(move |it| it.settings.config.dead_letter.as_ref() == Some(queue))
+}

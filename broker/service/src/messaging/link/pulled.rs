@@ -1,0 +1,276 @@
+//! Stores what an inbound link has pulled, and the dead letters of all links.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{Link, Queue};
+use millrace_model::command::{Once, PullOrigin};
+use millrace_model::intake::Vacancy;
+use millrace_model::letter::{Death, Letter};
+use millrace_model::link::{Cause, PREFIX};
+use millrace_model::queue::QueueCounters;
+use millrace_model::subscription::{Destination, DestinationRef};
+use millrace_model::{Account, Catalog, Event, Feature, Name, Query, Refusal, Timestamp, limit};
+
+use super::BatchResult;
+use crate::base::error::ServiceError;
+use crate::messaging::Messaging;
+use crate::messaging::event::{Refused, key_of};
+use crate::messaging::import::{NO_QUEUE, cut};
+use crate::messaging::transfer::{Origin, PulledItem, Pulls};
+
+/// A message whose age travels with it is kept at least this long, for the consumer that waits.
+const RETENTION_LEFT_MS_MIN: u64 = 60_000;
+
+/// A message of a link.
+#[derive(Debug)]
+pub struct Pulled<'a> {
+    /// The same for each delivery of this message, and for no other one.
+    pub id: &'a str,
+    /// The event, or why it can only become a dead letter.
+    pub event: Result<Event, Refused>,
+    /// What it has been through at its source.
+    pub past: Past,
+}
+
+/// The state of a message at its source.
+#[derive(Clone, Debug, Default)]
+pub struct Past {
+    /// Its receives, without the one of the link.
+    pub receives: u32,
+    /// When the source accepted it.
+    pub sent_at: Option<Timestamp>,
+    /// Why it is a dead letter. Its `queue` is looked up here.
+    pub letter: Option<Letter>,
+}
+
+/// How much the destination of an inbound link can take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Capacity {
+    /// About so many messages.
+    Messages(u64),
+    /// A queue behind the topic is full, but the next message may not be for it.
+    Doubtful,
+}
+
+impl Messaging<'_> {
+    /// Stores the messages of an inbound link in order, each once. Needs an unscoped context.
+    ///
+    /// # Errors
+    /// An error that is not about one message. A retry is safe.
+    pub async fn store_pulled(
+        self,
+        link: &Link,
+        messages: Vec<Pulled<'_>>,
+    ) -> Result<BatchResult, ServiceError> {
+        let to = link.settings.config.local.as_ref();
+        self.store_for(link, (to, Some(link.id(Account::DEFAULT))), messages, false)
+            .await
+    }
+
+    /// Stores a message that the destination has rejected in the link's dead-letter `queue`. It had
+    /// this `sequence` in the buffer. Needs an unscoped context.
+    ///
+    /// # Errors
+    /// As [`Self::store_pulled`].
+    pub async fn store_rejected(
+        self,
+        (link, queue): (&Link, &Name),
+        (id, event): (&str, Result<Event, Refused>),
+        sequence: u64,
+        cause: &Cause,
+    ) -> Result<BatchResult, ServiceError> {
+        let catalog = self.context.full_catalog();
+        let kind = catalog.queues.get(queue).map(|it| it.settings.config.kind);
+        let is_alike = |it: &&Arc<Queue>| Some(it.settings.config.kind) == kind;
+        let home = home(&catalog, link).filter(is_alike);
+        let reason = format!("{}: {}", cause.code, cause.quote);
+        let letter = Letter {
+            queue: home.map_or(NO_QUEUE, |it| it.id),
+            name: letter_name(link),
+            sequence,
+            receive_count: 0,
+            first_received_at: None,
+            dead_at: self.context.clock().now(),
+            death: Death::Rejected,
+            reason: Some(reason),
+        };
+        let past = Past {
+            letter: Some(letter),
+            ..Past::default()
+        };
+        let to = (
+            DestinationRef::Queue(queue),
+            Some(link.id(Account::DEFAULT)),
+        );
+        self.store_for(link, to, vec![Pulled { id, event, past }], true)
+            .await
+    }
+
+    pub(super) async fn store_for(
+        self,
+        link: &Link,
+        (to, counted_for): (DestinationRef<'_>, Option<u64>),
+        messages: Vec<Pulled<'_>>,
+        is_rejected: bool,
+    ) -> Result<BatchResult, ServiceError> {
+        let (DestinationRef::Queue(name) | DestinationRef::Topic(name)) = to;
+        self.check_storage_in(name.account().unwrap_or_default())?;
+        let (catalog, now) = (self.context.full_catalog(), self.context.clock().now());
+        let queue = catalog.queues.get(name);
+        let queue = queue.filter(|_| matches!(to, DestinationRef::Queue(_)));
+        let config = &link.settings.config;
+        let shared = queue.filter(|_| config.on_demand && catalog.has(Feature::AccountableLinks));
+        let item = |Pulled { id, event, past }| {
+            let id: &str = id;
+            let sent_at = shared
+                .zip(past.sent_at)
+                .map(|(it, at)| kept_from(it, at, now));
+            let ttl = shared.and_then(|it| it.settings.config.ttl_seconds);
+            let letter = past.letter.map(|letter| match is_rejected {
+                true => letter,
+                false => adopted(&catalog, name, letter),
+            });
+            let item = PulledItem {
+                once: Once {
+                    key: key_of("link", id.as_bytes()),
+                    window_ms: config.window_ms(),
+                },
+                origin: PullOrigin {
+                    accepted_at: sent_at,
+                    letter: letter.map(|it| Box::new(shortened(it))),
+                },
+                receives: shared.map_or(0, |_| past.receives),
+                ttl_ends: sent_at.zip(ttl).map(|(at, it)| at.plus_ms(it * 1_000)),
+            };
+            (item, event)
+        };
+        let (items, events) = messages.into_iter().map(item).unzip();
+        let origin = Origin::Pulled(Pulls {
+            link: counted_for,
+            is_rejected,
+            items,
+            now,
+        });
+        self.store_linked(to, events, &origin, &mut self.context.admit()?)
+            .await
+    }
+
+    /// How many messages of about `bytes` an inbound link can store. Needs an unscoped context.
+    ///
+    /// # Errors
+    /// Why it can store none.
+    pub async fn capacity(self, link: &Link, bytes: u64) -> Result<Capacity, ServiceError> {
+        let (catalog, local) = (self.context.full_catalog(), &link.settings.config.local);
+        let (Destination::Queue(name) | Destination::Topic(name)) = local;
+        self.check_storage_in(name.account().unwrap_or_default())?;
+        let queues = match local {
+            Destination::Queue(name) => {
+                Vec::from_iter(catalog.queues.get(name).filter(|it| it.is_bounded()))
+            }
+            Destination::Topic(name) => refusing_queues(&catalog, name),
+        };
+        let mut most = u64::MAX;
+        for queue in queues.into_iter().flat_map(|it| it.partitions()) {
+            let read = self.context.read(queue.group, Query::Vacancy(queue.id));
+            let vacancy: Vacancy = read.await??;
+            let by_size = match vacancy.drops_oldest {
+                true => (vacancy.bytes / bytes.max(1)).max(vacancy.is_empty.into()),
+                false => vacancy.bytes.div_ceil(bytes.max(1)),
+            };
+            most = most.min(vacancy.entries).min(by_size);
+        }
+        match (most, local) {
+            (0, Destination::Queue(name)) => Err(Refusal::QueueFull(name.to_string()).into()),
+            (0, Destination::Topic(_)) => Ok(Capacity::Doubtful),
+            _ => Ok(Capacity::Messages(most)),
+        }
+    }
+
+    /// How many messages the consumers ask for that wait on a queue which this node leads. It is 0
+    /// while the queue has ready messages: those are blocked, and further ones could be too.
+    pub async fn demand(self, queue: &str) -> u32 {
+        let Some(queue) = self.context.known_queue(queue) else {
+            return 0;
+        };
+        let wanted = self.context.unscoped().log().demand(queue.group, queue.id);
+        if wanted == 0 || !queue.settings.config.kind.has_lanes() {
+            return wanted;
+        }
+        for partition in queue.partitions() {
+            let query = Query::Counters(partition.id);
+            let counters = self
+                .context
+                .read::<QueueCounters>(partition.group, query)
+                .await;
+            if !matches!(counters, Ok(Ok(it)) if it.ready == 0) {
+                return 0;
+            }
+        }
+        wanted
+    }
+}
+
+/// The queue that the dead letters of a link go back to: its buffer, or its local queue.
+pub(super) fn home<'c>(catalog: &'c Catalog, link: &Link) -> Option<&'c Arc<Queue>> {
+    match &link.settings.config.local {
+        Destination::Queue(name) => catalog.queues.get(name),
+        Destination::Topic(_) => catalog.link_parts(link).map(|(_, buffer)| buffer),
+    }
+}
+
+/// The source that the dead letters of a link name.
+pub(super) fn letter_name(link: &Link) -> String {
+    if let Destination::Queue(name) = &link.settings.config.local {
+        return name.to_string();
+    }
+    let (account, own) = Account::split(link.name.as_str());
+    let name = [PREFIX, own].concat();
+    account.unwrap_or_default().full(&name).into_owned()
+}
+
+/// Gives a pulled dead letter the local queue of its source's name, if that has `destination` as
+/// its dead-letter queue. The other end must not choose where else a redrive delivers.
+fn adopted(catalog: &Catalog, destination: &Name, letter: Letter) -> Letter {
+    let own = Account::split(&letter.name).1;
+    let own = own.strip_prefix(PREFIX).map_or(own, |_| "link");
+    let account = destination.account().unwrap_or_default();
+    let name = account.full(&cut(own, limit::NAME_BYTES_MAX)).into_owned();
+    let leads_here = |it: &&Arc<Queue>| {
+        let rule = it.settings.config.dead_letter.as_ref();
+        rule.is_some_and(|it| it.queue == *destination)
+    };
+    let source = catalog.queues.get(&*name).filter(leads_here);
+    Letter {
+        queue: source.map_or(NO_QUEUE, |it| it.id),
+        name,
+        ..letter
+    }
+}
+
+fn shortened(mut letter: Letter) -> Letter {
+    letter.reason = (letter.reason).map(|it| cut(&it, limit::REJECT_REASON_BYTES_MAX));
+    letter
+}
+
+/// The time from which the retention of a shared queue counts.
+fn kept_from(queue: &Queue, sent_at: Timestamp, now: Timestamp) -> Timestamp {
+    let retention = queue.settings.config.retention_seconds;
+    let oldest = retention.map_or(u64::MAX, |it| {
+        (it * 1_000).saturating_sub(RETENTION_LEFT_MS_MIN)
+    });
+    sent_at.max(Timestamp(now.0.saturating_sub(oldest)))
+}
+
+/// The queues that refuse a publish to `topic` when they are full.
+fn refusing_queues<'c>(catalog: &'c Catalog, topic: &Name) -> Vec<&'c Arc<Queue>> {
+    let routes = catalog.topics.get(topic).into_iter();
+    let configs = routes.flat_map(|it| it.subscriptions.values().map(|it| &it.settings.config));
+    let direct = configs.filter(|it| it.run.is_at_publish() && !it.paused);
+    let queues = direct
+        .flat_map(|it| it.to.iter())
+        .flat_map(|(_, to)| match to {
+            DestinationRef::Queue(name) => Vec::from_iter(catalog.queues.get(name)),
+            DestinationRef::Topic(name) => catalog.reachable(name),
+        });
+    queues.filter(|it| it.is_limited()).collect()
+}
