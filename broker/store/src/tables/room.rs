@@ -96,6 +96,9 @@ impl Room {
         );
         let failed = |error| Fault::new("use the reserve of tables", error);
         self.reserve.set_len(self.bytes).map_err(failed)?;
+        // The program that has filled the disk may take this too. Rows then wait in memory.
+        #[cfg(not(simulation))]
+        std::thread::sleep(std::time::Duration::from_millis(250));
         Ok(self.free()? >= needed)
     }
 
