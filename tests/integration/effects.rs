@@ -1,6 +1,7 @@
 //! Rights follow effects: a denied action cannot be reached through other calls, through settings
 //! that act later, or through what a response reveals.
 
+mod additions;
 mod caller;
 mod conditions;
 mod converted;

@@ -1,9 +1,12 @@
 //! Links between brokers, and from SQS and CMQ.
 
+mod conservation;
+mod consumer;
 mod inbound;
 mod outbound;
 mod resource;
 mod restores;
+mod untrusted;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -11,7 +14,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, Client, Line, millrace};
 use serde_json::{Value, json};
 
-use crate::growth::{consume, get, numbered, numbers, post_all, three_groups};
+use crate::growth::{consume, get, numbered, numbers, post_all, relocate, three_groups};
 use crate::scene::{queue, subscribe, topic};
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -65,6 +68,12 @@ impl Site {
     fn put(&self, path: &str, config: &Value) {
         let response = self.client.put(&format!("/v1/{path}"), config);
         assert!(response.status < 300, "{}", response.text());
+    }
+
+    /// Moves a queue to the group of another resource.
+    fn gather(&self, queue: &str, other: &str) {
+        let group = get(&self.client, other)["group"].take();
+        relocate(&self.client, &json!({"queue": queue, "group": group}));
     }
 
     fn post(&self, to: &str, numbers: impl IntoIterator<Item = u64>) {

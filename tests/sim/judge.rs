@@ -10,7 +10,10 @@ use crate::scene::{Audited, Scene};
 
 /// Whether everything is consumed, and all nodes stand alike.
 pub(crate) fn is_settled(scene: &Scene) -> bool {
-    if scene.left.get() != Some(0) || scene.change.borrow().is_some() {
+    if scene.left.get() != Some(0)
+        || scene.change.borrow().is_some()
+        || scene.linked.borrow().is_open
+    {
         return false;
     }
     let audits = scene.audits.borrow();

@@ -33,6 +33,8 @@ mod handled;
 #[cfg(simulation)]
 mod judge;
 #[cfg(simulation)]
+mod links;
+#[cfg(simulation)]
 mod mover;
 #[cfg(simulation)]
 mod moves;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::{Cluster, ClusterOptions};
+use millrace_link::Links;
 use millrace_model::{FormatVersion, limit};
 use millrace_push::{Outgoing, Pusher};
 use millrace_service::{Service, Supervisor};
@@ -130,6 +131,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().operate()),
         tokio::task::spawn_local(client().spread()),
         tokio::task::spawn_local(client().watch_full_disks()),
+        tokio::task::spawn_local(client().use_link()),
     ];
     let (jobs, pushes) = supervise(&service);
     tokio::select! {
@@ -167,6 +169,10 @@ fn supervise(service: &Service) -> (Supervisor, Supervisor) {
     service.rollout().run_redos(&jobs);
     let pushes = Supervisor::new(service.context(), registry).without_restarts();
     Pusher::new(service, &Outgoing::default(), Arc::default(), registry).run(&pushes);
+    let links = Links::new(service, Outgoing::default().route(), Arc::default());
+    links
+        .with_transport(Arc::new(crate::links::Target))
+        .run(&pushes);
     (jobs, pushes)
 }
 

@@ -91,6 +91,10 @@ pub(crate) enum Plant {
     Repair,
     /// The retry of an accepted request is refused by a limit.
     Retry,
+    /// A link's target drops an event that it confirms.
+    Link,
+    /// A link's target stores an event before earlier ones.
+    Crossed,
 }
 
 impl Plant {
@@ -140,6 +144,8 @@ impl Plant {
             Self::Drain,
             Self::Repair,
             Self::Retry,
+            Self::Link,
+            Self::Crossed,
         ];
         all.into_iter()
             .find(|plant| format!("{plant:?}").to_lowercase() == name)

@@ -81,6 +81,10 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     if (is_finite && !grows) || matches!(plant, Some(Plant::Stall | Plant::Drain)) {
         scene.disks.set(Disks::Finite);
     }
+    scene.linked.borrow_mut().is_open = match plant {
+        None => seed % 4 == 3,
+        Some(plant) => matches!(plant, Plant::Link | Plant::Crossed),
+    };
     simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
     simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
     scene.tell(format!(

@@ -118,6 +118,7 @@ pub(crate) struct Scene {
     /// Whether topics move, and queues get partitions.
     pub(crate) spreads: Cell<bool>,
     pub(crate) disks: Cell<Disks>,
+    pub(crate) linked: RefCell<crate::links::Linked>,
     pub(crate) snapshot_bytes: u64,
     pub(crate) phase: Cell<Phase>,
     pub(crate) history: History,
@@ -196,6 +197,7 @@ impl Scene {
             growth: RefCell::default(),
             spreads: Cell::default(),
             disks: Cell::default(),
+            linked: RefCell::default(),
             snapshot_bytes,
             phase: Cell::new(Phase::Setup),
             history: History::default(),

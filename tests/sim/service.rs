@@ -79,6 +79,13 @@ struct Plugins;
 
 impl Router for Plugins {
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
+        if request.route.topic.name.as_str() == crate::links::LINKED {
+            let cursor = request.route.followers().next();
+            let cursor =
+                cursor.filter(|_| matches!(request.scope, Scope::Follow(_) | Scope::Repeat(_)));
+            let plans = crate::links::plan(&request, cursor.map(|it| &**it));
+            return Box::pin(async { Ok(plans) });
+        }
         if let Scope::Follow(subscription) | Scope::Repeat(subscription) = &request.scope {
             let subscription = Arc::clone(subscription);
             return Box::pin(counter::plan(request, subscription));

@@ -288,6 +288,11 @@ impl Connection<'_, '_> {
         let Some((last, _)) = entries.last() else {
             return Ok(POLL_INTERVAL);
         };
+        // An event that is published after a change of the URL must not go to the old one.
+        if worker.is_outdated() {
+            sleep(POLL_INTERVAL).await;
+            return Ok(POLL_INTERVAL);
+        }
         self.read = last.sequence;
         let bytes: usize = entries.iter().map(|it| it.1.len()).sum();
         let is_full = entries.len() == most as usize || bytes > limit::LINK_BATCH_BYTES / 2;

@@ -30,6 +30,12 @@ impl Worker {
         Pace::new(self.config().max_per_second.map(f64::from))
     }
 
+    /// Whether the link has changed, so that this task is about to be stopped.
+    pub(crate) fn is_outdated(&self) -> bool {
+        let version = self.service.context().link_version(&self.link.name);
+        version != Some(self.link.settings.version)
+    }
+
     /// Whether the local end is a FIFO queue.
     pub(crate) fn has_fifo_queue(&self) -> bool {
         let Destination::Queue(name) = &self.config().local else {

@@ -45,8 +45,12 @@ fn a_restored_target_lacks_counted_events_that_a_replay_brings_back() {
         "target_restored"
     );
     b.expect("q", (0..10).chain(25..30));
-    a.run("subscription replay t link.l --from 11 --to 25");
+    let replay = "subscription replay t link.l --from 11 --to 25";
+    let advises = || a.until("/lag", 0).to_string().contains(replay);
+    assert!(advises());
+    a.run(replay);
     b.expect("q", 10..25);
+    assert!(!advises());
     a.until_at("live?watch=link:l", "/objects/link:l/lost", 15);
 }
 
@@ -112,6 +116,40 @@ fn offline_backups_of_both_ends_keep_the_waiting_events() {
     a.post("topics/t", 25..30);
     b.expect("q", 0..30);
     assert_eq!(a.until("/lag", 0)["lost"], 0);
+}
+
+#[test]
+fn a_loss_is_counted_when_both_ends_are_restored() {
+    let (folder, mut a, mut b) = linked();
+    let (old_b, other) = (restored(&b, &folder), TempDir::new().unwrap());
+    a.post("topics/t", 10..20);
+    a.until("/lag", 0);
+    let old_a = restored(&a, &other);
+    a.kill();
+    replace(&mut b, old_b);
+    a.broker = old_a;
+    a.restart();
+    a.until("/lost", 10);
+}
+
+#[test]
+fn a_restored_target_gets_back_what_it_published_after_its_backup() {
+    let (folder, a, mut b) = linked();
+    b.link(&a, "--from-topic t");
+    b.post("topics/t", [10]);
+    a.expect("q", 0..11);
+    let old = restored(&b, &folder);
+    b.post("topics/t", [11]);
+    a.expect("q", [11]);
+    a.until("/lag", 0);
+    replace(&mut b, old);
+    assert!(
+        a.until("/lost", 1)
+            .to_string()
+            .contains("--from 12 --to 12")
+    );
+    a.run("subscription replay t link.l --from 11 --to 12");
+    b.expect("q", 0..12);
 }
 
 #[test]

@@ -220,6 +220,12 @@ impl Context {
         Ok(self.node().log.cluster_tag().ok_or(Unavailable::NoQuorum)?)
     }
 
+    /// The version of the link with this full name, as far as this node knows.
+    #[must_use]
+    pub fn link_version(&self, name: &millrace_model::Name) -> Option<millrace_model::Revision> {
+        Some(self.full_catalog().links.get(name)?.settings.version)
+    }
+
     /// Rejects a request from a link of this cluster.
     ///
     /// # Errors

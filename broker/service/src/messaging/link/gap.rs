@@ -8,7 +8,7 @@ use millrace_model::catalog::{Link, Queue, TopicRoute};
 use millrace_model::cursor::Start;
 use millrace_model::decision::Made;
 use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
-use millrace_model::{Catalog, Query, Refusal, SubscriptionId, Timestamp, limit};
+use millrace_model::{Catalog, Query, Refusal, Stamp, SubscriptionId, Timestamp, limit};
 
 use crate::base::error::ServiceError;
 use crate::base::lookup;
@@ -33,7 +33,12 @@ impl Messaging<'_> {
         // In this order, an event that enters the buffer meanwhile does not look sent.
         let end = self.cursor_of(topic.group, id).await??.0.next;
         let waiting = self.read_buffer(buffer, 0, 1).await?;
-        let waiting = waiting.first().map_or(u64::MAX, |(it, _)| it.sequence);
+        let waiting = waiting.first().map(|(entry, _)| entry);
+        let unsent = match waiting.map(|it| it.stamp) {
+            Some(Stamp::Retained(sequence)) => sequence,
+            _ => end,
+        };
+        let waiting = waiting.map_or(u64::MAX, |it| it.sequence);
         let page = async |from| -> Result<MadeEvents, ServiceError> {
             let wanted = MadeWanted {
                 topic: topic.id,
@@ -50,26 +55,30 @@ impl Messaging<'_> {
             let entries = made.entries.iter();
             entries.filter(|(_, it)| range.contains(it)).count() as u64
         };
-        let (first, mut from) = (self.retained_range(topic).await?.0, end);
-        while from > first {
+        let (first, mut from, mut last_kept) = (self.retained_range(topic).await?.0, end, None);
+        while from > first && last_kept.is_none() {
             from = first.max(from.saturating_sub(limit::PAGE_ITEMS_MAX.into()));
             let mut events = page(from).await?.events.into_iter();
-            if events.any(|(_, made)| count(&made, 1..position.saturating_add(1)) > 0) {
-                break;
-            }
+            let kept = events.rfind(|(_, made)| count(made, 1..position.saturating_add(1)) > 0);
+            last_kept = kept.map(|(event, _)| event.sequence);
         }
-        let sent = position.saturating_add(1)..waiting;
+        // During a move, an entry's sequence is not recorded. It counts unless a later one was kept.
+        let sent = |event: &KeptEvent, made: &Made| {
+            let unknown = count(made, 0..1)
+                * u64::from(Some(event.sequence) > last_kept && event.sequence < unsent);
+            count(made, position.saturating_add(1)..waiting) + unknown
+        };
         while from < end {
             let MadeEvents { mut events, next } = page(from).await?;
             from = if next > from { next } else { end };
-            events.retain(|(event, made)| event.sequence < end && count(made, sent.clone()) > 0);
+            events.retain(|(event, made)| event.sequence < end && sent(event, made) > 0);
             if cut(&mut events, |(event, _)| event.payload) {
                 from = events.last().map_or(from, |(it, _)| it.sequence + 1);
             }
             let places = events.iter().map(|(it, _)| it.payload).collect();
             let texts = self.context.log().payloads(topic.group, places).await?;
             for ((event, made), text) in events.iter().zip(&texts) {
-                each(event, text, count(made, sent.clone()));
+                each(event, text, sent(event, made));
             }
         }
         Ok(())

@@ -86,12 +86,6 @@ impl Rollout<'_> {
         self.context.fresh_for_topic(topic).await?;
         let catalog = self.context.fresh_with_shipped().await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        if with.is_some() && catalog.subscription_owner(topic, name).is_some() {
-            // The link would send whatever the plugins make.
-            self.auth()
-                .authorize(principal, Action::Publish, Resource::Topic(topic))
-                .await?;
-        }
         if with.is_some() {
             self.catalog()
                 .authorize_destinations(principal, topic, &found.settings.config)
