@@ -150,6 +150,47 @@ fn an_interrupted_import_continues_after_a_restart_a_move_and_a_purge() {
 }
 
 #[test]
+fn a_partitioned_queue_is_copied_once_and_in_the_order_of_its_keys() {
+    use crate::growth::{assert_in_key_order, consume, numbered, numbers, post_all};
+    let (old, new) = (Broker::start(), Broker::start());
+    let mut config = json!({"kind": "fifo", "partitions": 4, "deduplication_by_key": true});
+    old.client().put("/v1/queues/q", &config).expect(201);
+    post_all(&old.client(), "queues/q", None, (0..100).map(numbered));
+    config["max_entries"] = 20.into();
+    new.client().put("/v1/queues/q", &config).expect(201);
+    import(&old, &new, 1);
+    config["max_entries"] = Value::Null;
+    new.client().put("/v1/queues/q", &config).expect(200);
+    import(&old, &new, 0);
+    post_all(&old.client(), "queues/q", None, (100..200).map(numbered));
+    for _ in 0..2 {
+        import(&old, &new, 0);
+    }
+    assert_eq!(listed(&new.client(), "/v1/queues/q/messages").len(), 200);
+    assert_in_key_order(numbers(&consume(&new.client(), "q", 200)));
+}
+
+#[test]
+fn the_backlog_of_a_link_fails_the_import_and_its_parked_events_are_copied() {
+    let (old, new) = (Broker::start(), Broker::start());
+    let client = old.client();
+    client.put("/v1/topics/t", &json!({})).expect(201);
+    let link = json!({"direction": "outbound", "local": {"topic": "t"}, "on_failure": "park",
+        "plugins": [{"name": "jq", "version": "1.0.0", "config": {"expression": ". + 1"}}],
+        "remote": {"urls": [new.url()], "topic": "absent"}});
+    client.put("/v1/links/l", &link).expect(201);
+    for data in [json!("text"), json!(1)] {
+        client.post("/v1/topics/t/messages", &data).expect(200);
+    }
+    let parked = "/v1/topics/t/subscriptions/link.l/parked";
+    crate::scene::eventually("a parked event", std::time::Duration::from_secs(60), || {
+        listed(&client, parked).len() == 1
+    });
+    assert!(import(&old, &new, 1).contains("not yet sent"));
+    assert_eq!(listed(&new.client(), parked).len(), 1);
+}
+
+#[test]
 fn a_full_queue_stops_its_copy_and_drops_nothing() {
     let (source, target) = (Broker::start(), Broker::start());
     let (from, to) = (source.client(), target.client());

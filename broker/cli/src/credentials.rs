@@ -120,6 +120,8 @@ fn section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Settings>, U
     let text = millrace_trust::text::read(&file).map_err(|it| Usage::new(format!("{it:#}")))?;
     let mut ini = Ini::new_cs();
     ini.set_default_section("");
+    // Indented settings belong to the key above them, such as `s3`.
+    ini.set_multiline(true);
     ini.set_inline_comment_symbols(Some(&[]));
     // The parser's error could quote a secret.
     let invalid = |_| Usage::new(format!("{} is not an INI file", file.display()));

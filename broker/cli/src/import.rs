@@ -171,7 +171,7 @@ impl Account {
     /// Whether an earlier import has copied something from this source.
     async fn was_begun(&mut self) -> bool {
         for list in &self.inventory.lists {
-            let position = self.target.append(list, &[]).await;
+            let position = self.target.append(list, 0, &[]).await;
             if position.is_ok_and(|it| it.position > 0) {
                 return true;
             }

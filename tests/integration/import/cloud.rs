@@ -288,6 +288,64 @@ fn cmq_resources_equal_those_created_through_its_api() {
 }
 
 #[test]
+fn profiles_give_the_credentials_and_the_region() {
+    let home = tempfile::TempDir::new().unwrap();
+    let printed = r#"{"Version": 1, "AccessKeyId": "AKIDprocess", "SecretAccessKey": "s"}"#;
+    let config = format!(
+        "[profile keys]\nregion = eu-west-1\ns3 =\n  region = r\n[profile process]\nregion = eu-west-1\n\
+         credential_process = /bin/echo '{printed}'\n[profile sso]\nregion = r\nsso_session = s\n"
+    );
+    let keys = "[keys]\naws_access_key_id = AKIDkeys\naws_secret_access_key = s\n";
+    std::fs::create_dir(home.path().join(".aws")).unwrap();
+    std::fs::write(home.path().join(".aws/config"), config).unwrap();
+    std::fs::write(home.path().join(".aws/credentials"), keys).unwrap();
+    let source = millrace_tests::Endpoint::writing(|_, mut stream| {
+        std::io::Write::write_all(
+            &mut stream,
+            b"HTTP/1.1 200 -\r\ncontent-length: 2\r\n\r\n{}",
+        )
+    });
+    let run = |profile: &str| {
+        let mut command = import("sqs", source.url());
+        command
+            .env_clear()
+            .env("HOME", home.path())
+            .env("AWS_PROFILE", profile);
+        command.output().unwrap()
+    };
+    for profile in ["keys", "process"] {
+        let output = run(profile);
+        assert!(output.status.success(), "{output:?}");
+        let signed = &source.posted().pop().unwrap().headers["authorization"];
+        assert!(signed.contains(&format!("AKID{profile}/")) && signed.contains("/eu-west-1/"));
+    }
+    assert!(String::from_utf8_lossy(&run("sso").stderr).contains("credential_process"));
+}
+
+#[test]
+fn a_rewind_period_of_tdmq_raises_the_retention() {
+    let source = millrace_tests::Endpoint::writing(|request, mut stream| {
+        let queue =
+            json!({"QueueName": "jobs", "MsgRetentionSeconds": 30, "RewindSeconds": 86_400});
+        let queues = Vec::from_iter(
+            (request.headers["x-tc-action"] == "DescribeCmqQueues").then_some(queue),
+        );
+        let body =
+            json!({"Response": {"TotalCount": queues.len(), "QueueList": queues, "TopicList": []}});
+        let response = format!(
+            "HTTP/1.1 200 -\r\ncontent-length: {}\r\n\r\n{body}",
+            body.to_string().len()
+        );
+        std::io::Write::write_all(&mut stream, response.as_bytes())
+    });
+    let mut command = with_credentials();
+    command.args(["import", "--from", "cmq", "--endpoint", source.url()]);
+    let (file, findings) = converted(command.args(["--data-endpoint", "https://cmq.invalid"]), 0);
+    assert_eq!(file["queues"]["jobs"]["rewind_seconds"], 86_400);
+    assert_contains(&findings, &["raised to 86400 s"]);
+}
+
+#[test]
 fn requests_are_signed_and_need_only_read_access() {
     let (_folder, tokens) = file_of_tokens(TOKEN);
     let tokens = tokens.to_str().unwrap();

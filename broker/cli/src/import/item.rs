@@ -9,6 +9,9 @@ use crate::choice::Subscription;
 use crate::client::Endpoint;
 use crate::config::Things;
 
+/// The bits of a sequence above these are the message's partition.
+pub(super) const SEQUENCE_BITS: u32 = 47;
+
 /// The resources of one account of a broker.
 #[derive(Default)]
 pub(super) struct Inventory {
@@ -60,6 +63,15 @@ impl List {
         match &self.place {
             Place::Queue(name) => format!("queue {prefix}{name}"),
             Place::Parked(it) => format!("parked events of {prefix}{}/{}", it.topic, it.name),
+        }
+    }
+
+    /// The origin of one partition. Each numbers its messages on its own, and so has its own
+    /// position.
+    pub(super) fn origin_of(&self, partition: u64) -> String {
+        match partition {
+            0 => self.origin.clone(),
+            _ => format!("{} {partition}", self.origin),
         }
     }
 

@@ -94,12 +94,17 @@ impl Target {
     }
 
     /// Appends the items that the list does not have yet. Without items it changes nothing.
-    pub(super) async fn append(&mut self, list: &List, items: &[Item]) -> Result<Appended> {
+    pub(super) async fn append(
+        &mut self,
+        list: &List,
+        partition: u64,
+        items: &[Item],
+    ) -> Result<Appended> {
         let endpoint = match &list.place {
             Place::Queue(_) => list.owner().then("import"),
             Place::Parked(subscription) => subscription.endpoint("parked").then("import"),
         };
-        let origin = &list.origin;
+        let origin = &list.origin_of(partition);
         let body = serde_json::to_vec(&Batch { origin, items })?;
         let body = (Some("application/json"), body.into());
         let response = match request::retried(&mut self.client, Method::POST, &endpoint, body).await

@@ -1,11 +1,12 @@
 //! Copies one queue or parked list, from the position that the target has stored.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use indicatif::ProgressBar;
 
-use super::item::{Item, List, State};
+use super::item::{Item, List, SEQUENCE_BITS, State};
 use super::report::{Copied, Report};
 use super::source::Source;
 use super::target::{Appended, Target};
@@ -38,8 +39,8 @@ struct Progress<'a> {
     report: &'a mut Report,
     bar: ProgressBar,
     shown_at: Instant,
-    /// Refused items of all runs, and those that this run has named.
-    refused: u64,
+    /// Refused items of all runs by partition, and those that this run has named.
+    refused: BTreeMap<u64, u64>,
     named: u64,
 }
 
@@ -54,7 +55,7 @@ impl Transfer<'_> {
             report,
             bar: ProgressBar::hidden(),
             shown_at: Instant::now(),
-            refused: 0,
+            refused: BTreeMap::new(),
             named: 0,
         };
         let done = self.copy(&mut progress).await;
@@ -63,31 +64,38 @@ impl Transfer<'_> {
     }
 
     async fn copy(&mut self, progress: &mut Progress<'_>) -> Result<()> {
-        let start = self.target.append(self.list, &[]).await?;
+        let (mut partition, start) = (0, self.target.append(self.list, 0, &[]).await?);
         let mut position = start.position;
-        progress.refused = start.refused;
+        progress.refused.insert(partition, start.refused);
         let mut reader = self.source.open(self.list).await?;
         let (total, mut read) = (reader.total(), 0);
         if let Some(total) = total {
             progress.bar = output::progress(total, "messages", "copying");
         }
         loop {
-            let page = reader.page(position).await?;
+            let mut page = reader.page(position).await?;
+            let of_page = |item: &Item| item.sequence >> SEQUENCE_BITS;
+            let next = page.items.iter().map(of_page).find(|it| *it > partition);
+            page.items.retain(|it| of_page(it) == partition);
             if self.is_pushed_twice && !page.items.is_empty() {
                 let detail = "both brokers would push its messages: pause the push in the source";
                 return Err(Problem::found("conflicting_settings", detail).into());
             }
             for batch in batches(&page.items, usize::MAX, BATCH_BYTES, |it| &it.event) {
-                let appended = self.target.append(self.list, batch).await?;
+                let appended = self.target.append(self.list, partition, batch).await?;
                 position = appended.position;
-                progress.add(batch, &appended);
+                progress.add(partition, batch, &appended);
                 if appended.full {
                     let detail = "it is full in the target: consume from it, or raise its limits";
                     return Err(Problem::found("queue_full", detail).into());
                 }
             }
             read += page.items.len() as u64;
-            if page.is_last {
+            if let Some(next) = next {
+                let start = self.target.append(self.list, next, &[]).await?;
+                (partition, position) = (next, start.position.max(next << SEQUENCE_BITS));
+                progress.refused.insert(partition, start.refused);
+            } else if page.is_last {
                 return Ok(());
             }
             if total.is_some_and(|total| read > total) {
@@ -99,7 +107,7 @@ impl Transfer<'_> {
 }
 
 impl Progress<'_> {
-    fn add(&mut self, batch: &[Item], appended: &Appended) {
+    fn add(&mut self, partition: u64, batch: &[Item], appended: &Appended) {
         let resource = &self.copied.resource;
         self.copied.copied += appended.imported;
         let taken = batch.iter().filter(|it| it.sequence <= appended.position);
@@ -113,7 +121,7 @@ impl Progress<'_> {
             )
         };
         self.copied.leased += taken.filter(is_leased).count() as u64;
-        self.refused = appended.refused;
+        self.refused.insert(partition, appended.refused);
         for it in &appended.refusals {
             if self.named < REFUSALS_NAMED_MAX {
                 self.named += 1;
@@ -137,8 +145,9 @@ impl Progress<'_> {
 
     fn finish(self) {
         self.bar.finish_and_clear();
-        if self.refused > self.named {
-            let events = count(self.refused - self.named, "event");
+        let refused: u64 = self.refused.values().sum();
+        if refused > self.named {
+            let events = count(refused - self.named, "event");
             let detail = format!("the target rejected {events}, which only the source has");
             self.report
                 .add_failure(self.copied.resource.clone(), detail);

@@ -168,14 +168,27 @@ impl Messaging<'_> {
         messages: &[ImportEntry<MessageState>],
     ) -> Result<ImportResult, ServiceError> {
         self.may_import_messages(principal, queue).await?;
-        self.check_import(origin, messages).await?;
+        let catalog = self.check_import(origin, messages).await?;
         // A redrive sends dead letters to the queues that they name.
         for name in letter_queues(messages) {
             let name = Name::new(name)
                 .map_err(|why| ServiceError::problem("/items", "invalid_name", why.to_string()))?;
-            self.auth()
-                .authorize(principal, Action::Send, Resource::Queue(name.as_str()))
-                .await?;
+            let sent =
+                self.auth()
+                    .authorize(principal, Action::Send, Resource::Queue(name.as_str()));
+            let link = catalog
+                .buffer_owner(name.as_str())
+                .and_then(|it| it.parts());
+            match (sent.await, link) {
+                // Nobody may send to a link's buffer. It sends what its topic's publishers choose.
+                (Err(error), Some(link)) if error.code() == "in_use" => {
+                    let topic = Resource::Topic(link.topic.as_str());
+                    self.auth()
+                        .authorize(principal, Action::Publish, topic)
+                        .await?;
+                }
+                (sent, _) => sent?,
+            }
         }
         let origin = key_of("import", origin.as_bytes()).key;
         let imported = self.context.locate(queue, |catalog, queue| async move {
