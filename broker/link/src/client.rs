@@ -134,9 +134,11 @@ impl Client {
     /// A failure with a code and a text that the other end has chosen. Neither keeps a credential,
     /// which AWS quotes, and the text stays out of logs.
     pub(crate) fn told(&self, code: &str, detail: &str, text: &str) -> Failure {
-        let is_word = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        // A code is shown without `peek` and is logged, so it is a name or a small number.
+        let is_word = |it: char| it.is_ascii_alphabetic() || "._-".contains(it);
         let code = self.redact(code.rsplit('#').next().unwrap_or_default());
-        let is_code = (1..=64).contains(&code.len()) && code.chars().all(is_word);
+        let is_code = (1..=64).contains(&code.len()) && code.chars().all(is_word)
+            || code.parse::<u16>().is_ok();
         let code = if is_code { &code } else { "remote_error" };
         Failure::new(code, detail).quoting(&self.redact(text))
     }
@@ -144,10 +146,13 @@ impl Client {
     pub(crate) fn redact(&self, text: &str) -> String {
         // Replacing a dummy value such as `a` would garble the text.
         let secrets = self.credentials.values().filter(|it| it.len() >= 8);
-        let forms = secrets.flat_map(|it| {
+        let forms = secrets.clone().flat_map(|it| {
             let encoded = form_urlencoded::byte_serialize(it.as_bytes()).collect();
             [it.clone(), encoded, it.replace('/', "\\/")]
         });
+        // Any other escaping keeps the runs of letters and digits.
+        let runs = secrets.flat_map(|it| it.split(|it: char| !it.is_ascii_alphanumeric()));
+        let forms = forms.chain(runs.filter(|it| it.len() >= 6).map(str::to_owned));
         forms.fold(text.to_owned(), |text, form| text.replace(&form, "***"))
     }
 

@@ -64,6 +64,10 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("LinkConfig.plugins", Needs("plugin:use", "PUT", NEW, |it| outbound(it, &json!({"plugins": jq()})))),
     ("LinkConfig.filter", Needs("topic:publish", "PUT", OUT, |it| outbound(it, &json!({"filter": {"tags": ["a"]}})))),
     ("RedoBody.plugins", Needs("plugin:use", "POST", "/v1/topics/t/subscriptions/s/redo", |_| json!({"from": {"sequence": 1}, "plugins": jq(), "dry_run": true}))),
+    ("LinkConfig.dead_letter", Needs("queue:receive", "PUT", "/v1/queues/fed", |_| json!({"max_message_bytes": 1}))),
+    ("LinkConfig.dead_letter", Needs("topic:peek", "PUT", "/v1/topics/fed", |_| json!({"schema": false}))),
+    ("LinkConfig.on_failure", Needs("topic:peek", "GET", "/v1/topics/t/subscriptions/link.out/parked", |_| Value::Null)),
+    ("ImportedLetter.queue", Needs("topic:publish", "POST", "/v1/queues/pay/import", |_| letter("link.out"))),
     ("search_queue", Needs("topic:peek", "POST", "/v1/queues/link.out/search", |_| json!({}))),
     ("SubscriptionConfig.plugins", Needs("plugin:use", "PUT", "/v1/topics/t/subscriptions/new", |_| json!({"to": {"queue": "mine"}, "plugins": jq()}))),
     ("Canary.plugins", Needs("plugin:use", "PUT", "/v1/topics/t/subscriptions/s", |_| json!({"to": {"queue": "mine"}, "canary": {"plugins": jq(), "share_percent": 5}}))),
@@ -159,6 +163,11 @@ fn set_up(operator: &Caller, url: &str) {
         config["remote"]["credentials"] = json!({"token": "stored"});
         operator.create(path, &config);
     }
+    for kind in ["queue", "topic"] {
+        operator.create(&format!("/v1/{kind}s/fed"), &json!({}));
+        let more = json!({"local": {kind: "fed"}, "dead_letter": "mine"});
+        operator.create(&format!("/v1/links/{kind}"), &inbound(url, &more));
+    }
 }
 
 #[test]
@@ -170,8 +179,8 @@ fn no_addition_passes_a_deny() {
         };
         let operator =
             Caller::operator(&broker).new_account(&format!("{:012}", at + 1), &json!({}));
-        set_up(&operator, &endpoint.url());
-        let body = body(&endpoint.url());
+        set_up(&operator, endpoint.url());
+        let body = body(endpoint.url());
         let denied = operator.user("denied", &[allow("*", "*"), deny(action, "*")]);
         let response = denied.call(method, path, &body);
         let text = response.text();
@@ -190,7 +199,7 @@ fn no_addition_passes_a_deny() {
 fn a_buffer_shows_its_link_only_to_those_who_may_use_the_queue() {
     let (broker, endpoint) = (push::broker(), Endpoint::answering(503));
     let operator = Caller::operator(&broker);
-    set_up(&operator, &endpoint.url());
+    set_up(&operator, endpoint.url());
     let stranger = operator.user("stranger", &[allow("topic:get", "*")]);
     let path = "/v1/queues/link.out/messages";
     stranger.post(path, &json!(1)).refused(403, "forbidden");
@@ -206,8 +215,8 @@ fn failures_quote_events_only_to_those_who_may_peek() {
         std::io::Write::write_all(&mut stream, response.as_bytes())
     });
     let operator = Caller::operator(&broker);
-    set_up(&operator, &endpoint.url());
-    let running = outbound(&endpoint.url(), &json!({"paused": false}));
+    set_up(&operator, endpoint.url());
+    let running = outbound(endpoint.url(), &json!({"paused": false}));
     operator.put(OUT, &running).expect(200);
     let mut plugins = jq();
     plugins[0]["config"]["expression"] = "tonumber".into();
@@ -217,11 +226,16 @@ fn failures_quote_events_only_to_those_who_may_peek() {
     operator
         .post("/v1/topics/t/messages", &json!(CARD))
         .expect(200);
+    let redo = json!({"from": {"sequence": 2}, "plugins": plugins});
+    operator
+        .post("/v1/topics/t/subscriptions/s/redo", &redo)
+        .expect(202);
     let viewer = operator.user("viewer", &[allow("*:get *:list", "*")]);
     for path in [
         OUT,
         "/v1/topics/t/subscriptions/cards/cursor",
         "/v1/queues/pay/diagnosis",
+        "/v1/topics/t/subscriptions/s/redo",
     ] {
         crate::scene::eventually(path, super::SOON, || {
             operator.get(path).text().contains(CARD)
@@ -229,4 +243,15 @@ fn failures_quote_events_only_to_those_who_may_peek() {
         assert!(!viewer.get(path).with(200).text().contains(CARD), "{path}");
     }
     assert!(!broker.log().contains(CARD));
+}
+
+#[test]
+fn an_admission_plugin_that_can_make_dead_letters_needs_peek() {
+    let (broker, endpoint) = (push::broker(), Endpoint::answering(503));
+    let operator = Caller::operator(&broker);
+    set_up(&operator, endpoint.url());
+    let denied = operator.user("denied", &[allow("*", "*"), deny("topic:peek", "*")]);
+    let deployment = json!({"plugin": jq()[0]});
+    let response = denied.post("/v1/topics/fed/admission/deployments", &deployment);
+    assert!(response.with(403).text().contains("topic:peek"));
 }

@@ -38,7 +38,7 @@ fn sources() -> Vec<(Endpoint, &'static str)> {
         respond(it, 200, &json!({"Failed": vec![0; 20_000]}).to_string())
     });
     let quoting = Endpoint::writing(|_, it| {
-        let text = format!("{SECRET} open%2Fsesame%2B42");
+        let text = format!("{SECRET} open%2Fsesame%2B42 open&#x2F;sesame&#43;42");
         respond(
             it,
             400,

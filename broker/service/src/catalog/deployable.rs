@@ -162,6 +162,8 @@ impl CatalogApi<'_> {
             let config = &next.topic.settings.config;
             self.validate_topic(principal, config).await?;
             let catalog = self.context.fresh().await?;
+            self.authorize_topic_effects(principal, &catalog, &next.topic.name, config)
+                .await?;
             return self.check_admission(&catalog, config).await;
         };
         let names = (next.topic.name.clone(), subscription.name.clone());

@@ -9,7 +9,7 @@ use millrace_model::cursor::Start;
 use millrace_model::link::{Direction, LinkConfig};
 use millrace_model::queue::Overflow;
 use millrace_model::subscription::{Destination, DestinationRef};
-use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig};
+use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig, TopicConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::detach::leading_only_to;
@@ -46,7 +46,10 @@ impl CatalogApi<'_> {
         let Some(before) = before else {
             return Ok(());
         };
-        if diverts_messages(before, after) {
+        let rejects_more = is_lower(before.max_message_bytes, after.max_message_bytes);
+        if diverts_messages(before, after)
+            || rejects_more && keeps_rejected(catalog, DestinationRef::Queue(name))
+        {
             self.auth()
                 .authorize(principal, Action::Receive, queue)
                 .await?;
@@ -60,6 +63,33 @@ impl CatalogApi<'_> {
             // In SQS and CMQ, the right to set attributes covers the retention.
             self.auth()
                 .check_not_denied(principal, Action::Purge, queue)?;
+        }
+        Ok(())
+    }
+
+    /// Authorizes a change of what a topic accepts, which can make dead letters of a link's events.
+    pub(crate) async fn authorize_topic_effects(
+        self,
+        principal: Principal,
+        catalog: &Catalog,
+        name: &Name,
+        after: &TopicConfig,
+    ) -> Result<(), ServiceError> {
+        let rejects_more = catalog.topics.get(name).is_some_and(|route| {
+            let before = &route.topic.settings.config;
+            let is_new_schema =
+                (&before.schema, before.schema_mode) != (&after.schema, after.schema_mode);
+            is_lower(before.max_message_bytes, after.max_message_bytes)
+                || after.schema.is_some() && is_new_schema
+                || !after
+                    .all_plugins()
+                    .all(|it| before.all_plugins().any(|old| old == it))
+        });
+        if rejects_more && keeps_rejected(catalog, DestinationRef::Topic(name)) {
+            let topic = Resource::Topic(name.as_str());
+            self.auth()
+                .authorize(principal, Action::Peek, topic)
+                .await?;
         }
         Ok(())
     }
@@ -166,6 +196,14 @@ impl CatalogApi<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether a link puts what this queue or topic rejects into a dead-letter queue.
+fn keeps_rejected(catalog: &Catalog, local: DestinationRef<'_>) -> bool {
+    let mut links = catalog.links.values().map(|it| &it.settings.config);
+    links.any(|it| {
+        it.direction == Direction::Inbound && it.dead_letter.is_some() && it.local.as_ref() == local
+    })
 }
 
 /// Whether a limit is new or lower than before.

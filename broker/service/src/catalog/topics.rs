@@ -77,6 +77,10 @@ impl NamedResource for Topic {
         catalog: &Catalog,
         config: &TopicConfig,
     ) -> Result<(), ServiceError> {
+        change
+            .api
+            .authorize_topic_effects(change.principal, catalog, change.name, config)
+            .await?;
         change.api.check_admission(catalog, config).await?;
         let Some(present) = Self::find(catalog, change.name.as_str()) else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Protects the buffers of links like their topics, and failure texts like the events they quote.
+//! Protects the buffers and parked events of links like their topics, and failure texts like the events they quote.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use super::{Principal, Who};
 use crate::{Auth, ServiceError};
 
 impl Auth<'_> {
-    /// The link whose buffer `resource` is, if the action needs more than its usual permission.
+    /// The link whose buffer or subscription `resource` is, if the action needs more than its usual
+    /// permission.
     pub(super) fn guarding_link(
         self,
         who: Who,
@@ -19,19 +20,26 @@ impl Auth<'_> {
         resource: Resource<'_>,
     ) -> Option<Arc<Link>> {
         use Action::{Peek, Purge, PutPolicy, Receive, Redrive, Send};
-        let (Send | Receive | Redrive | PutPolicy | Purge | Peek, Resource::Queue(name)) =
-            (action, resource)
-        else {
-            return None;
+        let (topic, name) = match (action, resource) {
+            (Send | Receive | Redrive | PutPolicy | Purge | Peek, Resource::Queue(name)) => {
+                (None, name)
+            }
+            (Peek, Resource::Subscription(topic, name)) => (Some(topic), name),
+            _ => return None,
         };
         if who == Who::Broker || !Account::split(name).1.starts_with(link::PREFIX) {
             return None;
         }
-        let name = self.context.account().full(name);
-        self.context.full_catalog().buffer_owner(&name).cloned()
+        let (account, catalog) = (self.context.account(), self.context.full_catalog());
+        match topic {
+            Some(topic) => catalog
+                .subscription_owner(&account.full(topic), name)
+                .cloned(),
+            None => catalog.buffer_owner(&account.full(name)).cloned(),
+        }
     }
 
-    /// Authorizes an action on the buffer of `link`. The usual permission comes first, so that a
+    /// Authorizes an action on a part of `link`. The usual permission comes first, so that a
     /// caller without it does not learn that the link exists.
     pub(super) async fn authorize_buffer(
         self,
@@ -66,7 +74,7 @@ impl Auth<'_> {
         let may_peek = |resource| self.may_do(principal, Deed::new(Action::Peek, resource));
         if let Some(obstacle) = obstacle.as_mut().filter(|it| it.plugin.is_some())
             && !may_peek(Resource::Topic(topic))
-            && !may_peek(Resource::Subscription(topic, name))
+            && (name.starts_with(link::PREFIX) || !may_peek(Resource::Subscription(topic, name)))
         {
             "the plugin fails on an event; the details need `topic:peek`"
                 .clone_into(&mut obstacle.detail);

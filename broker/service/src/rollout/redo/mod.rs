@@ -143,7 +143,9 @@ impl Rollout<'_> {
         let redos = self
             .context
             .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, question);
-        let (_, last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
+        let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
+        self.auth()
+            .conceal(principal, (topic, name), &mut last.found.failure);
         Ok(self.redone(&catalog, last))
     }
 
@@ -171,7 +173,10 @@ impl Rollout<'_> {
             failure: None,
         };
         let stopped = self.context.commit(route.topic.group, Proposal::bare(stop));
-        Ok(self.redone(&catalog, *stopped.await??))
+        let mut last = stopped.await??;
+        self.auth()
+            .conceal(principal, (topic, name), &mut last.found.failure);
+        Ok(self.redone(&catalog, *last))
     }
 
     /// The version that decides in a redo. One that was not asked for is that of the subscription.
