@@ -196,8 +196,11 @@ impl Driver {
     }
 
     async fn capacity(&self, worker: &Worker) -> Result<u64, Failure> {
-        let messaging = worker.service.messaging();
-        let capacity = messaging.capacity(&worker.link, self.message_bytes).await?;
+        let service = worker.service.for_link(&worker.link);
+        let capacity = service
+            .messaging()
+            .capacity(&worker.link, self.message_bytes)
+            .await?;
         // Without memory for its response, a receive would only use up attempts.
         drop(worker.client.budget.take(1 << 20).await?);
         match capacity {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::RemoteHandle;
 use millrace_model::catalog::Queue;
-use millrace_model::link::{BatchReceipt, Cause, Record};
+use millrace_model::link::{BatchReceipt, Cause, Progress, Record};
 use millrace_model::query::Peeked;
 use millrace_model::{Event, Feature, Refusal, limit};
 use millrace_service::{Charge, Pace, ServiceError};
@@ -156,14 +156,15 @@ impl<'w> Sender<'w> {
 
     /// Reads the target's mark, and stores what follows from it.
     async fn compare(&mut self, buffer: &Queue, record: &mut Record) -> Result<BatchReceipt, End> {
-        let (worker, confirmed) = (self.worker, record.progress.count);
+        let (worker, Progress { count, target, .. }) = (self.worker, record.progress);
         let receipt = Batch::new(worker, record.progress.stream, 0)
             .post(worker)
             .await?;
         if target::reconcile(worker, buffer, record, &receipt).await? {
             let messaging = worker.service.messaging();
             messaging.confirm_buffer(buffer, 0, record).await?;
-            let unconfirmed = receipt.count.saturating_sub(confirmed);
+            let is_same = target == receipt.cluster.0;
+            let unconfirmed = receipt.count.saturating_sub(count) * u64::from(is_same);
             worker.status.update(|it| it.transferred += unconfirmed);
             self.backoff = Backoff::default();
         }
@@ -230,7 +231,9 @@ impl Connection<'_, '_> {
                 {
                     break;
                 }
-                self.record.tally.note_sent(source_of(&entry).unwrap_or(0));
+                if let Some(sequence) = source_of(&entry) {
+                    self.record.tally.note_sent(sequence);
+                }
                 self.read = entry.sequence;
             }
             if self.read == before {
@@ -260,6 +263,7 @@ impl Connection<'_, '_> {
         }
         let mut cause = cause.clone();
         if let Some(sequence) = source {
+            self.record.tally.note_irregular(sequence);
             cause.detail = format!("{}, event {sequence} of the topic", cause.detail);
         }
         let id = format!("{} {}", self.record.progress.stream, entry.sequence);

@@ -76,6 +76,18 @@ fn a_full_destination_leaves_the_rest_untouched_at_the_source() {
 }
 
 #[test]
+fn a_link_leases_no_more_than_the_rate_of_its_destination_allows() {
+    let (a, b) = (Site::start(), Site::start());
+    a.put("queues/q", &json!({"max_sent_per_second": 5}));
+    b.post("queues/q", 0..300);
+    a.link(&b, "--into q");
+    eventually("some have come", PATIENCE, || {
+        assert!(counter(&b.client, "q", "leased") <= 10);
+        counter(&a.client, "q", "ready") >= 20
+    });
+}
+
+#[test]
 fn a_rejected_message_stays_leased_until_the_destination_takes_it() {
     let (a, b) = (Site::start(), Site::start());
     queue_with(&b.client, "far", &json!({"kind": "fifo"}));
@@ -223,6 +235,33 @@ fn sqs_consumers_see_the_original_message() {
     assert_eq!(received["Attributes"]["SentTimestamp"], "1700000000123");
     let counters = a.until("/incidents/0/code", "lag_unknown");
     assert_eq!(counters["incidents"][1]["code"], "credentials_expiring");
+}
+
+#[test]
+fn the_expiry_of_credentials_stays_with_them() {
+    let (a, at) = (Site::start(), "2020-01-01T00:00:00Z");
+    a.put("queues/q", &json!({}));
+    let keys = json!({"token": "t"});
+    for (more, has_expiry) in [
+        (
+            json!({"credentials": keys, "credentials_expire_at": at}),
+            true,
+        ),
+        (json!({}), true),
+        (json!({"credentials": {"token": null}}), true),
+        (json!({"credentials": keys}), false),
+    ] {
+        let mut link = json!({"direction": "inbound", "local": {"queue": "q"}, "paused": true, "remote": more});
+        link["remote"]["urls"] = json!(["https://far.invalid"]);
+        link["remote"]["queue"] = "q".into();
+        a.put("links/l", &link);
+        let shown = a.client.get("/v1/links/l").json();
+        assert_eq!(
+            shown["remote"]["credentials_expire_at"].is_string(),
+            has_expiry,
+            "{shown}"
+        );
+    }
 }
 
 #[test]

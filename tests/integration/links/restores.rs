@@ -1,6 +1,7 @@
 //! Either end of an outbound link goes back in time.
 
 use millrace_tests::Broker;
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::{FLAGS, Site, run};
@@ -150,6 +151,39 @@ fn a_restored_target_gets_back_what_it_published_after_its_backup() {
     );
     a.run("subscription replay t link.l --from 11 --to 12");
     b.expect("q", 0..12);
+}
+
+#[test]
+fn the_range_of_a_loss_covers_redriven_events_and_warns_of_repeats() {
+    let (folder, a, mut b) = linked();
+    b.put("topics/t", &json!({"schema": {"not": {"const": 10}}}));
+    a.put("queues/dead", &json!({}));
+    a.run("link update l --dead-letter dead");
+    a.post("topics/t", 10..12);
+    a.until("/lag", 0);
+    b.put("topics/t", &json!({}));
+    let old = restored(&b, &folder);
+    a.run("queue redrive dead");
+    a.post("topics/t", [12]);
+    a.until("/transferred", 13);
+    replace(&mut b, old);
+    let counters = a.until("/lost", 2).to_string();
+    assert!(
+        counters.contains("--from 11 --to 13`. The range also"),
+        "{counters}"
+    );
+}
+
+#[test]
+fn a_target_that_returns_lacks_only_what_it_has_missed() {
+    let ((_folder, a, b), c) = (linked(), Site::start());
+    for (number, site) in [(10, &c), (11, &b)] {
+        a.run(&format!("link update l --url {}", site.line.url()));
+        a.post("topics/t", [number]);
+        a.until("/transferred", number + 1);
+    }
+    let counters = a.until("/lost", 11).to_string();
+    assert!(counters.contains("--from 11 --to 11`\""), "{counters}");
 }
 
 #[test]

@@ -139,7 +139,7 @@ impl DeadLetterArgs {
         )?;
         ensure!(
             skipped == 0,
-            "the others are in use, or their target queue is deleted or full"
+            "the others are in use, or their target is deleted, is full or rejects them"
         );
         Ok(())
     }

@@ -121,7 +121,7 @@ fn tell(out: Output, queue: &str, redrive: &Value) -> Result<()> {
 /// Says that events could not be moved.
 fn stays(left: u64) -> anyhow::Error {
     anyhow::anyhow!(
-        "{left} events were not moved: they have no source queue, or it is deleted or full. Use \
-         `--to QUEUE` to move them to another queue"
+        "{left} events were not moved: they have no source queue, or it is deleted, is full or \
+         rejects them. Use `--to QUEUE` to move them to another queue"
     )
 }

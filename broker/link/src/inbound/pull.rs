@@ -240,16 +240,15 @@ impl Puller {
     /// Makes the first open message a dead letter, or else sets it aside.
     async fn reject(&self, batch: &mut Batch, stopped: &Stopped) {
         let (worker, message) = (&*self.worker, &batch.open[0]);
-        let quote = worker
-            .client
-            .redact(&format!("{}; message {}", stopped.error, message.id));
+        let quote = worker.client.redact(&stopped.error.to_string());
         let cause = Cause::new(stopped.error.code(), "the destination rejects a message");
         let (event, cause) = (Ok(message.event.clone()), cause.quoting(&quote));
         match worker.dead_letter((&message.id, event), 0, &cause).await {
             Ok(()) => self.finish(batch, 1).await,
             Err(failure) => {
-                self.note_message_error(&failure.cause);
                 let message = batch.open.remove(0);
+                let quote = format!("{quote}; message {}", worker.client.redact(&message.id));
+                self.note_message_error(&failure.quoting(&quote).cause);
                 let key = message.event.partition_key().filter(|_| self.is_ordered());
                 let keys = BTreeSet::from_iter(key.map(|it| Cow::Owned(it.into_owned())));
                 batch.rejected.push(message);

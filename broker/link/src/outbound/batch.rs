@@ -36,7 +36,7 @@ pub(super) struct Sent {
     pub(super) last: u64,
     /// The last sequence that was sent or skipped.
     pub(super) upto: u64,
-    /// The sequences that its events have in the topic.
+    /// The sequences that its entries have in the topic.
     pub(super) sources: Vec<u64>,
     pub(super) took: Duration,
 }
@@ -68,13 +68,13 @@ impl Batch {
     pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, echoes: &Echoes) {
         for (entry, event) in entries {
             self.upto = entry.sequence;
+            self.sources.extend(source_of(&entry));
             if echoes.has(&entry, &event) {
                 self.echoes += 1;
                 continue;
             }
             self.head.sequences.push(entry.sequence);
             self.head.time = self.head.time.max(entry.enqueued_at.0);
-            self.sources.extend(source_of(&entry));
             self.events.push(event);
         }
     }

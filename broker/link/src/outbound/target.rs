@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::link::{BatchReceipt, ClusterTag, Path, Record};
+use millrace_model::link::{BatchReceipt, ClusterTag, Path, Record, Tally};
 use millrace_model::query::{KeptEvent, Peeked};
 use millrace_model::{Event, Feature, Stamp, Timestamp};
 use millrace_service::ServiceError;
@@ -84,38 +84,39 @@ pub(super) async fn reconcile(
     let has_tally = context.format().has(Feature::AccountableLinks);
     let old = ClusterTag(std::mem::replace(&mut progress.target, receipt.cluster.0));
     let is_other = old.0 != 0 && old != receipt.cluster;
-    if is_other {
-        let is_restored = match (tally.target_created_at, receipt.created_at) {
-            (known @ 1.., Some(created_at)) => known == created_at,
-            _ => receipt.position > 0 || receipt.backup_at.is_some(),
-        };
-        progress.former_target = if is_restored { old.0 } else { 0 };
+    let is_restored = match (tally.target_created_at, receipt.created_at) {
+        (known @ 1.., Some(created_at)) => known == created_at,
+        _ => receipt.position > 0 || receipt.backup_at.is_some(),
+    };
+    let is_new_target = is_other && !is_restored;
+    if is_new_target {
+        progress.former_target = 0;
+        tally.forget_missing();
+    } else if is_other {
+        // A backup from before the last restore has the events of the tag before that.
+        let is_same_backup = receipt.backup_at.is_some_and(|it| it <= tally.backup_at);
+        if !is_same_backup || progress.former_target == 0 {
+            progress.former_target = old.0;
+        }
     }
     let mut lost = progress.count.saturating_sub(receipt.count);
     if has_tally {
-        tally.transferred += receipt.count.saturating_sub(progress.count);
+        tally.transferred += receipt.count.saturating_sub(progress.count) * u64::from(!is_other);
         tally.target_created_at = receipt.created_at.unwrap_or(0);
+        tally.backup_at = receipt.backup_at.unwrap_or(0);
     }
     progress.count = receipt.count;
     if lost > 0 || is_other {
-        let echoes = Echoes::of(worker, record, receipt).await?;
-        let (mut count, mut range) = (0, None);
-        let each = |kept: &KeptEvent, event: &Bytes, entries| {
-            if !echoes.has_if(event, |backup| kept.sequence < backup.before) {
-                // The old target had these without the link, so its count does not show them.
-                lost += entries * u64::from(is_other && has_left(event, old));
-                count += entries;
-                range.get_or_insert((kept.sequence, 0)).1 = kept.sequence;
-            }
+        let gap = find_gap(worker, (buffer, record), receipt, is_other.then_some(old)).await?;
+        // The count of a target that had this stream earlier says nothing of the time since.
+        let expected = if is_new_target {
+            lost.max(gap.sent)
+        } else {
+            lost
         };
-        let (messaging, link) = (worker.service.messaging(), (&*worker.link, buffer));
-        messaging
-            .each_sent_after(link, receipt.position, each)
-            .await?;
-        if let Some(range) = range.filter(|_| lost > 0 && has_tally) {
-            record.tally.miss(count, range);
-        } else if lost > 0 {
-            record.tally.replayed_to = 0;
+        lost = expected + gap.echoes;
+        if lost > 0 && has_tally {
+            note_gap(&mut record.tally, &gap, expected);
         }
     }
     if lost > 0 {
@@ -123,4 +124,58 @@ pub(super) async fn reconcile(
         record.progress.lost_at = context.clock().now().0;
     }
     Ok(*record != before)
+}
+
+/// The retained events that have left the buffer after the target's mark.
+#[derive(Default)]
+struct Gap {
+    range: Option<(u64, u64)>,
+    /// The entries that were sent or rejected.
+    sent: u64,
+    /// Those that the former target had without the link, so that its count does not show them.
+    echoes: u64,
+    /// Whether the target has events in between.
+    has_holes: bool,
+}
+
+async fn find_gap(
+    worker: &Worker,
+    (buffer, record): (&Queue, &Record),
+    receipt: &BatchReceipt,
+    former: Option<ClusterTag>,
+) -> Result<Gap, ServiceError> {
+    let (echoes, mut gap) = (Echoes::of(worker, record, receipt).await?, Gap::default());
+    let each = |kept: &KeptEvent, event: &Bytes, entries| {
+        if !echoes.has_if(event, |backup| kept.sequence < backup.before) {
+            match former.is_some_and(|it| has_left(event, it)) {
+                true => gap.echoes += entries,
+                false => gap.sent += entries,
+            }
+            gap.range.get_or_insert((kept.sequence, 0)).1 = kept.sequence;
+        }
+    };
+    let (messaging, link) = (worker.service.messaging(), (&*worker.link, buffer));
+    gap.has_holes = messaging
+        .each_sent_after(link, receipt.position, each)
+        .await?;
+    Ok(gap)
+}
+
+/// Records a range with all that the target lacks, which has lost `expected` accepted events.
+fn note_gap(tally: &mut Tally, gap: &Gap, expected: u64) {
+    if tally.missing().is_none() {
+        tally.forget_missing();
+    }
+    // What an earlier loss has left open is found again.
+    let was_open = tally.missing().is_some();
+    if let Some((from, to)) = gap.range {
+        tally.miss(
+            from..=to,
+            gap.has_holes || (gap.sent > expected && !was_open),
+        );
+    }
+    // The topic does not record a redrive, and the search ends before an old replay.
+    if gap.sent < expected && tally.irregular_from > 0 {
+        tally.miss(tally.irregular_from..=tally.irregular_to, true);
+    }
 }

@@ -35,6 +35,7 @@ pub(crate) struct Line<'a> {
 const OPTIONS: &[&str] = &[
     "late",
     "after",
+    "rejected",
     "among",
     "away",
     "before",

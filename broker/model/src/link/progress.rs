@@ -1,5 +1,7 @@
 //! What the two ends of an outbound link store and exchange.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -49,14 +51,22 @@ numbers! {
         transferred,
         /// When the target's topic or queue was created. A restore keeps that time.
         target_created_at,
-        /// The retained events that the target lacks, and that no replay has sent again.
-        missing,
-        /// The first of them.
+        /// The time of the target's backup, if it was restored.
+        backup_at,
+        /// The first retained event that the target lacks; 0 if none.
         missing_from,
-        /// The last of them.
+        /// The last one.
         missing_to,
-        /// The last of them that a replay has sent.
+        /// 1 if the target has some events of that range, or has rejected them.
+        has_surplus,
+        /// How far a replay has come that began at `missing_from`.
         replayed_to,
+        /// The newest event that has left the buffer.
+        newest,
+        /// The first event that was replayed or dead-lettered, and so may have been sent out of turn.
+        irregular_from,
+        /// The last such event.
+        irregular_to,
         /// Events that no target can accept, and that had no dead-letter queue to go to.
         skipped,
         /// The last of them.
@@ -65,23 +75,49 @@ numbers! {
 }
 
 impl Tally {
-    /// Adds `count` events from `from` to `to` to those that the target lacks.
-    pub fn miss(&mut self, count: u64, (from, to): (u64, u64)) {
-        if self.missing == 0 {
-            (self.missing_from, self.missing_to) = (from, to);
-        }
-        self.missing += count;
-        self.missing_from = self.missing_from.min(from);
-        self.missing_to = self.missing_to.max(to);
+    /// The range that a replay has yet to send.
+    #[must_use]
+    pub fn missing(&self) -> Option<RangeInclusive<u64>> {
+        let from = self.missing_from.max(self.replayed_to + 1);
+        Some(from..=self.missing_to).filter(|it| !it.is_empty())
+    }
+
+    /// Adds a range to what the target lacks.
+    pub fn miss(&mut self, range: RangeInclusive<u64>, has_surplus: bool) {
+        let (from, to) = range.into_inner();
+        let (old_from, old_to) = self
+            .missing()
+            .map_or((from, to), RangeInclusive::into_inner);
+        let is_apart = old_to + 1 < from || to + 1 < old_from;
+        let had_surplus = self.missing().is_some() && self.has_surplus == 1;
+        self.has_surplus = (has_surplus || had_surplus || is_apart).into();
+        (self.missing_from, self.missing_to) = (from.min(old_from), to.max(old_to));
         self.replayed_to = 0;
     }
 
-    /// Notes that an event has left the buffer, which a replay may have put there.
+    /// Forgets the range, as for a new target.
+    pub fn forget_missing(&mut self) {
+        (self.missing_from, self.missing_to, self.replayed_to) = (0, 0, 0);
+    }
+
+    /// Notes that an event has left the buffer, where a replay may have put it.
     pub fn note_sent(&mut self, sequence: u64) {
-        let open = self.missing_from.max(self.replayed_to)..=self.missing_to;
-        if self.missing > 0 && open.contains(&sequence) {
-            (self.missing, self.replayed_to) = (self.missing - 1, sequence);
+        if sequence < self.newest {
+            self.note_irregular(sequence);
         }
+        self.newest = self.newest.max(sequence);
+        let has_begun = self.replayed_to > 0 || sequence == self.missing_from;
+        if has_begun && self.missing().is_some_and(|it| it.contains(&sequence)) {
+            self.replayed_to = sequence;
+        }
+    }
+
+    /// Notes an event that may be sent out of turn.
+    pub fn note_irregular(&mut self, sequence: u64) {
+        if self.irregular_from == 0 || sequence < self.irregular_from {
+            self.irregular_from = sequence;
+        }
+        self.irregular_to = self.irregular_to.max(sequence);
     }
 }
 

@@ -42,7 +42,7 @@ pub struct Remote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub credentials: Option<Headers>,
-    /// When temporary credentials expire. The link warns a day before.
+    /// When temporary credentials expire. The link warns a day before. It stays with them.
     #[serde(
         default,
         with = "crate::time::text::optional",
@@ -239,8 +239,13 @@ impl Remote {
         self.credentials.as_ref().is_some_and(is_given) && self.missing_credentials(None).is_none()
     }
 
-    /// Takes the omitted credentials from `before`.
+    /// Takes the omitted credentials from `before`, with their expiry.
     pub fn inherit(&mut self, before: Option<&Self>) {
+        let is_new = self.has_own_credentials();
         self.credentials = self.merged(before).only_for(&self.server());
+        if !is_new && self.credentials.is_some() {
+            let stored = before.and_then(|it| it.credentials_expire_at);
+            self.credentials_expire_at = self.credentials_expire_at.or(stored);
+        }
     }
 }

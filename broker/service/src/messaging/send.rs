@@ -87,7 +87,7 @@ impl Messaging<'_> {
         let config = &queue.settings.config;
         let delay = (self.context.clock().now(), options.delay_ms);
         let events = events.into_iter().map(|event| match Origin::pulls(origin) {
-            Some(pulls) if pulls.is_rejected => event?.taken(usize::MAX),
+            Some(pulls) if pulls.is_rejected || pulls.is_redrive => event?.taken(usize::MAX),
             Some(_) => event?.fits(config.kind)?.taken(config.event_bytes_max()),
             None => {
                 let event = event?.fits(config.kind)?.in_time(queue, delay)?;

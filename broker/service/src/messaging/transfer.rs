@@ -28,6 +28,8 @@ pub(crate) struct Pulls {
     pub(crate) link: Option<u64>,
     /// See [`Pull::is_rejected`].
     pub(crate) is_rejected: bool,
+    /// Whether they are dead letters on their way back, which a queue takes at any size.
+    pub(crate) is_redrive: bool,
     pub(crate) items: Vec<PulledItem>,
     pub(crate) now: Timestamp,
 }

@@ -179,9 +179,18 @@ impl Observe<'_> {
                 ),
             );
         }
-        if lost > 0 {
+        if lost > 0
+            && let Destination::Topic(local) = &link.settings.config.local
+        {
             let advice = match self.context.format().has(Feature::AccountableLinks) {
-                true => replay_advice(link, &tally),
+                true => {
+                    let topic = self.context.topic(local.as_str()).await?;
+                    replay_advice(
+                        link,
+                        &tally,
+                        self.messaging().retained_range(&topic).await?.0,
+                    )
+                }
                 false => format!(
                     "Replay subscription {} to send them again",
                     subscription.name
@@ -229,24 +238,22 @@ fn add_notes(progress: &Progress, tally: &Tally, mut add: impl FnMut(&'static st
 }
 
 /// What to do about the events that a target has lost.
-fn replay_advice(link: &Link, tally: &Tally) -> String {
-    let Some(parts) = link.parts() else {
-        return String::new();
+fn replay_advice(link: &Link, tally: &Tally, first_retained: u64) -> String {
+    let missing = tally.missing().filter(|it| *it.end() >= first_retained);
+    let Some((range, parts)) = missing.zip(link.parts()) else {
+        return match tally.replayed_to {
+            1.. if tally.missing().is_none() => "A replay has sent those that the topic retained",
+            _ => "The topic no longer retains them",
+        }
+        .to_owned();
     };
-    let (topic, name) = (parts.topic, parts.subscription);
-    let (from, to) = (
-        tally.missing_from.max(tally.replayed_to + 1),
-        tally.missing_to,
-    );
-    match (tally.missing, tally.replayed_to) {
-        (0, 0) => "The topic no longer retains them".to_owned(),
-        (0, _) => "A replay has sent those again that the topic retained".to_owned(),
-        (count, _) => format!(
-            "Send {count} of them again with `millrace subscription replay {topic} {name} --from \
-             {} --to {to}`",
-            from.min(to)
-        ),
-    }
+    let (topic, name, (from, to)) = (parts.topic, parts.subscription, range.into_inner());
+    let warning = match tally.has_surplus {
+        0 => "",
+        _ => ". The range also has events that the target has or has rejected, which come twice",
+    };
+    let command = format!("millrace subscription replay {topic} {name} --from {from} --to {to}");
+    format!("Send them again with `{command}`{warning}")
 }
 
 fn expiry_warning(config: &LinkConfig, now: Timestamp) -> Option<Cause> {

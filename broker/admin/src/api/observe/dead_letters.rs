@@ -60,7 +60,7 @@ pub(crate) struct CauseCount {
 pub(crate) struct LettersProcessed {
     /// Number of messages moved or deleted.
     processed: u64,
-    /// Number of matches that were not: they are in use, or their target is deleted or full.
+    /// Number of matches that were not: they are in use, or their target does not take them.
     skipped: u64,
     #[serde(flatten)]
     scan: ScanView,

@@ -1,6 +1,7 @@
-//! The lines of links. A send or publish with `after=` is a batch of stream 1.
+//! The lines of links. A send or publish with `after=` is a batch of stream 1. A send with
+//! `rejected=` has pulled messages (0) or dead letters (1).
 
-use millrace_model::command::{CatalogCommand, Confirm, Transfer, Transferred};
+use millrace_model::command::{CatalogCommand, Confirm, Pull, Transfer, Transferred};
 use millrace_model::link::{BatchHead, ClusterTag, Progress};
 use millrace_model::{Command, QueueId};
 
@@ -35,6 +36,14 @@ pub(super) fn confirm(line: &Line<'_>) -> Command {
 
 pub(super) fn wrap(line: &Line<'_>, command: Command) -> Command {
     let (after, events) = match (line.number("after"), command) {
+        (None, Command::Send(send)) if line.number("rejected").is_some() => {
+            return Command::Pull(Box::new(Pull {
+                link: Some(7),
+                is_rejected: line.number("rejected") == Some(1),
+                origins: Vec::new(),
+                events: Transferred::Send(send),
+            }));
+        }
         (Some(after), Command::Send(it)) => (after, Transferred::Send(it)),
         (Some(after), Command::Publish(it)) => (after, Transferred::Publish(it)),
         (_, other) => return other,

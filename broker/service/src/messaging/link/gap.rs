@@ -17,7 +17,8 @@ use crate::messaging::Messaging;
 
 impl Messaging<'_> {
     /// Calls `each` for the retained events that have left `buffer` after its sequence `position`,
-    /// in order, with their numbers of entries. Needs an unscoped context.
+    /// in order, with their numbers of entries. Returns whether an event between them left the buffer
+    /// earlier. Needs an unscoped context.
     ///
     /// # Errors
     /// An availability error, or the link is gone.
@@ -26,7 +27,7 @@ impl Messaging<'_> {
         (link, buffer): (&Link, &Queue),
         position: u64,
         mut each: impl FnMut(&KeptEvent, &Bytes, u64),
-    ) -> Result<(), ServiceError> {
+    ) -> Result<bool, ServiceError> {
         let catalog = self.context.fresh().await?;
         let (topic, id) = (topic_of(&catalog, link)?, subscription_of(&catalog, link)?);
         let topic = &topic.topic;
@@ -68,9 +69,18 @@ impl Messaging<'_> {
                 * u64::from(Some(event.sequence) > last_kept && event.sequence < unsent);
             count(made, position.saturating_add(1)..waiting) + unknown
         };
+        let (mut first_sent, mut hole, mut has_holes) = (None, None, false);
         while from < end {
             let MadeEvents { mut events, next } = page(from).await?;
             from = if next > from { next } else { end };
+            for (event, made) in events.iter().filter(|(_, it)| !it.entries.is_empty()) {
+                if sent(event, made) > 0 {
+                    has_holes |= hole.is_some_and(|it| it < event.sequence);
+                    first_sent.get_or_insert(event.sequence);
+                } else if first_sent.is_some_and(|it| it < event.sequence) {
+                    hole.get_or_insert(event.sequence);
+                }
+            }
             events.retain(|(event, made)| event.sequence < end && sent(event, made) > 0);
             if cut(&mut events, |(event, _)| event.payload) {
                 from = events.last().map_or(from, |(it, _)| it.sequence + 1);
@@ -81,7 +91,7 @@ impl Messaging<'_> {
                 each(event, text, sent(event, made));
             }
         }
-        Ok(())
+        Ok(has_holes)
     }
 
     /// The sequence of the first event that the topic of an outbound link has accepted after

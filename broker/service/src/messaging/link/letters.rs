@@ -6,6 +6,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Link, Queue};
 use millrace_model::command::Purge;
 use millrace_model::query::{EntryState, Peeked, States};
+use millrace_model::queue::QueueCounters;
 use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Event, Name, Query, Refusal, limit};
 
@@ -90,7 +91,12 @@ impl Messaging<'_> {
                 && selection.is_none_or(|it| it.contains(&entry.sequence))
         };
         let (mut moved, mut after) = (0, selection.and_then(|it| it.first()?.checked_sub(1)));
-        while moved < max && selection.is_none_or(|it| it.last().copied() > after) {
+        // Letters that are rejected again join the end of the queue meanwhile.
+        let counters = self
+            .context
+            .read::<QueueCounters>(queue.group, Query::Counters(queue.id));
+        let mut unseen = counters.await??.entries();
+        while moved < max && unseen > 0 && selection.is_none_or(|it| it.last().copied() > after) {
             let query = Query::Peek {
                 queue: queue.id,
                 states: States::ALL,
@@ -99,6 +105,8 @@ impl Messaging<'_> {
             };
             let mut entries: Vec<Peeked> = self.context.read(queue.group, query).await??;
             cut(&mut entries, |it| it.payload);
+            entries.truncate(usize::try_from(unseen).unwrap_or(usize::MAX));
+            unseen -= entries.len() as u64;
             let Some(last) = entries.last() else { break };
             after = Some(last.sequence);
             for entry in entries.into_iter().filter(is_wanted) {

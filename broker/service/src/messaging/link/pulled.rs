@@ -13,6 +13,7 @@ use millrace_model::{Account, Catalog, Event, Feature, Name, Query, Refusal, Tim
 
 use super::BatchResult;
 use crate::base::error::ServiceError;
+use crate::limits::rates::Limited;
 use crate::messaging::Messaging;
 use crate::messaging::event::{Refused, key_of};
 use crate::messaging::import::{NO_QUEUE, cut};
@@ -148,6 +149,7 @@ impl Messaging<'_> {
         let origin = Origin::Pulled(Pulls {
             link: counted_for,
             is_rejected,
+            is_redrive: counted_for.is_none(),
             items,
             now,
         });
@@ -155,7 +157,7 @@ impl Messaging<'_> {
             .await
     }
 
-    /// How many messages of about `bytes` an inbound link can store. Needs an unscoped context.
+    /// How many messages of about `bytes` an inbound link can store. Needs the link's context.
     ///
     /// # Errors
     /// Why it can store none.
@@ -169,7 +171,7 @@ impl Messaging<'_> {
             }
             Destination::Topic(name) => refusing_queues(&catalog, name),
         };
-        let mut most = u64::MAX;
+        let mut most = self.within_rates(&catalog, local, bytes)?;
         for queue in queues.into_iter().flat_map(|it| it.partitions()) {
             let read = self.context.read(queue.group, Query::Vacancy(queue.id));
             let vacancy: Vacancy = read.await??;
@@ -184,6 +186,35 @@ impl Messaging<'_> {
             (0, Destination::Topic(_)) => Ok(Capacity::Doubtful),
             _ => Ok(Capacity::Messages(most)),
         }
+    }
+
+    /// How many messages of `bytes` the rates allow in one or two seconds.
+    fn within_rates(
+        self,
+        catalog: &Catalog,
+        local: &Destination,
+        bytes: u64,
+    ) -> Result<u64, ServiceError> {
+        let (Destination::Queue(name) | Destination::Topic(name)) = local;
+        let limit = match local {
+            Destination::Queue(_) => (catalog.queues.get(name))
+                .map(|it| (Limited::Sent(it.id), it.settings.config.max_sent_per_second)),
+            Destination::Topic(_) => catalog.topics.get(name).map(|it| {
+                let rate = it.topic.settings.config.max_published_per_second;
+                (Limited::Published(it.topic.id), rate)
+            }),
+        };
+        // Taking nothing fails while earlier messages are ahead of a rate.
+        self.context.take_bytes([0].into_iter())?;
+        if let Some((limited, rate)) = limit {
+            self.state.rates.take(limited, rate, 0)?;
+        }
+        let account = catalog.account(name.account().unwrap_or_default());
+        let by_size = account.and_then(|it| it.limits.of_requests().bytes_per_second);
+        let by_size = by_size.map(|it| u64::from(it).div_ceil(bytes.max(1)));
+        let by_count = limit.and_then(|(_, rate)| rate).map(u64::from);
+        let rate = by_size.into_iter().chain(by_count).min();
+        Ok(rate.map_or(u64::MAX, |it| 2 * it))
     }
 
     /// How many messages the consumers ask for that wait on a queue which this node leads. It is 0
