@@ -191,6 +191,35 @@ fn the_backlog_of_a_link_fails_the_import_and_its_parked_events_are_copied() {
 }
 
 #[test]
+fn dead_letters_of_a_link_do_not_pass_to_another_link_of_its_name() {
+    let (old, new) = (Broker::start(), Broker::start());
+    let letter = json!({"queue": "link.l", "sequence": 1, "reason": "rejected", "receives": 1,
+        "dead_at": "2026-01-01T00:00:00Z"});
+    let item = json!({"sequence": 1, "event": crate::growth::numbered(1), "dead_letter": letter});
+    for (client, topic) in [(old.client(), "a"), (new.client(), "b")] {
+        client
+            .put(&format!("/v1/topics/{topic}"), &json!({}))
+            .expect(201);
+        client.put("/v1/queues/dead", &json!({})).expect(201);
+        let link = json!({"direction": "outbound", "local": {"topic": topic}, "paused": true,
+            "dead_letter": "dead", "remote": {"urls": [new.url()], "topic": "absent"}});
+        client.put("/v1/links/l", &link).expect(201);
+    }
+    let batch = json!({"origin": "o", "items": [item]});
+    old.client()
+        .post("/v1/queues/dead/import", &batch)
+        .expect(200);
+    ended(command(old.url(), &new).arg("--keep-existing"), 0);
+    for (broker, left) in [(old, 0), (new, 1)] {
+        broker
+            .client()
+            .post("/v1/queues/dead/redrive", &json!({}))
+            .expect(200);
+        assert_eq!(counter(&broker.client(), "dead", "ready"), left);
+    }
+}
+
+#[test]
 fn a_full_queue_stops_its_copy_and_drops_nothing() {
     let (source, target) = (Broker::start(), Broker::start());
     let (from, to) = (source.client(), target.client());

@@ -318,7 +318,7 @@ async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
                 target: &mut account.target,
                 list,
                 resource: &resource,
-                is_pushed_twice: account.plan.pushes_twice(list),
+                plan: &account.plan,
             };
             if let Err(error) = transfer.run(report).await {
                 report.fail(resource, error)?;

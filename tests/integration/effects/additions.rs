@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::caller::{Caller, allow, deny};
 use crate::push;
+use crate::scene::gate_text;
 
 /// What an addition can do beyond the action of its route, which the gateway's matrix checks.
 enum Reach {
@@ -251,7 +252,12 @@ fn an_admission_plugin_that_can_make_dead_letters_needs_peek() {
     let operator = Caller::operator(&broker);
     set_up(&operator, endpoint.url());
     let denied = operator.user("denied", &[allow("*", "*"), deny("topic:peek", "*")]);
-    let deployment = json!({"plugin": jq()[0]});
+    let gate = wat::parse_str(gate_text('r')).unwrap();
+    let headers = [("content-type", "application/wasm")];
+    operator
+        .send("PUT", "/v1/plugins/gate/versions/1", &headers, Some(&gate))
+        .expect(201);
+    let deployment = json!({"plugin": {"name": "gate", "version": "1", "config": {}}});
     let response = denied.post("/v1/topics/fed/admission/deployments", &deployment);
     assert!(response.with(403).text().contains("topic:peek"));
 }

@@ -162,6 +162,27 @@ fn a_shared_queue_counts_the_receives_of_both_sides() {
 }
 
 #[test]
+fn a_message_that_is_older_than_the_ttl_gets_no_new_one() {
+    let (a, b) = (Site::start(), Site::start());
+    a.put("queues/q", &json!({"ttl_seconds": 4}));
+    b.post("queues/q", [1]);
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    a.link(&b, "--into q --on-demand");
+    let messages = receive_with(&a.client, "q", &json!({"wait_seconds": 30}));
+    // On a slow machine it has expired before the consumer got it.
+    settle(
+        &a.client,
+        "q",
+        "nack",
+        &messages,
+        json!({"delay_seconds": 0}),
+    );
+    a.until("/transferred", 1);
+    std::thread::sleep(std::time::Duration::from_millis(2_100));
+    assert!(receive_with(&a.client, "q", &json!({"wait_seconds": 0})).is_empty());
+}
+
+#[test]
 fn a_blocked_key_pulls_nothing_more() {
     let (a, b) = (Site::start(), Site::start());
     for site in [&a, &b] {

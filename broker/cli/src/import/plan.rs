@@ -19,6 +19,8 @@ pub(super) struct Plan {
     pub(super) gaps: Vec<Gap>,
     /// The queues that push in both brokers.
     pushing: BTreeSet<String>,
+    /// The links whose names the target uses for links of other topics or queues.
+    foreign_links: BTreeSet<String>,
 }
 
 /// A resource that both brokers have, with different settings.
@@ -43,6 +45,7 @@ impl Plan {
             conflicts: Vec::new(),
             gaps: Vec::new(),
             pushing: &pushing(source) & &pushing(target),
+            foreign_links: foreign_links(source, target),
         };
         for (key, digest) in &source.plugins {
             match target.plugins.get(key) {
@@ -92,10 +95,29 @@ impl Plan {
         }
     }
 
+    /// Whether `name` is the buffer or subscription of a link that is another one in the target.
+    pub(super) fn is_of_foreign_link(&self, name: &str) -> bool {
+        let link = name.strip_prefix("link.");
+        link.is_some_and(|it| self.foreign_links.contains(it))
+    }
+
     /// Whether both brokers would push a copied message of this list.
     pub(super) fn pushes_twice(&self, list: &List) -> bool {
         matches!(&list.place, Place::Queue(name) if self.pushing.contains(name))
     }
+}
+
+fn foreign_links(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
+    let links = target.configs.get("links").into_iter().flatten();
+    let foreign = links.filter(|(name, present)| {
+        let own = source.configs.get("links").and_then(|all| all.get(*name));
+        own.is_none_or(|it| {
+            ["direction", "local"]
+                .iter()
+                .any(|end| it[end] != present[end])
+        })
+    });
+    foreign.map(|(name, _)| name.clone()).collect()
 }
 
 fn pushing(inventory: &Inventory) -> BTreeSet<String> {

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use indicatif::ProgressBar;
 
-use super::item::{Item, List, SEQUENCE_BITS, State};
+use super::item::{Item, List, Place, SEQUENCE_BITS, State};
+use super::plan::Plan;
 use super::report::{Copied, Report};
 use super::source::Source;
 use super::target::{Appended, Target};
@@ -30,7 +31,7 @@ pub(super) struct Transfer<'a> {
     pub(super) list: &'a List,
     /// The list's name in reports.
     pub(super) resource: &'a str,
-    pub(super) is_pushed_twice: bool,
+    pub(super) plan: &'a Plan,
 }
 
 /// What one run has done with a list.
@@ -64,6 +65,21 @@ impl Transfer<'_> {
     }
 
     async fn copy(&mut self, progress: &mut Progress<'_>) -> Result<()> {
+        if matches!(&self.list.place, Place::Parked(it) if self.plan.is_of_foreign_link(&it.name)) {
+            if self
+                .source
+                .open(self.list)
+                .await?
+                .page(0)
+                .await?
+                .items
+                .is_empty()
+            {
+                return Ok(());
+            }
+            let detail = "the target has another link of this name: redrive them in the source";
+            return Err(Problem::found("conflicting_settings", detail).into());
+        }
         let (mut partition, start) = (0, self.target.append(self.list, 0, &[]).await?);
         let mut position = start.position;
         progress.refused.insert(partition, start.refused);
@@ -77,7 +93,18 @@ impl Transfer<'_> {
             let of_page = |item: &Item| item.sequence >> SEQUENCE_BITS;
             let next = page.items.iter().map(of_page).find(|it| *it > partition);
             page.items.retain(|it| of_page(it) == partition);
-            if self.is_pushed_twice && !page.items.is_empty() {
+            for item in &mut page.items {
+                // A redrive must not send the letter through a link that merely has its name.
+                if let State::Message {
+                    dead_letter: Some(letter),
+                    ..
+                } = &mut item.state
+                    && self.plan.is_of_foreign_link(&letter.queue)
+                {
+                    "link".clone_into(&mut letter.queue);
+                }
+            }
+            if self.plan.pushes_twice(self.list) && !page.items.is_empty() {
                 let detail = "both brokers would push its messages: pause the push in the source";
                 return Err(Problem::found("conflicting_settings", detail).into());
             }

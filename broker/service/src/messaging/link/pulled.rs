@@ -22,6 +22,9 @@ use crate::messaging::transfer::{Origin, PulledItem, Pulls};
 /// A message whose age travels with it is kept at least this long, for the consumer that waits.
 const RETENTION_LEFT_MS_MIN: u64 = 60_000;
 
+/// The same for its `ttl_seconds`. An end in the past would count as none.
+const TTL_LEFT_MS_MIN: u64 = 2_000;
+
 /// A message of a link.
 #[derive(Debug)]
 pub struct Pulled<'a> {
@@ -141,7 +144,9 @@ impl Messaging<'_> {
                     letter: letter.map(|it| Box::new(shortened(it))),
                 },
                 receives: shared.map_or(0, |_| past.receives),
-                ttl_ends: sent_at.zip(ttl).map(|(at, it)| at.plus_ms(it * 1_000)),
+                ttl_ends: sent_at
+                    .zip(ttl)
+                    .map(|(at, it)| at.plus_ms(it * 1_000).max(now.plus_ms(TTL_LEFT_MS_MIN))),
             };
             (item, event)
         };
