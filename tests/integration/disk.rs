@@ -94,14 +94,30 @@ fn backlog(disk: &TmpDisk, count: u32) -> Broker {
 #[ignore = "needs root; run by tests/run disks"]
 fn a_move_that_the_disk_cannot_hold_is_refused() {
     let disk = TmpDisk::mount(DISK_MEBIBYTES);
+    assert_move_refused(&disk, &backlog(&disk, 900), 180 << 20);
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn a_move_that_would_cost_retained_events_is_refused() {
+    let disk = TmpDisk::mount(700);
     let broker = backlog(&disk, 900);
+    topic(&broker.client(), "t");
+    broker
+        .client()
+        .post("/v1/topics/t/messages", &json!(1))
+        .expect(200);
+    assert_move_refused(&disk, &broker, 450 << 20);
+}
+
+fn assert_move_refused(disk: &TmpDisk, broker: &Broker, free_bytes: u64) {
     let client = broker.client();
     let mut ballast = File::create(disk.path().join("ballast")).unwrap();
     // The broker gives up spare files as the space shrinks.
     eventually("the plan sees the disk", Duration::from_secs(60), || {
         let _ = ballast.write_all(&vec![0; 1 << 20]);
         let free = client.get("/v1/cluster/plan").json()["nodes"][0]["disk"]["free"].as_u64();
-        free.unwrap() <= 180 << 20
+        free.unwrap() <= free_bytes
     });
     let response = client.post("/v1/cluster/move", &json!({"queue": "q", "group": 2}));
     let problem = response.refused(409, "cluster_conflict");

@@ -17,6 +17,8 @@ const UNUSABLE_BYTES: u64 = 256 << 20;
 pub(super) struct Disks {
     nodes: BTreeMap<u64, Disk>,
     groups: BTreeMap<GroupId, BTreeSet<u64>>,
+    /// The free space below which topics would drop retained events; 0 if they have none.
+    retention_margin: u64,
 }
 
 impl Disks {
@@ -29,6 +31,7 @@ impl Disks {
         Self {
             nodes: state.nodes.iter().map(|(id, it)| (*id, disk(it))).collect(),
             groups: groups.map(|(id, it)| (*id, it.nodes.clone())).collect(),
+            retention_margin: 0,
         }
     }
 
@@ -39,6 +42,7 @@ impl Disks {
             groups: groups
                 .map(|it| (GroupId(it.group), BTreeSet::from_iter(it.nodes)))
                 .collect(),
+            retention_margin: 0,
         }
     }
 
@@ -48,7 +52,16 @@ impl Disks {
         Self {
             nodes: [(own, node.disk())].into(),
             groups: routes.iter().map(|it| (it.id(), [own].into())).collect(),
+            retention_margin: 0,
         }
+    }
+
+    /// Also refuses a copy that would cost topics their retained events.
+    pub(super) fn sparing_retention(mut self, node: &Node) -> Self {
+        if node.data_routes().iter().any(|it| it.kept_bytes() > 0) {
+            self.retention_margin = node.log().copy_margin_bytes();
+        }
+        self
     }
 
     /// Counts a copy that is under way.
@@ -73,11 +86,12 @@ impl Disks {
         let mut disks = nodes.filter_map(|node| Some((node, self.nodes.get(node)?)));
         disks.find_map(|(node, disk)| {
             let margin = reserve(*disk).max(UNUSABLE_BYTES.min(disk.size / 4));
+            let margin = margin.max(self.retention_margin);
             let needed = with_overhead(bytes).saturating_add(margin.min(bytes.saturating_mul(16)));
             (disk.size > 0 && disk.free < needed).then(|| {
                 format!(
                     "a move to group {group} copies {} MiB, for which node {node} needs {} MiB \
-                     free but has {} MiB: consume or purge messages, or add disk space",
+                     free but has {} MiB: consume, purge or retain less, or add disk space",
                     mib(bytes),
                     mib(needed),
                     disk.free >> 20

@@ -29,7 +29,12 @@ impl Controller {
         } else {
             Disks::of_node(&self.node)
         };
-        admission::decide(&catalog, &request, &footprints, disks)
+        admission::decide(
+            &catalog,
+            &request,
+            &footprints,
+            disks.sparing_retention(&self.node),
+        )
     }
 
     pub(super) async fn report(&self, layout: &Layout, state: State) -> ClusterPlan {
@@ -77,7 +82,8 @@ impl Controller {
                 },
             };
             let footprints = admission::measure(&self.node, &catalog, &request).await?;
-            match admission::decide(&catalog, &request, &footprints, Disks::of_state(state)) {
+            let disks = Disks::of_state(state).sparing_retention(&self.node);
+            match admission::decide(&catalog, &request, &footprints, disks) {
                 Ok((resources, _)) if resources.is_empty() => return Ok(None),
                 Ok((mut resources, to)) if is_stray => {
                     resources.truncate(limit::MOVE_QUEUES_MAX);

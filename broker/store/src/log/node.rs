@@ -172,11 +172,21 @@ impl Log {
     /// The disk cannot be asked.
     pub fn lacking_bytes(&self) -> Result<u64, Fault> {
         let Disk { size, free } = self.disk()?;
-        let options = &self.shared.options;
-        let least =
-            options.disk_reserve_bytes + SEGMENTS_COMFORTABLE * u64::from(options.segment_bytes);
+        let least = self.reserve_with(SEGMENTS_COMFORTABLE);
         let comfortable = (size / 8).min(COMFORTABLE_BYTES_MAX).max(least);
         Ok(comfortable.saturating_sub(free))
+    }
+
+    /// The free space that a copy must leave on a small disk, so that [`Self::lacking_bytes`] stays
+    /// 0 although the copy begins a segment.
+    #[must_use]
+    pub fn copy_margin_bytes(&self) -> u64 {
+        self.reserve_with(SEGMENTS_COMFORTABLE + 1)
+    }
+
+    fn reserve_with(&self, segments: u64) -> u64 {
+        let options = &self.shared.options;
+        options.disk_reserve_bytes + segments * u64::from(options.segment_bytes)
     }
 
     /// The live segments in order, and who needs them.
