@@ -187,6 +187,28 @@ fn a_target_that_returns_lacks_only_what_it_has_missed() {
 }
 
 #[test]
+fn the_advice_names_the_account_and_the_events_that_are_gone() {
+    let (a, mut b, folder) = (Site::start(), Site::start(), TempDir::new().unwrap());
+    let [topic, link] = ["topics/123456789012:t", "links/123456789012:l"];
+    a.put("accounts/123456789012", &json!({}));
+    a.put(topic, &json!({"retention_bytes": 1 << 20}));
+    a.link(&b, "--from-topic t --account 123456789012");
+    let old = restored(&b, &folder);
+    for count in 1..=20 {
+        let path = format!("/v1/{topic}/messages");
+        a.client
+            .post(&path, &json!("x".repeat(100_000)))
+            .expect(200);
+        a.until_at(link, "/counters/transferred", count);
+    }
+    replace(&mut b, old);
+    a.post(topic, [0]);
+    let shown = a.until_at(link, "/counters/lost", 20).to_string();
+    assert!(shown.contains("no longer retains those before"), "{shown}");
+    assert!(shown.contains("--to 20 --account 123456789012`"), "{shown}");
+}
+
+#[test]
 fn a_hold_suspends_links() {
     let (folder, mut a, b) = linked();
     let mut held = restored(&a, &folder);

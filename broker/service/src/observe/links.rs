@@ -13,7 +13,7 @@ use millrace_model::link::{
 };
 use millrace_model::metric::{Figures, LinkFigures, SubscriptionFigures};
 use millrace_model::subscription::{Destination, DestinationRef};
-use millrace_model::{Feature, Timestamp};
+use millrace_model::{Account, Feature, Timestamp};
 use tokio::time::timeout;
 
 use super::Observe;
@@ -185,11 +185,8 @@ impl Observe<'_> {
             let advice = match self.context.format().has(Feature::AccountableLinks) {
                 true => {
                     let topic = self.context.topic(local.as_str()).await?;
-                    replay_advice(
-                        link,
-                        &tally,
-                        self.messaging().retained_range(&topic).await?.0,
-                    )
+                    let first = self.messaging().retained_range(&topic).await?.0;
+                    replay_advice((self.context.account(), link), &tally, lost, first)
                 }
                 false => format!(
                     "Replay subscription {} to send them again",
@@ -238,8 +235,16 @@ fn add_notes(progress: &Progress, tally: &Tally, mut add: impl FnMut(&'static st
 }
 
 /// What to do about the events that a target has lost.
-fn replay_advice(link: &Link, tally: &Tally, first_retained: u64) -> String {
+fn replay_advice(
+    (own, link): (Account, &Link),
+    tally: &Tally,
+    lost: u64,
+    first_retained: u64,
+) -> String {
     let missing = tally.missing().filter(|it| *it.end() >= first_retained);
+    let is_partial = first_retained > 1
+        && tally.missing_from <= first_retained
+        && (tally.missing_to + 1).saturating_sub(first_retained) < lost;
     let Some((range, parts)) = missing.zip(link.parts()) else {
         return match tally.replayed_to {
             1.. if tally.missing().is_none() => "A replay has sent those that the topic retained",
@@ -247,13 +252,26 @@ fn replay_advice(link: &Link, tally: &Tally, first_retained: u64) -> String {
         }
         .to_owned();
     };
-    let (topic, name, (from, to)) = (parts.topic, parts.subscription, range.into_inner());
+    let (from, to) = (first_retained.max(*range.start()), range.end());
+    let (account, topic) = Account::split(parts.topic.as_str());
+    let account = match account.unwrap_or(own) {
+        account if account.is_default() => String::new(),
+        account => format!(" --account {account}"),
+    };
+    let command = format!(
+        "millrace subscription replay {topic} {} --from {from} --to {to}{account}",
+        parts.subscription
+    );
     let warning = match tally.has_surplus {
         0 => "",
         _ => ". The range also has events that the target has or has rejected, which come twice",
     };
-    let command = format!("millrace subscription replay {topic} {name} --from {from} --to {to}");
-    format!("Send them again with `{command}`{warning}")
+    match is_partial {
+        true => format!(
+            "The topic no longer retains those before event {from}. Send the others with `{command}`{warning}"
+        ),
+        false => format!("Send them again with `{command}`{warning}"),
+    }
 }
 
 fn expiry_warning(config: &LinkConfig, now: Timestamp) -> Option<Cause> {
