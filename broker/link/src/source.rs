@@ -192,8 +192,9 @@ pub(crate) trait Source: Sync {
 
     fn receive<'a>(&self, worker: &'a Worker, ask: Ask) -> Answer<'a, Vec<Message>>;
 
-    /// An expired receipt is no error: its message comes again, and is recognized.
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()>;
+    /// Returns false if the source calls a receipt invalid. Its message comes again, and is
+    /// recognized.
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool>;
 
     /// Renews leases, and returns for each whether it was still there.
     fn extend<'a>(&self, _worker: &'a Worker, _receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {

@@ -259,6 +259,28 @@ fn sqs_consumers_see_the_original_message() {
 }
 
 #[test]
+fn a_source_that_keeps_refusing_receipts_fails_the_link() {
+    let source = Endpoint::writing(|_, mut stream| {
+        let body = json!({"Messages": [{"MessageId": "m", "ReceiptHandle": "r", "Body": "text"}],
+            "Failed": [{"Id": "0", "Code": "ReceiptHandleIsInvalid"}]})
+        .to_string();
+        write!(
+            stream,
+            "HTTP/1.1 200 -\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        )
+    });
+    let a = Site::start();
+    let remote = json!({"kind": "sqs", "urls": [source.url()], "region": "r"});
+    a.put(
+        "links/l",
+        &json!({"direction": "inbound", "local": {"queue": "q"}, "remote": remote}),
+    );
+    a.until("/error/code", "invalid_receipt");
+    assert_eq!(ready(&a.client, "q"), 1);
+}
+
+#[test]
 fn the_expiry_of_credentials_stays_with_them() {
     let (a, at) = (Site::start(), "2020-01-01T00:00:00Z");
     a.put("queues/q", &json!({}));

@@ -32,6 +32,8 @@ pub(super) struct Puller {
     pub(super) held: tokio::sync::Mutex<Vec<Message>>,
     /// Whether some of them wait for the destination.
     pub(super) is_blocked: AtomicBool,
+    /// Whether the source refused a receipt of the last deletion.
+    had_invalid_receipt: AtomicBool,
     /// Whether the last attempt to extend or release leases has worked.
     pub(super) can_keep: AtomicBool,
     message_failed_at: Mutex<Option<Instant>>,
@@ -84,6 +86,7 @@ impl Puller {
             worker,
             held: tokio::sync::Mutex::default(),
             is_blocked: false.into(),
+            had_invalid_receipt: false.into(),
             can_keep: false.into(),
             message_failed_at: Mutex::default(),
         }
@@ -263,7 +266,11 @@ impl Puller {
 
     async fn delete(&self, receipts: &[&str]) -> Result<(), Failure> {
         let (mut backoff, mut attempts) = (Backoff::default(), 0);
-        while let Err(failure) = self.source.delete(&self.worker, receipts).await {
+        let are_valid = loop {
+            let failure = match self.source.delete(&self.worker, receipts).await {
+                Ok(are_valid) => break are_valid,
+                Err(failure) => failure,
+            };
             attempts += 1;
             if attempts == DELETE_ATTEMPTS_MAX {
                 let detail = format!("cannot delete stored messages: {}", failure.cause.detail);
@@ -277,6 +284,11 @@ impl Puller {
                 self.worker.client.rotate();
             }
             sleep(backoff.after(&failure, self.worker.service.context().entropy())).await;
+        };
+        // One expired receipt is normal after a pause.
+        if self.had_invalid_receipt.swap(!are_valid, Relaxed) && !are_valid {
+            let detail = "cannot delete stored messages: the source keeps refusing their receipts";
+            self.note_message_error(&Cause::new("invalid_receipt", detail));
         }
         Ok(())
     }

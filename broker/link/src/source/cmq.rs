@@ -85,12 +85,15 @@ impl Source for Cmq {
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool> {
         let input = (1..)
             .zip(receipts)
             .map(|(at, it)| (format!("receiptHandle.{at}"), (*it).to_owned()))
             .collect();
-        Box::pin(async move { small(worker, "BatchDeleteMessage", input).await.map(drop) })
+        Box::pin(async move {
+            let response = small(worker, "BatchDeleteMessage", input).await?;
+            Ok(response.error_list.is_none_or(|it| it.is_empty()))
+        })
     }
 
     fn backlog<'a>(&self, worker: &'a Worker) -> Answer<'a, u64> {

@@ -120,9 +120,9 @@ impl Source for Millrace {
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool> {
         let request = json!({"receipts": receipts, "late": true});
-        Box::pin(async move { post(worker, "ack", &request, DOCUMENT).await.map(drop) })
+        Box::pin(async move { post(worker, "ack", &request, DOCUMENT).await.map(|_| true) })
     }
 
     fn extend<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, Vec<bool>> {

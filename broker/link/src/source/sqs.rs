@@ -108,10 +108,10 @@ impl Source for Sqs {
         })
     }
 
-    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, ()> {
+    fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Answer<'a, bool> {
         Box::pin(async {
             let deleted = settle(worker, "DeleteMessageBatch", receipts, json!({}));
-            deleted.await.map(drop)
+            Ok(!deleted.await?.contains(&false))
         })
     }
 
