@@ -29,11 +29,14 @@ impl Client {
     pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
         let catalog = self.cluster.catalog();
         let route = catalog.topics.get(&name(TOPIC))?;
-        let count = QUEUES.len() + OTHERS.len();
         // The last one that is made.
         let past = catalog.topics.get(&name(PAST))?;
         past.subscriptions.get(&name(CORRECTED))?;
-        let whole = catalog.queues.len() == count && !route.subscriptions.is_empty();
+        let whole = QUEUES
+            .iter()
+            .chain(&OTHERS)
+            .all(|it| catalog.queues.contains_key(*it))
+            && !route.subscriptions.is_empty();
         whole.then_some(catalog)
     }
 

@@ -15,7 +15,10 @@ use millrace_model::catalog::{Link, Movable, Queue, Subscription, Topic};
 use millrace_model::command::Delivery;
 use millrace_model::decision::Verdict;
 use millrace_model::link::{BatchHead, BatchReceipt, BatchRefusal, ClusterTag, Mark, Record};
-use millrace_model::{BoxFuture, Event, Plan, PlanRequest, QueueKind, ReplicatedLog as _};
+use millrace_model::{
+    BoxFuture, Event, Plan, PlanRequest, QueueConfig, QueueKind, ReplicatedLog as _, Timestamp,
+    TopicConfig,
+};
 use millrace_service::{Incoming, NamedResource, Options, Precondition, ServiceError};
 use millrace_store::simulation;
 use serde_json::{Value, json};
@@ -26,7 +29,7 @@ use crate::scene::{Phase, Scene, scene};
 use crate::service::{decision, delivery};
 
 pub(crate) const LINKED: &str = "linked";
-const REFUSED: &str = "refused";
+const REFUSED: &str = "unlinked";
 const BUFFER: &str = "link.out";
 
 /// What the scene knows of the link.
@@ -140,22 +143,25 @@ impl Client {
             pause(300).await;
             let is_created = self.scene.linked.borrow().is_created;
             // Any failure is repeated in the next round.
-            let _ = match self.phase() {
+            let done = match self.phase() {
                 Phase::Setup | Phase::Done => Ok(()),
                 _ if !is_created => self.create_link().await,
                 Phase::Load if percent(4) => self.move_linked().await,
                 Phase::Load => self.publish_linked().await,
                 Phase::Drain => self.check_link().await,
             };
+            if let Err(error) = done {
+                self.scene.tell(format!("{LINKED}: {error}"));
+            }
         }
     }
 
-    async fn put<R: NamedResource>(&self, own: &str, config: Value) -> Result<(), ServiceError>
-    where
-        R::Config: serde::de::DeserializeOwned,
-    {
+    async fn put<R: NamedResource>(
+        &self,
+        own: &str,
+        config: R::Config,
+    ) -> Result<(), ServiceError> {
         let (catalog, any) = (self.service.catalog(), Precondition::default());
-        let config = serde_json::from_value(config).unwrap();
         catalog
             .put::<R>(CLIENT, name(own), config, &any)
             .await
@@ -163,11 +169,12 @@ impl Client {
     }
 
     async fn create_link(&self) -> Result<(), ServiceError> {
-        self.put::<Topic>(LINKED, json!({})).await?;
-        self.put::<Queue>(REFUSED, json!({})).await?;
+        self.put::<Topic>(LINKED, TopicConfig::default()).await?;
+        self.put::<Queue>(REFUSED, QueueConfig::default()).await?;
         let config = json!({"direction": "outbound", "local": {"topic": LINKED},
             "remote": {"urls": ["http://target"], "topic": LINKED}, "dead_letter": REFUSED});
-        self.put::<Link>("out", config).await?;
+        self.put::<Link>("out", serde_json::from_value(config).unwrap())
+            .await?;
         self.scene.linked.borrow_mut().is_created = true;
         Ok(())
     }
@@ -217,23 +224,29 @@ impl Client {
 
     /// Checks the promises once nothing waits and the link knows the present target.
     async fn check_link(&self) -> Result<(), ServiceError> {
-        let (messaging, catalog) = (self.service.messaging(), self.cluster.fresh().await?);
+        self.cluster.fresh().await?;
+        let (messaging, catalog) = (self.service.messaging(), self.cluster.catalog());
         let acknowledged = self.scene.linked.borrow().acknowledged.clone();
         let (cursor, last) = self.service.jobs().cursor(CLIENT, (LINKED, BUFFER)).await?;
         let [buffer, refused] = [BUFFER, REFUSED].map(|it| Arc::clone(&catalog.queues[it]));
-        if cursor.lag(last) > 0
-            || catalog.topics[LINKED].topic.moving.is_some()
-            || !messaging.read_buffer(&buffer, 0, 1).await?.is_empty()
-        {
+        let (lag, first) = (
+            cursor.lag(last),
+            messaging.read_buffer(&buffer, 0, 1).await?.pop(),
+        );
+        let record = messaging.link_progress(&buffer).await?;
+        self.scene.tell(format!("{LINKED}: lag {lag}, {record:?}"));
+        if lag > 0 || first.is_some() || catalog.topics[LINKED].topic.moving.is_some() {
             return Ok(());
         }
-        let record = messaging.link_progress(&buffer).await?;
         let letters = messaging.read_buffer(&refused, 0, 1_000).await?.into_iter();
         let letters = letters.map(|(_, it)| Event::from_json(it).unwrap().id.parse().unwrap());
+        let first = messaging
+            .first_after(&catalog.links["out"], Timestamp(0))
+            .await?;
         let mut linked = self.scene.linked.borrow_mut();
         if record.progress.target == 1 + u64::from(linked.is_restored) {
             linked.is_open = false;
-            let violation = violation(&linked, &acknowledged, letters.collect(), record);
+            let violation = violation(&linked, &acknowledged, letters.collect(), record, first);
             violation
                 .into_iter()
                 .for_each(|it| self.scene.report_wrong(it));
@@ -247,6 +260,7 @@ fn violation(
     acknowledged: &BTreeMap<u64, u64>,
     letters: Vec<u64>,
     Record { progress, tally }: Record,
+    first_retained: u64,
 ) -> Option<String> {
     let arrived = &linked.target.numbers;
     let found = BTreeSet::from_iter(arrived.iter().chain(&letters));
@@ -266,9 +280,11 @@ fn violation(
     let is_counted =
         (missing.len() as u64..=missing.len() as u64 + unknown).contains(&progress.lost);
     let range = tally.missing_from..=tally.missing_to;
-    (!is_counted || !missing.iter().all(|it| range.contains(it))).then(|| {
+    // On a full disk, the topic drops events, which no replay can send.
+    let is_named = |it: &u64| range.contains(it) || *it < first_retained;
+    (!is_counted || !missing.iter().all(is_named)).then(|| {
         format!(
-            "a link has lost {missing:?}, and says {}: {tally:?}",
+            "a link has lost {missing:?}, and says {}: {tally:?}, retained from {first_retained}",
             progress.lost
         )
     })

@@ -11,6 +11,7 @@ use millrace_model::catalog::Subscription;
 use millrace_model::command::Settle;
 use millrace_model::command::{Delivery, Park, Receive};
 use millrace_model::decision::Verdict;
+use millrace_model::link::ClusterTag;
 use millrace_model::plugin::{PluginVersion, Wishes};
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
 use millrace_model::router::{
@@ -351,6 +352,10 @@ impl ReplicatedLog for Forgetful {
 
     fn data_groups(&self) -> Vec<GroupId> {
         self.0.data_groups()
+    }
+
+    fn cluster_tag(&self) -> Option<ClusterTag> {
+        self.0.cluster_tag()
     }
 
     fn status(&self) -> Status {
