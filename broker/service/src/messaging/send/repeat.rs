@@ -5,11 +5,12 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::outcome::Accepted;
-use millrace_model::{DeduplicationKey, KeyScope};
+use millrace_model::{DeduplicationKey, KeyScope, Refusal};
 
 use super::Sending;
 use super::partitioned::Item;
 use crate::context::commit::GroupResult;
+use crate::context::locate::moving;
 use crate::messaging::publish::Slot;
 use crate::{EventResult, ServiceError};
 
@@ -30,7 +31,13 @@ impl Sending<'_> {
             return self.recorded(&queue, key).await;
         }
         match (self.results_before_raise(&queue).await?, refusal) {
-            (Ok(None), Some(refusal)) => self.recall_each(&queue, refusal).await.map(Ok),
+            (Ok(None), Some(refusal)) => match self.recall_each(&queue, refusal).await {
+                // A group may not have adopted a new partition yet.
+                Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => {
+                    Ok(Err(moving(queue.name.as_str())))
+                }
+                results => results.map(Ok),
+            },
             (results, _) => Ok(results),
         }
     }
