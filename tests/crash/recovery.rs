@@ -356,6 +356,15 @@ fn a_bad_entry_halts_its_group_only_and_the_backup_ends_before_it() {
     cluster.wait("the other groups", |it| {
         (listed(&it.client(1), "queues/q3/messages").len() == 60).then_some(())
     });
+    // A follower may never have learnt that the entry is committed.
+    for node in 1..=3 {
+        cluster.wait("the status of each node", |it| {
+            let status = it.client(node).get("/v1/cluster").json();
+            let group = &status["groups"][2];
+            (group["leader"].is_null() && group["halted"].as_str()?.contains(&message))
+                .then_some(())
+        });
+    }
     cluster.wait("the status", |it| {
         Runbook::on(it)
             .follow("Bad log entry")

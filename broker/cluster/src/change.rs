@@ -26,6 +26,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(20);
 /// The status of a group, from its leader. If the leader does not answer, this node reports which
 /// members it reaches itself, so that an operator sees which nodes are missing.
 pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
+    let mut has_refused = false;
     if let Leader::At(leader) = group.leader() {
         let request = Request::Status { group: group.id() };
         let deadline = Instant::now() + STATUS_MAX;
@@ -34,8 +35,11 @@ pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
             let applied = group.status().applied;
             return GroupStatus { applied, ..status };
         }
+        has_refused = matches!(answered, Err(Unavailable::NotReady(_)));
     }
     let mut status = group.status();
+    // The node is up, but its replica has halted or is gone.
+    status.leader.take_if(|_| has_refused);
     for member in &mut status.members {
         let is_own = member.node == node.options().node;
         let reaches = || is_own || node.peers().reaches(member.node);

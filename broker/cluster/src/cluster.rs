@@ -378,8 +378,10 @@ impl ClusterAdmin for Cluster {
         Box::pin(async move {
             let routes = self.node.routes();
             let groups = routes.iter().map(|group| change::status(&self.node, group));
+            let groups = join_all(groups).await;
             Status {
-                groups: join_all(groups).await,
+                halted: node_reports::halted(&self.node, &groups).await,
+                groups,
                 nodes: self.formats(),
                 addresses: self
                     .membership
@@ -387,10 +389,6 @@ impl ClusterAdmin for Cluster {
                     .get()
                     .iter()
                     .map(|(node, it)| (*node, it.address.clone()))
-                    .collect(),
-                halted: routes
-                    .iter()
-                    .filter_map(|it| Some((it.id(), it.bad_entry()?.to_string())))
                     .collect(),
                 ..self.status()
             }

@@ -8,6 +8,7 @@
 
 pub(crate) mod placement;
 
+use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
@@ -100,6 +101,8 @@ pub(crate) enum Request {
     Space,
     /// Reserves disk space for the move that began at `revision`. Since format 3.
     Reserve { revision: Revision, bytes: u64 },
+    /// Why replicas on the node have halted. Since format 3.
+    Halted,
 }
 
 /// What a full disk can still take. Commands without events always pass.
@@ -156,6 +159,7 @@ pub(crate) enum Reply {
     /// `None` if the disk is not full.
     Space(Option<Remainder>),
     Reserved,
+    Halted(BTreeMap<GroupId, String>),
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

@@ -10,10 +10,11 @@ use millrace_model::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::link::Activity;
 use millrace_model::metric::{GroupFigures, NodeFigures, ReceiverFigures};
 use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::ports::GroupStatus;
 use millrace_model::push_status::PushHistory;
 use millrace_model::report::{Counts, Report, Usage};
 use millrace_model::score::{DeploymentId, Score};
-use millrace_model::{Feature, QueueId, Timestamp};
+use millrace_model::{Feature, GroupId, QueueId, Timestamp};
 use tokio::time::Instant;
 
 use crate::apply::Applier;
@@ -113,6 +114,40 @@ pub(crate) async fn links(node: &Node) -> BTreeMap<u64, Option<BTreeMap<u64, Act
         _ => None,
     };
     all(node, own, Request::Links, read).await
+}
+
+/// Why replicas on this node have halted.
+pub(crate) fn own_halted(node: &Node) -> BTreeMap<GroupId, String> {
+    let routes = node.routes();
+    let halted = routes
+        .iter()
+        .filter_map(|it| Some((it.id(), it.bad_entry()?.to_string())));
+    halted.collect()
+}
+
+/// The halted replicas of this node, and those of other nodes in `groups` without a leader. A
+/// follower does not halt if its leader did so before it announced the commit of the bad entry.
+pub(crate) async fn halted(node: &Node, groups: &[GroupStatus]) -> BTreeMap<GroupId, String> {
+    let mut halted = own_halted(node);
+    let is_leaderless = |id: &GroupId| groups.iter().any(|it| it.id == *id && it.leader.is_none());
+    let is_unexplained = |it: &GroupStatus| it.leader.is_none() && !halted.contains_key(&it.id);
+    if !groups.iter().any(is_unexplained) || !node.catalog().has(Feature::MoveQueries) {
+        return halted;
+    }
+    let mut members = Vec::from_iter(node.membership().members.get().keys().copied());
+    members.retain(|it| *it != node.options().node && node.peers().reaches(*it));
+    let deadline = Instant::now() + ANSWER_MAX;
+    let asked = members
+        .into_iter()
+        .map(|it| forward::ask(node.peers(), it, &Request::Halted, Vec::new(), deadline));
+    for answer in join_all(asked).await {
+        if let Ok((Reply::Halted(theirs), _)) = answer {
+            for (id, reason) in theirs.into_iter().filter(|(id, _)| is_leaderless(id)) {
+                halted.entry(id).or_insert(reason);
+            }
+        }
+    }
+    halted
 }
 
 /// What this node tells of itself.

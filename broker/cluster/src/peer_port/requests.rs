@@ -96,6 +96,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::Report => bare(Reply::Report(Box::new(
             node_reports::own_report(node).await,
         ))),
+        Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
         Request::Space => bare(Reply::Space(node.remainder())),
         Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),

@@ -53,7 +53,8 @@ pub(crate) struct Group {
     applied: u64,
     /// Its members.
     members: Vec<Member>,
-    /// Why the replica on this node has halted at a log entry, and what to do.
+    /// Why a replica has halted at a log entry, and what to do. It is this node's replica, or
+    /// another one if the group has no leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     halted: Option<String>,
