@@ -150,7 +150,7 @@ impl Client {
             let encoded = form_urlencoded::byte_serialize(it.as_bytes()).collect();
             [it.clone(), encoded, it.replace('/', "\\/")]
         });
-        // Any other escaping keeps the runs of letters and digits.
+        // Other encodings leave letters and digits as they are, so hide long runs of them too.
         let runs = secrets.flat_map(|it| it.split(|it: char| !it.is_ascii_alphanumeric()));
         let forms = forms.chain(runs.filter(|it| it.len() >= 6).map(str::to_owned));
         forms.fold(text.to_owned(), |text, form| text.replace(&form, "***"))

@@ -1,7 +1,7 @@
 //! An inbound link uses up no attempts at its source, and keeps the state of what it pulls.
 
 use std::io::Write as _;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use millrace_tests::Endpoint;
@@ -278,6 +278,35 @@ fn a_source_that_keeps_refusing_receipts_fails_the_link() {
     );
     a.until("/error/code", "invalid_receipt");
     assert_eq!(ready(&a.client, "q"), 1);
+}
+
+#[test]
+fn receipts_that_expire_once_are_no_error() {
+    let receives = AtomicU32::new(0);
+    let source = Endpoint::writing(move |posted, mut stream| {
+        let is_receive = posted.body.contains("MaxNumberOfMessages");
+        let id = receives.fetch_add(is_receive.into(), SeqCst);
+        let message = json!({"MessageId": id.to_string(), "ReceiptHandle": "r", "Body": "text"});
+        let body = json!({"Messages": [message],
+            "Failed": [{"Id": "0", "Code": "ReceiptHandleIsInvalid"}]})
+        .to_string();
+        let length = body.len();
+        write!(
+            stream,
+            "HTTP/1.1 200 -\r\ncontent-length: {length}\r\n\r\n{body}"
+        )
+    });
+    let a = Site::start();
+    let remote = json!({"kind": "sqs", "urls": [source.url()], "region": "r"});
+    a.put(
+        "links/l",
+        &json!({"direction": "inbound", "local": {"queue": "q"}, "remote": remote}),
+    );
+    eventually("many deletions", PATIENCE, || {
+        ready(&a.client, "q").as_u64() > Some(100)
+    });
+    let link = a.client.get("/v1/links/l").json();
+    assert_eq!(link["counters"]["state"], "running", "{link}");
 }
 
 #[test]

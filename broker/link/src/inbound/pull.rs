@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millrace_model::link::{Cause, ClusterTag, Path};
 use millrace_model::subscription::Destination;
-use millrace_model::{Event, limit};
+use millrace_model::{Event, digest, limit};
 use millrace_service::{BatchResult, ServiceError, Stopped};
 use tokio::time::{Instant, sleep};
 
@@ -18,6 +18,8 @@ use crate::status::Part;
 use crate::worker::Worker;
 
 const DELETE_ATTEMPTS_MAX: u32 = 4;
+
+const REFUSED_IDS_MAX: usize = 100;
 
 /// How long a pull retries a destination that is throttled or unavailable.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -32,8 +34,8 @@ pub(super) struct Puller {
     pub(super) held: tokio::sync::Mutex<Vec<Message>>,
     /// Whether some of them wait for the destination.
     pub(super) is_blocked: AtomicBool,
-    /// Whether the source refused a receipt of the last deletion.
-    had_invalid_receipt: AtomicBool,
+    /// Digests of the ids in deletions that the source has refused since it last accepted one.
+    refused: Mutex<BTreeSet<String>>,
     /// Whether the last attempt to extend or release leases has worked.
     pub(super) can_keep: AtomicBool,
     message_failed_at: Mutex<Option<Instant>>,
@@ -86,7 +88,7 @@ impl Puller {
             worker,
             held: tokio::sync::Mutex::default(),
             is_blocked: false.into(),
-            had_invalid_receipt: false.into(),
+            refused: Mutex::default(),
             can_keep: false.into(),
             message_failed_at: Mutex::default(),
         }
@@ -233,9 +235,9 @@ impl Puller {
     async fn finish(&self, batch: &mut Batch, count: usize) {
         let done = Vec::from_iter(batch.open.drain(..count));
         batch.moved += count as u32;
-        for receipts in receipts(&done).chunks(self.source.limits(&self.worker).batch as usize) {
+        for messages in done.chunks(self.source.limits(&self.worker).batch as usize) {
             if batch.undeleted.is_none() {
-                batch.undeleted = self.delete(receipts).await.err();
+                batch.undeleted = self.delete(messages).await.err();
             }
         }
     }
@@ -264,10 +266,11 @@ impl Puller {
         matches!(self.worker.config().local, Destination::Topic(_)) || self.worker.has_fifo_queue()
     }
 
-    async fn delete(&self, receipts: &[&str]) -> Result<(), Failure> {
+    async fn delete(&self, messages: &[Message]) -> Result<(), Failure> {
+        let receipts = receipts(messages);
         let (mut backoff, mut attempts) = (Backoff::default(), 0);
         let are_valid = loop {
-            let failure = match self.source.delete(&self.worker, receipts).await {
+            let failure = match self.source.delete(&self.worker, &receipts).await {
                 Ok(are_valid) => break are_valid,
                 Err(failure) => failure,
             };
@@ -285,12 +288,26 @@ impl Puller {
             }
             sleep(backoff.after(&failure, self.worker.service.context().entropy())).await;
         };
-        // One expired receipt is normal after a pause.
-        if self.had_invalid_receipt.swap(!are_valid, Relaxed) && !are_valid {
+        self.note_deletion(messages, are_valid);
+        Ok(())
+    }
+
+    /// Receipts expire after a pause, so only a second refusal for one message is an error.
+    fn note_deletion(&self, messages: &[Message], are_valid: bool) {
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        if are_valid {
+            return refused.clear();
+        }
+        let ids = messages
+            .iter()
+            .map(|it| digest::of(it.id.as_bytes()).to_string());
+        let is_repeated = ids.clone().any(|it| refused.contains(&it));
+        let more = REFUSED_IDS_MAX.saturating_sub(refused.len());
+        refused.extend(ids.take(more));
+        if is_repeated {
             let detail = "cannot delete stored messages: the source keeps refusing their receipts";
             self.note_message_error(&Cause::new("invalid_receipt", detail));
         }
-        Ok(())
     }
 
     fn failed_at(&self) -> MutexGuard<'_, Option<Instant>> {

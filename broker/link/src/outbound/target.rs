@@ -174,7 +174,8 @@ fn note_gap(tally: &mut Tally, gap: &Gap, expected: u64) {
             gap.has_holes || (gap.sent > expected && !was_open),
         );
     }
-    // The topic does not record a redrive, and the search ends before an old replay.
+    // The search misses events that were sent out of order by a redrive or an old replay. If it
+    // has found too few, add the range of those.
     if gap.sent < expected && tally.irregular_from > 0 {
         tally.miss(tally.irregular_from..=tally.irregular_to, true);
     }
