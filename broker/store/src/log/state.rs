@@ -63,7 +63,7 @@ pub(crate) struct State {
     pub(crate) starved: bool,
     /// A write found the disk full, which an overwriting file system never does; the writer waits.
     pub(crate) stuck: bool,
-    queue: VecDeque<Op>,
+    pub(super) queue: VecDeque<Op>,
     pub(crate) queue_bytes: usize,
     /// Somebody waits for the queue to become shorter. The writer signals only then, to save a
     /// system call for each batch.

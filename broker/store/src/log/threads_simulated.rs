@@ -88,9 +88,7 @@ impl Shared {
         let Some(mut writer) = self.engine.lock().writer.take() else {
             return;
         };
-        while self.has_space(&*writer)
-            && let Some(work) = self.next_work()
-        {
+        while let Some(work) = self.next_work(&*writer) {
             if let Some(ended) = writer.perform(work) {
                 self.engine.lock().ended = Some(ended);
                 return;
@@ -100,21 +98,21 @@ impl Shared {
         self.make_spares();
     }
 
-    /// Whether the disk has room for all that is to be written. A thread would wait in the middle
-    /// of it.
-    fn has_space(&self, writer: &dyn Worker) -> bool {
-        let state = self.lock();
-        let bytes = state.queue_bytes();
-        let spare: usize = state.free.iter().map(|spare| spare.size as usize / 2).sum();
-        !state.starved || state.closing || bytes <= spare || writer.fits(bytes)
-    }
-
-    fn next_work(&self) -> Option<Work> {
+    /// A thread writes until it lacks a segment, and waits there. This writer cannot wait, so on a
+    /// full disk it takes only operations that are sure to fit.
+    fn next_work(&self, writer: &dyn Worker) -> Option<Work> {
         let mut state = self.lock();
         if state.poison.is_some() {
             return None;
         }
-        state.next_work()
+        if has_space(&state, writer) {
+            return state.next_work();
+        }
+        let first = state.queue.len().min(1);
+        let later = state.queue.split_off(first);
+        let work = has_space(&state, writer).then(|| state.next_work());
+        state.queue.extend(later);
+        work.flatten()
     }
 
     fn wants_spare(&self) -> bool {
@@ -151,4 +149,16 @@ impl Shared {
         let waits = self.writer_waits.load(Relaxed);
         spares::has_room(self, size, waits)
     }
+}
+
+/// Whether everything in the queue fits the segments that exist.
+fn has_space(state: &State, writer: &dyn Worker) -> bool {
+    /// More than the checkpoints and the end record of a segment take.
+    const OVERHEAD_BYTES: usize = 16 << 10;
+    let bytes = state.queue_bytes();
+    let sizes = state.free.iter().map(|spare| spare.size as usize);
+    // A record is never split, so up to half of each further segment can stay unused.
+    let in_all = sizes.clone().sum::<usize>() / 2;
+    let in_one = sizes.max().unwrap_or(0).saturating_sub(OVERHEAD_BYTES);
+    !state.starved || state.closing || bytes <= in_all.max(in_one) || writer.fits(bytes)
 }
