@@ -1,8 +1,8 @@
 //! An outbound link, whose topic moves and has expiring events. Its target is a model that refuses
 //! events, loses responses and is restored once.
 //!
-//! Each acknowledged event must reach the target once and in order, or be a dead letter, or count as
-//! lost within the range that the link names for a replay.
+//! Each acknowledged event must reach the target once and in order, or be a dead letter, or count
+//! as lost within the range that the link names for a replay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -205,7 +205,10 @@ impl Client {
         };
         let (messaging, events) = (self.service.messaging(), (end - count..end).map(event));
         let topic = messaging.topic_for_events(CLIENT, LINKED).await?;
-        let mut permit = self.service.context().admit()?;
+        let mut permit = self
+            .service
+            .context()
+            .admit(millrace_model::Account::DEFAULT)?;
         let published = messaging.publish(
             &topic,
             events.collect(),

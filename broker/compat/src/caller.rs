@@ -7,8 +7,8 @@ use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::{Name, SubscriptionConfig, Timestamp};
 use millrace_service::{
-    Auth, CatalogApi, Context, Incoming, Messaging, NamedResource, Options, Principal, Published,
-    Refused, Service, ServiceError, Span, Who,
+    Auth, CatalogApi, Context, Incoming, Messaging, NamedResource, Options, Permit, Principal,
+    Published, Refused, Service, ServiceError, Span, Who,
 };
 
 use crate::precondition::{absent, unchanged};
@@ -63,6 +63,11 @@ impl Caller {
 
     pub(crate) fn messaging(&self) -> Messaging<'_> {
         self.service().messaging()
+    }
+
+    /// Admits a request that brings messages, within the share of the caller's account.
+    pub(crate) fn admit(&self) -> Result<Permit, ServiceError> {
+        self.context().admit(self.auth().home(self.principal))
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -141,7 +146,7 @@ pub(crate) async fn publish(
     options: Options,
 ) -> Result<Published, ServiceError> {
     // Held until the events are stored.
-    let mut permit = service.context().admit()?;
+    let mut permit = service.context().admit(service.auth().home(principal))?;
     let messaging = service.messaging();
     let published = messaging.publish(topic, events, options, false, &mut permit);
     Ok(messaging.redact_published(principal, topic, published.await?))

@@ -14,7 +14,7 @@ use crate::admin::AdminState;
 use crate::auth::AuthState;
 use crate::catalog::CatalogState;
 use crate::jobs::JobsState;
-use crate::limits::memory::Admission;
+use crate::limits::memory::admission::Admission;
 use crate::limits::quotas::{self, Quotas};
 use crate::messaging::MessagingState;
 use crate::messaging::metrics::Metrics;

@@ -1,7 +1,13 @@
 //! Several accounts in one broker: each has names of its own, and sees nothing of the others.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::Request;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -325,6 +331,43 @@ async fn an_account_has_limits_and_can_be_disabled_and_deleted() {
     }
     let two = operator(&door, SHOP).get("/v1/queues/222222222222:a").await;
     two.fails(400, "invalid_account");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stalled_uploads_of_an_account_leave_memory_for_others() {
+    const MIB: usize = 1 << 20;
+    let door = Door::with(closed());
+    let shop = user(&door, SHOP, "root", &json!({})).await;
+    let bank = user(&door, BANK, "root", &json!({})).await;
+    for client in [&shop, &bank] {
+        client.put("/v1/queues/work", &json!({})).await.expect(201);
+    }
+    let path = "/v1/queues/work/messages";
+    let mut stalled = Vec::new();
+    for _ in 0..64 {
+        let frame = Ok::<_, Infallible>(Frame::data(Bytes::from(vec![b' '; MIB])));
+        let request = Request::post(path)
+            .header("authorization", format!("Bearer {}", shop.token))
+            .header("content-type", "application/cloudevents-batch+json")
+            .header("host", "localhost")
+            .body(StreamBody::new(
+                stream::iter([frame]).chain(stream::pending()),
+            ));
+        let mut upload = Box::pin(door.send(request.expect("a request")));
+        if timeout(Duration::from_millis(1), &mut upload)
+            .await
+            .is_err()
+        {
+            stalled.push(upload);
+        }
+    }
+    let large = format!("\"{}\"", "x".repeat(MIB / 2));
+    bank.ask("POST", path, &large).await.expect(200);
+    shop.ask("POST", path, &large)
+        .await
+        .fails(429, "overloaded");
+    drop(stalled);
+    shop.ask("POST", path, &large).await.expect(200);
 }
 
 #[tokio::test(start_paused = true)]

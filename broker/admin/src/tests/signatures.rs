@@ -147,7 +147,11 @@ async fn signed_acks_are_taken_whatever_else_the_node_does() {
     });
     let key = AccessKey::make(&door, &["administrator"]).await;
     door.create("/v1/queues/work", &json!({})).await;
-    let _busy = door.service().context().admit().expect("room for one");
+    let _busy = door
+        .service()
+        .context()
+        .admit(millrace_model::Account::DEFAULT)
+        .expect("room for one");
     let (send, ack) = ("/v1/queues/work/messages", "/v1/queues/work/ack");
     let refused = key.ask(&door, "POST", send, EVENT).await;
     refused.fails(429, "overloaded");

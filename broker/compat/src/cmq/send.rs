@@ -54,7 +54,7 @@ async fn sent(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Fault> {
         ..Options::default()
     };
     // Held until the messages are stored.
-    let _permit = call.context().admit()?;
+    let _permit = call.admit()?;
     let published = call.messaging().send(&queue, events, options).await?;
     ids(published.events())
 }

@@ -159,7 +159,7 @@ async fn sent(call: &Call, queue: &Queue, all: Vec<Going>) -> Vec<Result<Sent, (
             ..Options::default()
         };
         // Held until the messages are stored.
-        let permit = call.context().admit();
+        let permit = call.admit();
         let published = match &permit {
             Ok(_) => call.messaging().send(queue, events, options).await,
             Err(denied) => Err(denied.clone()),

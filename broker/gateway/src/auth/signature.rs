@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
 use http::request::Parts;
 use millrace_model::{Timestamp, limit};
-use millrace_service::{Service, ServiceError, Signer, Who};
+use millrace_service::{Principal, Service, ServiceError, Signer, Who};
 use millrace_trust::sigv4::{self, Authorization, Wrong};
 
 use crate::http::body::{self, Reading, is_small};
@@ -128,9 +128,10 @@ impl Call {
     pub(crate) async fn signer(&mut self, takes: Takes) -> Result<Who, ServiceError> {
         let signer = find_signer(self.service(), &self.head).await?;
         if !is_small(&self.head.headers) {
+            let account = self.service().auth().home(Principal::new(signer.who, None));
             self.permit = match takes {
-                Takes::Component => self.service().context().admit_component()?,
-                _ => self.service().context().admit()?,
+                Takes::Component => self.service().context().admit_component(account)?,
+                _ => self.service().context().admit(account)?,
             };
         }
         let body = self.encoded_body(takes).await;

@@ -138,6 +138,13 @@ impl AdapterRequest {
         self.exchange.client().address
     }
 
+    /// The caller's account, or the default account while the caller is unknown.
+    fn payer(&self) -> Account {
+        let who = self.who.or(self.signer.as_ref().map(|it| it.who));
+        let principal = Principal::new(who.unwrap_or(Who::Anybody), None);
+        self.service.auth().home(principal)
+    }
+
     /// The whole body as it was sent. Credentials in the head are checked first. If the credentials
     /// may be in the body (`is_told_below`), the body of an unknown caller is not charged to the
     /// memory budget for events.
@@ -160,8 +167,8 @@ impl AdapterRequest {
         if !is_small(&self.head.headers) {
             let is_known = needs_nobody || self.signer.is_some() || self.who.is_some();
             self.permit = match is_known {
-                true => service.context().admit()?,
-                false => service.context().admit_component()?,
+                true => service.context().admit(self.payer())?,
+                false => service.context().admit_component(self.payer())?,
             };
         }
         let config = self.gateway.config();
@@ -195,7 +202,7 @@ impl AdapterRequest {
             params: Params::default(),
             unread: self.unread.clone(),
             exchange: Arc::clone(&self.exchange),
-            permit: self.gateway.service().context().admit()?,
+            permit: self.service.context().admit(self.payer())?,
         };
         let decoded = decode::read(&mut call, place).await;
         self.permit = call.permit;

@@ -184,7 +184,7 @@ fn handle(
 ) -> Handled {
     let gateway = &reply.gateway;
     let admitted = match &caller {
-        Caller::Known(who) => admit(gateway, route).map(|permit| (*who, permit)),
+        Caller::Known(who) => admit(gateway, route, *who).map(|permit| (*who, permit)),
         // No unauthenticated client takes room from others.
         Caller::Unsure(_) => Ok((Who::Anybody, Permit::default())),
     };
@@ -222,11 +222,13 @@ fn handle(
 }
 
 /// Lets a request in, if its route holds requests back when there are too many.
-fn admit(gateway: &GatewayState, route: &Route) -> Result<Permit, ServiceError> {
-    match route.is_held_back {
-        true => gateway.service().context().admit(),
-        false => Ok(Permit::default()),
+fn admit(gateway: &GatewayState, route: &Route, who: Who) -> Result<Permit, ServiceError> {
+    if !route.is_held_back {
+        return Ok(Permit::default());
     }
+    // The caller's own account pays, since the request is not authorized yet.
+    let account = gateway.service().auth().home(Principal::new(who, None));
+    gateway.service().context().admit(account)
 }
 
 /// Takes a request to its handler once it is known who asks.
@@ -239,7 +241,7 @@ async fn enter_unsure(
     call.principal.who = verify::authenticate(&mut call, route.takes, &proof).await?;
     // A large body that was read for its signature keeps its room until the answer.
     if call.permit.bytes() <= SMALL_BYTES_MAX {
-        call.permit = admit(&call.gateway, route)?;
+        call.permit = admit(&call.gateway, route, call.principal.who)?;
     }
     call.enter()?;
     account.get_or_init(|| call.service().context().account());

@@ -190,7 +190,8 @@ impl<'a> Auth<'a> {
     }
 
     /// The account that somebody comes from.
-    pub(crate) fn home(self, principal: Principal) -> Account {
+    #[must_use]
+    pub fn home(self, principal: Principal) -> Account {
         if self.context.full_catalog().accounts.is_empty() {
             return Account::DEFAULT;
         }

@@ -25,7 +25,7 @@ use millrace_model::{
 };
 use tokio::sync::watch;
 
-use crate::limits::memory::Admission;
+use crate::limits::memory::admission::{Admission, Payer};
 use crate::limits::quotas::InFlightRequest;
 use crate::{
     Charge, Clock, Entropy, Holder, MemoryBudget, Permit, ServiceError, ShippedPlugin,
@@ -268,20 +268,27 @@ impl Context {
         self.responses().take(holder, bytes).await
     }
 
-    /// Admits a request that brings data to the node.
+    /// Admits a request that brings data to the node, within the share of `account`.
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn admit(&self) -> Result<Permit, ServiceError> {
-        self.node().admission.admit()
+    pub fn admit(&self, account: Account) -> Result<Permit, ServiceError> {
+        self.node().admission.admit(self.payer(account))
     }
 
     /// Admits a request that uploads a component. Components have a memory budget of their own.
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn admit_component(&self) -> Result<Permit, ServiceError> {
-        self.node().admission.admit_component()
+    pub fn admit_component(&self, account: Account) -> Result<Permit, ServiceError> {
+        self.node().admission.admit_component(self.payer(account))
+    }
+
+    fn payer(&self, account: Account) -> Payer {
+        match self.full_catalog().accounts.is_empty() {
+            true => Payer::Sole,
+            false => Payer::Shared(account),
+        }
     }
 
     /// Counts events of these sizes against the byte rate limits of the request's user.

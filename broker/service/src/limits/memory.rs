@@ -1,9 +1,10 @@
-//! Memory budgets for request bodies, and for responses that clients have not read yet.
+//! The memory budget for responses that clients have not read yet.
 //!
 //! A response stays in memory until its client has read it. Memory for a large one is reserved
 //! before its events are read, and released when the last byte is in the socket. So many clients
 //! that request much and read nothing cost a fixed amount.
 
+pub(crate) mod admission;
 pub(crate) mod shares;
 
 use std::sync::Arc;
@@ -18,9 +19,6 @@ use shares::{Holder, Share, Shares};
 
 /// Room is counted in units of so many bytes, since a semaphore counts to 2^32 only.
 const UNIT_BYTES: usize = 1024;
-
-/// Most bytes of components in memory that are being uploaded.
-const COMPONENTS_BYTES_MAX: usize = 2 * limit::COMPONENT_BYTES_MAX;
 
 /// How long an answer waits for room. A lease runs on meanwhile.
 const BUDGET_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -168,90 +166,6 @@ impl Charge {
     }
 }
 
-/// How many requests there may be, and how many bytes they may bring.
-#[derive(Debug)]
-pub(crate) struct Admission {
-    requests: Arc<Semaphore>,
-    bytes: Arc<Semaphore>,
-    /// Room for components. They stay while they are compiled, for minutes if need be, and take no
-    /// room from events.
-    components: Arc<Semaphore>,
-}
-
-impl Admission {
-    pub(crate) fn new(requests: usize, bytes: usize) -> Self {
-        Self {
-            requests: Arc::new(Semaphore::new(requests)),
-            bytes: Arc::new(Semaphore::new(bytes)),
-            components: Arc::new(Semaphore::new(COMPONENTS_BYTES_MAX)),
-        }
-    }
-
-    /// Lets a request in.
-    pub(crate) fn admit(&self) -> Result<Permit, ServiceError> {
-        self.admit_to(&self.bytes)
-    }
-
-    /// Lets a request in that brings a component.
-    pub(crate) fn admit_component(&self) -> Result<Permit, ServiceError> {
-        self.admit_to(&self.components)
-    }
-
-    fn admit_to(&self, budget: &Arc<Semaphore>) -> Result<Permit, ServiceError> {
-        let request = Arc::clone(&self.requests).try_acquire_owned();
-        let request = request.map_err(|_| {
-            ServiceError::Overloaded("too many requests are in flight: retry later")
-        })?;
-        Ok(Permit {
-            bounds: Some((Arc::clone(budget), request)),
-            taken: None,
-            bytes: 0,
-        })
-    }
-}
-
-/// What one request takes of the node's room, given back when it is dropped.
-#[derive(Debug, Default)]
-pub struct Permit {
-    /// Where room for bytes is taken, and the place of the request itself; none for requests that
-    /// are never held back.
-    bounds: Option<(Arc<Semaphore>, OwnedSemaphorePermit)>,
-    taken: Option<OwnedSemaphorePermit>,
-    bytes: usize,
-}
-
-impl Permit {
-    /// The request's share, in bytes.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Grows the request's share to `bytes`.
-    ///
-    /// # Errors
-    /// `overloaded`; the share stays as it was.
-    pub fn grow_to(&mut self, bytes: usize) -> Result<(), ServiceError> {
-        if bytes <= self.bytes {
-            return Ok(());
-        }
-        if let Some((budget, _)) = &self.bounds {
-            let more = u32::try_from(bytes - self.bytes).unwrap_or(u32::MAX);
-            let more = Arc::clone(budget)
-                .try_acquire_many_owned(more)
-                .map_err(|_| {
-                    ServiceError::Overloaded("too many request bytes are in memory: retry later")
-                })?;
-            match &mut self.taken {
-                Some(taken) => taken.merge(more),
-                none => *none = Some(more),
-            }
-        }
-        self.bytes = bytes;
-        Ok(())
-    }
-}
-
 /// A part of a list of events, with the room that it takes.
 #[derive(Debug)]
 pub struct Listed<T> {
@@ -307,20 +221,5 @@ mod tests {
         let (charge, ()) = tokio::join!(budget.take(holder, 1), async { drop(text) });
         charge.expect("room again");
         budget.check().expect("room again");
-    }
-
-    #[test]
-    fn what_a_request_takes_comes_back() {
-        let admission = Admission::new(1, 10);
-        let mut first = admission.admit().expect("room");
-        assert!(admission.admit().is_err());
-        first.grow_to(8).expect("fits");
-        assert!(first.grow_to(11).is_err());
-        first.grow_to(10).expect("a refusal takes nothing");
-        let mut free = Permit::default();
-        free.grow_to(99).expect("never held back");
-        drop(first);
-        let mut second = admission.admit().expect("room again");
-        second.grow_to(10).expect("all of it");
     }
 }

@@ -19,7 +19,7 @@ use super::transfer::Origin;
 use crate::base::error::ServiceError;
 use crate::context::commit::GroupResult;
 use crate::context::leadership::Leadership;
-use crate::limits::memory::Permit;
+use crate::limits::memory::admission::Permit;
 
 pub use pulled::{Capacity, Past, Pulled};
 

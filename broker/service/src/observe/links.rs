@@ -9,7 +9,7 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Link;
 use millrace_model::cursor::Cursor;
 use millrace_model::link::{
-    Activity, Cause, Direction, LinkConfig, LinkCounters, LinkState, Progress, Record, Tally,
+    Activity, Cause, Direction, LinkCounters, LinkState, Progress, Record, Tally,
 };
 use millrace_model::metric::{Figures, LinkFigures, SubscriptionFigures};
 use millrace_model::subscription::{Destination, DestinationRef};
@@ -83,7 +83,9 @@ impl Observe<'_> {
             counters.error.get_or_insert_with(cause);
         }
         self.count_stored(link, id, &mut counters).await;
-        counters.incidents.extend(expiry_warning(config, now));
+        counters
+            .incidents
+            .extend(expiry_warning(link, self.context.account(), now));
         if self.context.full_catalog().recovery.is_held() {
             let detail = "the cluster is on hold: run `millrace cluster end-hold`";
             counters.incidents.insert(0, Cause::new("on_hold", detail));
@@ -254,10 +256,7 @@ fn replay_advice(
     };
     let (from, to) = (first_retained.max(*range.start()), range.end());
     let (account, topic) = Account::split(parts.topic.as_str());
-    let account = match account.unwrap_or(own) {
-        account if account.is_default() => String::new(),
-        account => format!(" --account {account}"),
-    };
+    let account = account_option(account.unwrap_or(own));
     let command = format!(
         "millrace subscription replay {topic} {} --from {from} --to {to}{account}",
         parts.subscription
@@ -268,16 +267,27 @@ fn replay_advice(
     };
     match is_partial {
         true => format!(
-            "The topic no longer retains those before event {from}. Send the others with `{command}`{warning}"
+            "The topic no longer retains those before event {from}. Send the others with \
+             `{command}`{warning}"
         ),
         false => format!("Send them again with `{command}`{warning}"),
     }
 }
 
-fn expiry_warning(config: &LinkConfig, now: Timestamp) -> Option<Cause> {
-    let at = config.remote.credentials_expire_at?;
+fn account_option(account: Account) -> String {
+    match account.is_default() {
+        true => String::new(),
+        false => format!(" --account {account}"),
+    }
+}
+
+fn expiry_warning(link: &Link, own: Account, now: Timestamp) -> Option<Cause> {
+    let at = link.settings.config.remote.credentials_expire_at?;
     let verb = if at > now { "expire" } else { "expired" };
-    let detail =
-        format!("the credentials {verb} at {at}: set new ones with `millrace link update`");
+    let (account, name) = Account::split(link.name.as_str());
+    let account = account_option(account.unwrap_or(own));
+    let detail = format!(
+        "the credentials {verb} at {at}: set new ones with `millrace link update {name}{account}`"
+    );
     (at.since(now) <= EXPIRY_WARNING_MS).then(|| Cause::new("credentials_expiring", &detail))
 }

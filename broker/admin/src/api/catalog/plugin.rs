@@ -354,7 +354,8 @@ async fn upload(call: &mut Call) -> Result<Bytes, Failure> {
             "the body must be a WebAssembly component: send it with Content-Type: application/wasm",
         ));
     }
-    call.permit = call.service().context().admit_component()?;
+    let account = call.service().auth().home(call.principal);
+    call.permit = call.service().context().admit_component(account)?;
     call.read_body(limit::COMPONENT_BYTES_MAX, "component_too_large")
         .await
 }

@@ -1,4 +1,5 @@
-//! Protects the buffers and parked events of links like their topics, and failure texts like the events they quote.
+//! Permissions for the parts of a link. Its buffer and parked events are copies of the topic's
+//! events, and a failure text can quote one, so reading any of them needs `topic:peek`.
 
 use std::sync::Arc;
 

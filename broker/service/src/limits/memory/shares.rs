@@ -20,7 +20,8 @@ const SMALL_BYTES: usize = 256 * 1024;
 /// An account may hold this many times what is free: four fifths of the budget at most.
 const ACCOUNT_TIMES_FREE: usize = 4;
 
-/// Whom memory is charged to. No budget can be taken without one, and each has an account.
+/// The owner of a part of a budget. Every budget requires one, so no use escapes the limit of an
+/// account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Holder {
     account: Account,
@@ -31,7 +32,9 @@ pub struct Holder {
 enum Part {
     Queue(QueueId),
     Link(u64),
-    /// All that the account holds besides.
+    /// The account's requests in flight. Only the limit of the account applies to them.
+    Requests,
+    /// Everything else that the account holds.
     Rest,
 }
 
@@ -51,6 +54,11 @@ impl Holder {
             account: link.name.account().unwrap_or_default(),
             part: Part::Link(link.id(Account::DEFAULT)),
         }
+    }
+
+    pub(super) fn requests(account: Account) -> Self {
+        let part = Part::Requests;
+        Self { account, part }
     }
 
     /// For what belongs to no queue or link, such as a search.
@@ -119,7 +127,8 @@ impl Shares {
         let of_holder = held.by_holder.get(&holder).unwrap_or(&0) + bytes;
         let of_account = held.by_account.get(&holder.account).unwrap_or(&0) + bytes;
         let free_of = |budget: usize| budget.saturating_sub(held.all + bytes);
-        let holder_fits = of_holder <= bytes.max(SMALL_BYTES)
+        let holder_fits = holder.part == Part::Requests
+            || of_holder <= bytes.max(SMALL_BYTES)
             || of_holder <= free_of(self.total.min(CONTENDED_BYTES));
         held.all == 0 || (holder_fits && of_account <= ACCOUNT_TIMES_FREE * free_of(self.total))
     }

@@ -17,8 +17,8 @@ use crate::messaging::Messaging;
 
 impl Messaging<'_> {
     /// Calls `each` for the retained events that have left `buffer` after its sequence `position`,
-    /// in order, with their numbers of entries. Returns whether an event between them left the buffer
-    /// earlier. Needs an unscoped context.
+    /// in order, with their numbers of entries. Returns whether an event between them left the
+    /// buffer earlier. Needs an unscoped context.
     ///
     /// # Errors
     /// An availability error, or the link is gone.
@@ -63,7 +63,8 @@ impl Messaging<'_> {
             let kept = events.rfind(|(_, made)| count(made, 1..position.saturating_add(1)) > 0);
             last_kept = kept.map(|(event, _)| event.sequence);
         }
-        // During a move, an entry's sequence is not recorded. It counts unless a later one was kept.
+        // During a move, an entry's sequence is not recorded. It counts unless a later one was
+        // kept.
         let sent = |event: &KeptEvent, made: &Made| {
             let unknown = count(made, 0..1)
                 * u64::from(Some(event.sequence) > last_kept && event.sequence < unsent);

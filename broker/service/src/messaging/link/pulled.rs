@@ -158,7 +158,9 @@ impl Messaging<'_> {
             items,
             now,
         });
-        self.store_linked(to, events, &origin, &mut self.context.admit()?)
+        let (DestinationRef::Queue(name) | DestinationRef::Topic(name)) = to;
+        let account = name.account().unwrap_or(self.context.account());
+        self.store_linked(to, events, &origin, &mut self.context.admit(account)?)
             .await
     }
 

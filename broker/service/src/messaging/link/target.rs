@@ -11,7 +11,7 @@ use super::check_unpartitioned;
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
 use crate::base::lookup;
-use crate::limits::memory::Permit;
+use crate::limits::memory::admission::Permit;
 use crate::messaging::Messaging;
 use crate::messaging::event::Refused;
 use crate::messaging::transfer::Origin;
