@@ -15,8 +15,8 @@ const plugin = (method, decide, wishes) =>
   class {
     static description = description;
     wishes = wishes;
-    [method](event) {
-      return decide(event);
+    [method](event, state) {
+      return decide(event, state);
     }
   };
 
@@ -34,6 +34,22 @@ test('an output has what changes', () => {
       { to: ['eu'], attributes: output.attributes, data: output.data, delay_ms: 5 },
     ],
   });
+});
+
+test('a result of the wrong shape fails the event', () => {
+  const cases = [
+    ['admit', () => false, /throw a Reject/],
+    ['admit', () => true, /but is true/],
+    ['admit', () => ({ total: 1 }), /but has total/],
+    ['transform', () => [{ id: 1 }], /but has id/],
+    ['transform', () => [{ delay: 5 }], /but has delay/],
+    ['transform', () => ['text'], /but is text/],
+    ['handle', (_, state) => state.add(7), /key must be a string/],
+    ['handle', (_, state) => state.put('k', 1, { ttl: 5 }), /but has ttl/],
+  ];
+  for (const [method, decide, detail] of cases) {
+    assert.match(new Harness(plugin(method, decide)).run({}).reject.detail, detail);
+  }
 });
 
 test('data can be bytes', () => {

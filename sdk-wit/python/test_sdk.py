@@ -30,7 +30,7 @@ def plugin(kind: type[Plugin], method: str, decide: Any, wishes: Wishes = Wishes
     members = {
         "description": Description("test", "1.0.0", "A plugin for tests."),
         "wishes": wishes,
-        method: lambda _, event: decide(event),
+        method: lambda _, *arguments: decide(*arguments),
     }
     return type("Test", (kind,), members)
 
@@ -58,6 +58,17 @@ class SdkTest(TestCase):
         ):
             with self.assertLogs(level=logging.ERROR):
                 self.assertIn(detail, run(wrong)["reject"]["detail"])
+
+    def test_a_result_of_the_wrong_shape_fails_the_event(self) -> None:
+        for kind, method, decide, detail in (
+            (Admission, "admit", lambda _: False, "raise Reject"),
+            (Admission, "admit", lambda _: True, "raise Reject"),
+            (Transform, "transform", lambda _: {}, "must be a list"),
+            (Stateful, "handle", lambda _, state: state.add(7), "key must be a string"),
+        ):
+            with self.assertLogs(level=logging.ERROR):
+                answer = Harness(plugin(kind, method, decide)).run({})
+            self.assertIn(detail, answer["reject"]["detail"])
 
     def test_the_media_type_decides_how_data_is_written(self) -> None:
         def sent(media_type: str | None, output: Output) -> Any:

@@ -1,7 +1,7 @@
 // Makes the functions of the contract (`../../wit/plugin.wit`) of a plugin's class.
 import { Event } from './event.js';
 import { read } from './json.js';
-import { change, destinations, outputs, wellFormed } from './output.js';
+import { change, destinations, fields, outputs, wellFormed } from './output.js';
 import { State } from './state.js';
 
 /** For each method that decides about events: its world, and how the contract tells the answer. */
@@ -93,7 +93,9 @@ function requested(method, names) {
 }
 
 function admitted(changed, mediaType) {
-  return changed ? change(changed, mediaType) : null;
+  if (changed == null) return null;
+  const what = 'the result of admit (throw a Reject to refuse an event)';
+  return change(fields(changed, ['data', 'attributes'], what), mediaType);
 }
 
 function oldEntry({ key, value, ttlMs }) {

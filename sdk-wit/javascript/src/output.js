@@ -21,6 +21,24 @@ function list(value, what) {
   throw new TypeError(`${what} must be an array, not of type ${typeof value}`);
 }
 
+/**
+ * Throws unless `value` is an object with no other fields than `names`. A misspelled field, or data
+ * outside of `data`, would otherwise leave the event unchanged.
+ * @template T
+ * @param {T} value
+ * @param {string[]} names
+ * @param {string} what
+ */
+export function fields(value, names, what) {
+  const expected = `${what} must be an object with any of ${names.join(', ')}`;
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+    throw new TypeError(`${expected}, but is ${Array.isArray(value) ? 'an array' : String(value)}`);
+  }
+  const unknown = Object.keys(value).find((name) => !names.includes(name));
+  if (unknown !== undefined) throw new TypeError(`${expected}, but has ${unknown}`);
+  return value;
+}
+
 /** @param {string[]} names */
 export const destinations = (names) => list(names, 'the destinations').map(wellFormed);
 
@@ -29,7 +47,9 @@ export const destinations = (names) => list(names, 'the destinations').map(wellF
  * @param {MediaType} mediaType That of the event.
  */
 export function outputs(all, mediaType) {
-  return list(all, 'the outputs').map(({ to, delayMs, ...changed }) => ({
+  const names = ['data', 'attributes', 'to', 'delayMs'];
+  const checked = list(all, 'the outputs').map((it) => fields(it, names, 'an output'));
+  return checked.map(({ to, delayMs, ...changed }) => ({
     to: destinations(to ?? []),
     delayMs: delayMs == null ? null : delay(delayMs),
     ...change(changed, mediaType),

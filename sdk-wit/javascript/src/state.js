@@ -1,5 +1,6 @@
 import { Reject } from './index.js';
 import { read, written } from './json.js';
+import { fields } from './output.js';
 
 /** Why the broker does not keep a change: the codes and details that the event fails with. */
 const REFUSALS = {
@@ -19,6 +20,12 @@ function change(make) {
   }
 }
 
+/** Throws for a key of another type, which would crash the engine. */
+function text(key) {
+  if (typeof key === 'string') return key.toWellFormed();
+  throw new TypeError(`a state key must be a string, not of type ${typeof key}`);
+}
+
 /** What a plugin remembers. `store` has the functions of the contract. */
 export class State {
   #store;
@@ -28,27 +35,28 @@ export class State {
   }
 
   get(key) {
-    const value = this.#store.get(key);
+    const value = this.#store.get(text(key));
     return value ? read(value) : undefined;
   }
 
-  put(key, value, { ttlMs } = {}) {
+  put(key, value, options = {}) {
+    const { ttlMs } = fields(options, ['ttlMs'], 'the options of put');
     const time = ttlMs === undefined ? null : BigInt(ttlMs);
-    change(() => this.#store.put(key, written(value), time));
+    change(() => this.#store.put(text(key), written(value), time));
   }
 
   delete(key) {
-    change(() => this.#store.delete(key));
+    change(() => this.#store.delete(text(key)));
   }
 
   add(key, number = 1) {
-    return Number(change(() => this.#store.add(key, BigInt(number))));
+    return Number(change(() => this.#store.add(text(key), BigInt(number))));
   }
 
   *entries(prefix = '') {
     let after = null;
     for (;;) {
-      const page = this.#store.scan(prefix, after, 1000);
+      const page = this.#store.scan(text(prefix), after, 1000);
       if (page.length === 0) return;
       for (const { key, value } of page) yield [key, read(value)];
       after = page.at(-1).key;

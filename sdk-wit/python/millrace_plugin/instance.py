@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from .answer import destinations, encoded, encoded_output
+from .answer import Change, destinations, encoded, encoded_output
 from .event import Event, Handed
 from .failure import Reject, Retry
 from .plugin import Admission, Filter, Migrating, Plugin, Router, Stateful, Transform, Wishes
@@ -74,7 +74,14 @@ class Instance:
         if self._kind is Router:
             return destinations(result)
         if self._kind is Admission:
-            return encoded(result, media_type) if result else None
+            if result is not None and not isinstance(result, Change):
+                raise TypeError(
+                    f"admit must return a Change or None, not a {type(result).__name__}: "
+                    "raise Reject to refuse an event"
+                )
+            return None if result is None else encoded(result, media_type)
+        if isinstance(result, Mapping | str | bytes):
+            raise TypeError(f"the outputs must be a list, not a {type(result).__name__}")
         return [encoded_output(output, media_type) for output in result]
 
     def migrate(self, old: Iterable[Any]) -> None:

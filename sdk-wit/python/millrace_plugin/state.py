@@ -41,24 +41,24 @@ class State:
 
     def get(self, key: str, default: Any = None) -> Any:
         """The value of a key, or `default` when there is none."""
-        value = self._store.get(key)
+        value = self._store.get(_key(key))
         return default if value is None else json.loads(value)
 
     def put(self, key: str, value: Any, ttl_ms: int | None = None) -> None:
         """Keeps a value; with `ttl_ms`, for so long."""
-        self._change(lambda: self._store.put(key, written(value), ttl_ms))
+        self._change(lambda: self._store.put(_key(key), written(value), ttl_ms))
 
     def delete(self, key: str) -> None:
         """Forgets a key, if it is there."""
-        self._change(lambda: self._store.delete(key))
+        self._change(lambda: self._store.delete(_key(key)))
 
     def add(self, key: str, number: int = 1) -> int:
         """Adds to a number, and gives the sum. A key that is not there counts as 0."""
-        return int(self._change(lambda: self._store.add(key, number)))
+        return int(self._change(lambda: self._store.add(_key(key), number)))
 
     def items(self, prefix: str = "") -> Iterator[tuple[str, Any]]:
         """All keys with this beginning in their order, with their values."""
-        page = self._store.scan(prefix, None, 1000)
+        page = self._store.scan(_key(prefix), None, 1000)
         while page:
             yield from ((entry.key, json.loads(entry.value)) for entry in page)
             page = self._store.scan(prefix, page[-1].key, 1000)
@@ -72,3 +72,10 @@ class State:
             if refusal not in REFUSALS:
                 raise
             raise Reject(*REFUSALS[refusal]) from error
+
+
+def _key(key: object) -> str:
+    """Raises for a key of another type, which would crash the interpreter."""
+    if isinstance(key, str):
+        return key
+    raise TypeError(f"a state key must be a string, not a {type(key).__name__}")
