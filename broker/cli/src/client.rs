@@ -6,7 +6,7 @@ mod connection;
 mod download;
 mod endpoint;
 mod failover;
-mod hints;
+pub(crate) mod hints;
 mod local;
 mod payload;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::choice::Start;
+use crate::client::hints::Hints;
 use crate::client_args::first_token;
 use crate::config::listing;
 use crate::credentials;
@@ -259,8 +260,8 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
     if found.session_token.is_some() {
         let when = found.expiration.as_ref().map(|it| format!(" at {it}"));
         output::tell(&format!(
-            "these credentials expire{}: before then, run `millrace link update NAME \
-             --credentials-from-env` with new ones",
+            "these credentials expire{}: before then, set new ones with `link update` and \
+             `--credentials-from-env`",
             when.unwrap_or_default()
         ));
     }
@@ -279,7 +280,7 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
 }
 
 /// Prints the causes above the table, whose cells would truncate them.
-fn show(mut link: Value, out: Output) -> Result<()> {
+fn show(mut link: Value, hints: &Hints, out: Output) -> Result<()> {
     if out.is_json() {
         return out.object(&link);
     }
@@ -293,7 +294,8 @@ fn show(mut link: Value, out: Output) -> Result<()> {
         .chain(incidents.map(|it| ("incident", it)));
     let lines = Vec::from_iter(causes.map(|(kind, cause)| {
         let text = |field: &str| cause[field].as_str().unwrap_or_default();
-        wrapped(&format!("{kind} {}: {}", text("code"), text("detail")), "")
+        let detail = hints.complete(text("detail"));
+        wrapped(&format!("{kind} {}: {detail}", text("code")), "")
     }));
     link["counters"] = counters.into();
     let mut fields = Fields::of(&link).0;
@@ -313,7 +315,7 @@ impl Verbs for LinkVerb {
                 all.endpoint = all.endpoint.clone().query("usage", Some(true));
                 return all.list(&list).await;
             }
-            Self::Show { name } => return show(all.get(&name).await?, all.out),
+            Self::Show { name } => return show(all.get(&name).await?, &all.client.hints, all.out),
             Self::Pause(links) => (links, true, false),
             Self::Resume {
                 links,

@@ -208,6 +208,31 @@ fn a_buffer_shows_its_link_only_to_those_who_may_use_the_queue() {
 }
 
 #[test]
+fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions() {
+    let (broker, endpoint) = (push::broker(), Endpoint::answering(503));
+    let operator = Caller::operator(&broker);
+    set_up(&operator, endpoint.url());
+    let mut plugins = jq();
+    plugins[0]["config"]["expression"] = "debug".into();
+    let config = outbound(
+        endpoint.url(),
+        &json!({"paused": false, "plugins": plugins}),
+    );
+    operator.put(OUT, &config).expect(200);
+    let topic = "/v1/topics/t/messages";
+    operator.post(topic, &json!("4111 1111")).expect(200);
+    let log = "/v1/plugins/jq/versions/1.0.0/logs";
+    let shows = |caller: &Caller| caller.read(log).to_string().contains("4111 1111");
+    let most = std::time::Duration::from_secs(120);
+    crate::scene::eventually("the line", most, || shows(&operator));
+    let user = operator.user("user", &[allow("subscription:* plugin:get", "*")]);
+    assert!(!shows(&user));
+    let purge = "/v1/topics/t/subscriptions/link.out/parked/purge";
+    user.post(purge, &json!({})).refused(403, "forbidden");
+    operator.post(purge, &json!({})).expect(200);
+}
+
+#[test]
 fn failures_quote_events_only_to_those_who_may_peek() {
     const CARD: &str = "4111 1111";
     let broker = push::broker();

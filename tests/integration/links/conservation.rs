@@ -95,6 +95,19 @@ fn dead_letters_have_a_reason_and_go_back_from_any_queue() {
 }
 
 #[test]
+fn letters_that_are_rejected_again_count_as_moved() {
+    let (a, b) = (Site::start(), Site::start());
+    b.put("topics/t", &json!({"schema": {"minimum": 3}}));
+    a.put("queues/dead", &json!({}));
+    a.link(&b, "--from-topic t --dead-letter dead");
+    a.post("topics/t", 0..3);
+    for _ in 0..10 {
+        a.until_at("queues/dead", "/counters/ready", 3);
+        assert!(a.run("queue redrive dead").contains("3 events moved"));
+    }
+}
+
+#[test]
 fn the_dead_letters_of_a_link_into_a_topic_go_back_there() {
     let (a, b) = (Site::start(), Site::start());
     a.put("topics/t", &json!({"schema": false}));

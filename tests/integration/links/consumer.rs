@@ -256,6 +256,9 @@ fn sqs_consumers_see_the_original_message() {
     assert_eq!(received["Attributes"]["SentTimestamp"], "1700000000123");
     let counters = a.until("/incidents/0/code", "lag_unknown");
     assert_eq!(counters["incidents"][1]["code"], "credentials_expiring");
+    let command = "millrace link update l --credentials-from-env";
+    let detail = counters["incidents"][1]["detail"].as_str().unwrap();
+    assert!(detail.contains(command), "{detail}");
 }
 
 #[test]

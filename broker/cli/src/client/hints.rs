@@ -2,7 +2,16 @@
 //! the command that prints them.
 
 /// The commands in the advice of a diagnosis that take connection flags.
-const CLIENT_COMMANDS: [&str; 5] = ["alarm", "cluster", "doctor", "queue", "top"];
+const CLIENT_COMMANDS: [&str; 8] = [
+    "alarm",
+    "cluster",
+    "doctor",
+    "link",
+    "queue",
+    "subscription",
+    "top",
+    "topic",
+];
 
 /// The connection flags of the running command, with their values.
 #[derive(Clone, Debug, Default)]
@@ -54,4 +63,17 @@ fn quoted(word: &str) -> String {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_on_a_link_stays_in_its_account() {
+        let hints = Hints(vec![("--account", "111111111111".to_owned())]);
+        let completed = "Run `millrace link update l --account 111111111111`.";
+        assert_eq!(hints.complete("Run `millrace link update l`."), completed);
+        assert_eq!(hints.complete(completed), completed);
+    }
 }

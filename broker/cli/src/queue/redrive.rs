@@ -59,6 +59,8 @@ impl RedriveArgs {
     async fn move_all(&self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = super::endpoint(&self.name).then("redrive");
         let (mut moved, most) = (0, self.max.unwrap_or(u64::MAX));
+        // Events that are rejected again come back during the redrive, although they were moved.
+        let before = self.ready(client).await.ok().flatten().unwrap_or(u64::MAX);
         while moved < most {
             let step = STEP_MAX.min(most - moved);
             let body = Fields::default()
@@ -73,11 +75,16 @@ impl RedriveArgs {
         }
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
-        let queue = client.get(super::endpoint(&self.name)).await?;
-        match decode::<Queue>(&queue)?.counters.map(|it| it.ready) {
+        let left = self.ready(client).await?;
+        match left.map(|it| it.min(before.saturating_sub(moved))) {
             Some(left @ 1..) if moved < most => Err(stays(left)),
             _ => Ok(()),
         }
+    }
+
+    async fn ready(&self, client: &mut Client) -> Result<Option<u64>> {
+        let queue = client.get(super::endpoint(&self.name)).await?;
+        Ok(decode::<Queue>(&queue)?.counters.map(|it| it.ready))
     }
 
     /// Begins a redrive with a set pace, and shows how it gets on.

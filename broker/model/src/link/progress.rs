@@ -63,11 +63,11 @@ numbers! {
         replayed_to,
         /// The newest event that has left the buffer.
         newest,
-        /// The first event that was replayed or dead-lettered, and so may have been sent out of turn.
+        /// The first event that was replayed or dead-lettered, and may have arrived out of order.
         irregular_from,
         /// The last such event.
         irregular_to,
-        /// Events that no target can accept, and that had no dead-letter queue to go to.
+        /// Events that were dropped for passing too many links, for lack of a dead-letter queue.
         skipped,
         /// The last of them.
         last_skipped,

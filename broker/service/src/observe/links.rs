@@ -9,7 +9,7 @@ use millrace_model::board::Thing;
 use millrace_model::catalog::Link;
 use millrace_model::cursor::Cursor;
 use millrace_model::link::{
-    Activity, Cause, Direction, LinkCounters, LinkState, Progress, Record, Tally,
+    Activity, Cause, Direction, LinkCounters, LinkState, Progress, Record, RemoteKind, Tally,
 };
 use millrace_model::metric::{Figures, LinkFigures, SubscriptionFigures};
 use millrace_model::subscription::{Destination, DestinationRef};
@@ -286,8 +286,13 @@ fn expiry_warning(link: &Link, own: Account, now: Timestamp) -> Option<Cause> {
     let verb = if at > now { "expire" } else { "expired" };
     let (account, name) = Account::split(link.name.as_str());
     let account = account_option(account.unwrap_or(own));
+    let source = match link.settings.config.remote.kind {
+        RemoteKind::Millrace => "--remote-token-file FILE",
+        RemoteKind::Sqs | RemoteKind::Cmq => "--credentials-from-env",
+    };
     let detail = format!(
-        "the credentials {verb} at {at}: set new ones with `millrace link update {name}{account}`"
+        "the credentials {verb} at {at}: set new ones with \
+         `millrace link update {name} {source}{account}`"
     );
     (at.since(now) <= EXPIRY_WARNING_MS).then(|| Cause::new("credentials_expiring", &detail))
 }

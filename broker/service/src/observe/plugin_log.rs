@@ -76,7 +76,7 @@ impl Observe<'_> {
             limit: request.limit,
         };
         if !request.follows {
-            return Ok(self.messaging().plugin_lines(query).await);
+            return Ok(self.readable(principal, self.messaging().plugin_lines(query).await));
         }
         let _place = self.state.log_followers.try_acquire();
         let _place = _place.map_err(|_| Unavailable::Overloaded)?;
@@ -97,7 +97,16 @@ impl Observe<'_> {
         self.auth()
             .authorize(principal, Action::Get, resource)
             .await?;
-        Ok(lines)
+        Ok(self.readable(principal, lines))
+    }
+
+    /// Omits the lines of links whose events `principal` may not see, since a line can quote one.
+    fn readable(self, principal: Principal, mut found: PluginLines) -> PluginLines {
+        found.lines.retain(|(_, line)| {
+            let names = line.subscription.as_ref();
+            names.is_none_or(|(topic, name)| self.auth().may_read_link_log(principal, topic, name))
+        });
+        found
     }
 
     /// Asks again and again until there is a line, or it took long enough.

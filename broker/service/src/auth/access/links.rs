@@ -20,12 +20,12 @@ impl Auth<'_> {
         action: Action,
         resource: Resource<'_>,
     ) -> Option<Arc<Link>> {
-        use Action::{Peek, Purge, PutPolicy, Receive, Redrive, Send};
+        use Action::{Discard, Peek, Purge, PutPolicy, Receive, Redrive, Send};
         let (topic, name) = match (action, resource) {
             (Send | Receive | Redrive | PutPolicy | Purge | Peek, Resource::Queue(name)) => {
                 (None, name)
             }
-            (Peek, Resource::Subscription(topic, name)) => (Some(topic), name),
+            (Peek | Discard, Resource::Subscription(topic, name)) => (Some(topic), name),
             _ => return None,
         };
         if who == Who::Broker || !Account::split(name).1.starts_with(link::PREFIX) {
@@ -48,20 +48,30 @@ impl Auth<'_> {
         deed: Deed<'_>,
         link: Arc<Link>,
     ) -> Result<(), ServiceError> {
-        let is_user = principal.acting().is_user();
-        let is_peek = deed.action == Action::Peek;
+        let (is_user, action) = (principal.acting().is_user(), deed.action);
         if is_user {
             self.authorize_again(principal, deed).await?;
         }
-        let Some(parts) = link.parts().filter(|_| is_peek) else {
-            return Err(link.reserved().into());
+        let parts = link.parts();
+        let further = match (action, &parts) {
+            (Action::Peek, Some(parts)) => {
+                Deed::new(Action::Peek, Resource::Topic(parts.topic.as_str()))
+            }
+            // The link's target would never get these events.
+            (Action::Discard, _) => Deed::new(Action::Put, Resource::Link(link.name.as_str())),
+            _ => return Err(link.reserved().into()),
         };
         if is_user {
-            let peek = Deed::new(Action::Peek, Resource::Topic(parts.topic.as_str()));
-            let peek = principal.context(peek).within(Account::DEFAULT);
-            self.authorize_again(principal, peek).await?;
+            let further = principal.context(further).within(Account::DEFAULT);
+            self.authorize_again(principal, further).await?;
         }
         Ok(())
+    }
+
+    /// Whether `principal`, who may get a subscription, may also read what its plugins log.
+    pub(crate) fn may_read_link_log(self, principal: Principal, topic: &str, name: &str) -> bool {
+        !name.starts_with(link::PREFIX)
+            || self.may_do(principal, Deed::new(Action::Peek, Resource::Topic(topic)))
     }
 
     /// Removes the text of a plugin's failure, which can quote an event, unless `principal` may see
