@@ -103,6 +103,8 @@ pub(crate) enum Request {
     Reserve { revision: Revision, bytes: u64 },
     /// Why replicas on the node have halted. Since format 3.
     Halted,
+    /// As `Score`, with the events on which only the new version failed. Since format 3.
+    FullScore(DeploymentId),
 }
 
 /// What a full disk can still take. Commands without events always pass.
@@ -160,6 +162,10 @@ pub(crate) enum Reply {
     Space(Option<Remainder>),
     Reserved,
     Halted(BTreeMap<GroupId, String>),
+    FullScore {
+        score: Score,
+        newly_failed: u64,
+    },
 }
 
 /// The wire form of an answer. The catalog and audits are never sent.

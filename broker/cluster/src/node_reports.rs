@@ -38,6 +38,15 @@ pub(crate) fn own_score(node: &Node, deployment: DeploymentId) -> Score {
     scores.map_or_else(Score::default, |scores| scores.score(deployment))
 }
 
+pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
+    let score = own_score(node, deployment);
+    let newly_failed = score.newly_failed;
+    Reply::FullScore {
+        score,
+        newly_failed,
+    }
+}
+
 /// The logs of all members, by node; `None` for one that cannot be asked.
 pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<NodeLog>> {
     let own = own_log(node, &query);
@@ -52,10 +61,25 @@ pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<N
 pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u64, Option<Score>> {
     let own = own_score(node, deployment);
     let read = |reply| match reply {
-        Reply::Score(score) => Some(score),
+        Reply::FullScore {
+            score,
+            newly_failed,
+        } => Some(Score {
+            newly_failed,
+            ..score
+        }),
+        // Older nodes count only totals, whose difference is a lower bound.
+        Reply::Score(score) => Some(Score {
+            newly_failed: score.to.failed.saturating_sub(score.from.failed),
+            ..score
+        }),
         _ => None,
     };
-    all(node, own, Request::Score(deployment), read).await
+    let request = match node.catalog().has(Feature::MoveQueries) {
+        true => Request::FullScore(deployment),
+        false => Request::Score(deployment),
+    };
+    all(node, own, request, read).await
 }
 
 /// The backtests of this node.

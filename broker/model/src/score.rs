@@ -20,7 +20,7 @@ pub const SECONDS_MAX: u32 = 7 * 86_400;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Guard {
-    /// Maximum additional failures of the new version, in percent of the compared events.
+    /// Maximum percentage of the compared events on which only the new version fails.
     #[schema(value_type = f64, minimum = 0, maximum = 100)]
     pub failures_percent: Decimal,
     /// Maximum ratio of the new version's 99th-percentile instruction count to that of the current
@@ -96,12 +96,16 @@ impl Guard {
         if score.is_impure {
             return Some("its results depend on other events".to_owned());
         }
-        let more = to.failed.saturating_sub(from.failed);
-        if self.failures_percent.is_passed_by(more, *events) {
+        let newly = score.newly_failed;
+        if self.failures_percent.is_passed_by(newly, *events) {
             let (failed, others) = (to.failed, from.failed);
-            return Some(format!(
+            let reason = format!(
                 "it failed on {failed} of {events} events, and the previous version on {others}"
-            ));
+            );
+            return Some(match newly + others > failed {
+                true => format!("{reason}; {newly} events failed only with the new one"),
+                false => reason,
+            });
         }
         let is_passed = |most: Decimal| most.is_passed_by(score.drifted, *events);
         if self.drift_percent.is_some_and(is_passed) {
@@ -137,6 +141,10 @@ pub struct Score {
     pub from: Tally,
     /// The new version.
     pub to: Tally,
+    /// Events on which only the new version failed. Peers send it beside the score, whose wire
+    /// form is that of format 2.
+    #[serde(skip)]
+    pub newly_failed: u64,
 }
 
 /// What one version did.
@@ -154,6 +162,7 @@ impl Score {
         self.events += other.events;
         self.drifted += other.drifted;
         self.skipped += other.skipped;
+        self.newly_failed += other.newly_failed;
         self.is_impure |= other.is_impure;
         for (own, others) in [(&mut self.from, &other.from), (&mut self.to, &other.to)] {
             own.failed += others.failed;
@@ -284,6 +293,7 @@ mod tests {
         Score {
             events,
             drifted,
+            newly_failed: failed[1].saturating_sub(failed[0]),
             from: tally(0),
             to: tally(1),
             ..Score::default()
@@ -304,6 +314,19 @@ mod tests {
         let reason = judged(1_000, 31).expect("more than that");
         assert!(
             reason.starts_with("it failed on 31 of 1000 events"),
+            "{reason}"
+        );
+    }
+
+    #[test]
+    fn fixed_events_do_not_make_up_for_broken_ones() {
+        let traded = Score {
+            newly_failed: 50,
+            ..score(100, 0, [50, 50], [1, 1])
+        };
+        let reason = broken("{}", &traded).expect("a rollback");
+        assert!(
+            reason.ends_with("50 events failed only with the new one"),
             "{reason}"
         );
     }

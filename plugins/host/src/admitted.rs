@@ -82,7 +82,9 @@ impl AdmissionCheck {
         score.events += 1;
         score.drifted += u64::from(drifts);
         score.from.failed += u64::from(has_failed(&from));
-        score.to.failed += u64::from(has_failed(&to) || (from.is_ok() && is_refused(&to)));
+        let fails = has_failed(&to) || (from.is_ok() && is_refused(&to));
+        score.to.failed += u64::from(fails);
+        score.newly_failed += u64::from(fails && !has_failed(&from));
         for (tally, fuel) in [(&mut score.from, present.fuel), (&mut score.to, new.fuel)] {
             if fuel > 0 {
                 tally.fuel.count(fuel);

@@ -197,6 +197,7 @@ impl Judge {
     ) {
         let from = tally(&mut score.from, event, present, check);
         let to = tally(&mut score.to, event, new, check);
+        score.newly_failed += u64::from(from.is_some() && to.is_none());
         let has_room = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
         let both = from.zip(to).filter(|_| has_room(present) && has_room(new));
         let drifts = both.is_some_and(|(from, to)| !Original::new(event).is_same(&from, &to));

@@ -97,14 +97,17 @@ impl Counter {
     fn report(&self, now: Instant) -> Score {
         let (score, own) = (&self.score, self.score.to.failed);
         let is_due = own > 0 || self.first_failure.is_some_and(|at| now >= at + GRACE);
-        let shared = score.from.failed.min(own);
+        let shared = own.saturating_sub(score.newly_failed);
         let presumed = (self.waiting_failures.saturating_mul(shared)).div_ceil(own.max(1));
         let mut all = score.clone();
         all.events += self.waiting;
         all.to.failed += self.waiting_failures;
-        let more = all.to.failed.saturating_sub(score.from.failed + presumed);
+        all.newly_failed += self.waiting_failures.saturating_sub(presumed);
         let is_broken = self.guard.has_enough(&all)
-            && self.guard.failures_percent.is_passed_by(more, all.events);
+            && self
+                .guard
+                .failures_percent
+                .is_passed_by(all.newly_failed, all.events);
         if is_due && self.waiting_failures > 0 && is_broken {
             all
         } else {
@@ -181,6 +184,7 @@ mod tests {
         let counted = Counted(Arc::default());
         let _pending = counted.pending(100, 100);
         counted.count(|it| (it.events, it.from.failed, it.to.failed) = (to, from, to));
+        counted.count(|it| it.newly_failed = to - from);
         let counter = counted.lock();
         let score = counter.report(counter.first_failure.expect("a failure") + waited);
         (score.events, score.to.failed)

@@ -107,6 +107,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             let tasks = node_reports::own_backtests(node, &wanted);
             bare(Reply::Backtests(row::encode_json(&tasks)))
         }
+        Request::FullScore(deployment) => bare(node_reports::own_full_score(node, deployment)),
         Request::Score(deployment) => bare(Reply::Score(node_reports::own_score(node, deployment))),
     }
 }

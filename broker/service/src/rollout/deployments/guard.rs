@@ -161,7 +161,7 @@ mod tests {
             events,
             ..Score::default()
         };
-        score.to.failed = failed;
+        (score.to.failed, score.newly_failed) = (failed, failed);
         let now = Timestamp(seconds * 1_000);
         sentence(&deployment(guard), &score, now).map(|sentence| match sentence {
             GuardDecision::Promote(_) => 'p',
