@@ -184,6 +184,13 @@ impl Planner<'_> {
             let notified = |it: Prepared<'h>| {
                 it.notified(here.ready.notification(), event, request.accepted_at)
             };
+            // Stored events are checked later, against the time at which they are sent.
+            let prepared = prepared.and_then(|it| match request.scope {
+                Scope::Topic => it
+                    .check_due(&request.catalog, request.accepted_at)
+                    .map(|()| it),
+                _ => Ok(it),
+            });
             let prepared = prepared.map(|it| it.hashed(hashes));
             let prepared = match prepared.and_then(notified) {
                 Ok(prepared) => prepared,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::{Catalog, Subscription};
+use millrace_model::catalog::{Catalog, Queue, Subscription};
 use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
 use millrace_model::output::{self, Destination, UNTOUCHED};
 use millrace_model::{Event, Name, Notification, Timestamp};
@@ -49,17 +49,10 @@ impl<'r> Prepared<'r> {
     ) -> Result<Self, Failure> {
         let targets = targets.chosen(&output.to)?;
         let delay_ms = output.delay_ms;
-        check_delay(delay_ms)?;
         let piece = id
             .as_ref()
             .map_or(0, |_| u32::try_from(place).unwrap_or(u32::MAX));
-        let changed = if place == 1 && edit::is_untouched(&output) {
-            None
-        } else {
-            let event = edit::edited(event, output, id)?;
-            let stored = edit::stored(&event)?;
-            Some((event, stored))
-        };
+        let changed = changed(event, output, (place, id))?;
         let due = changed.as_ref().map(|(changed, _)| changed.deliver_at());
         Ok(Self {
             piece: changed.as_ref().map_or(0, |_| piece),
@@ -70,6 +63,30 @@ impl<'r> Prepared<'r> {
             content: UNTOUCHED,
             byte_hash: UNTOUCHED,
         })
+    }
+
+    /// Fails if a queue would drop the output before the delay that the plugin has set is over.
+    pub(crate) fn check_due(&self, catalog: &Catalog, now: Timestamp) -> Result<(), Failure> {
+        let until_due = self.due.and_then(|due| due.0).map(|due| due.since(now));
+        let late = self.delay_ms.or(until_due);
+        let Some(queue) = late.and_then(|ms| self.queue_that_drops(catalog, ms)) else {
+            return Ok(());
+        };
+        let detail = format!(
+            "the plugin's delay outlasts the retention of queue {}: shorten it, or raise the \
+             queue's `retention_seconds`",
+            queue.name
+        );
+        Err(Failure::new("out_of_range", detail))
+    }
+
+    /// A queue of the output that would drop a message before this delay is over.
+    fn queue_that_drops<'c>(&self, catalog: &'c Catalog, delay_ms: u64) -> Option<&'c Queue> {
+        let mut queues = self.targets.iter().filter_map(|target| match target {
+            Target::Queue { id, .. } => catalog.queue(*id).map(|it| &**it),
+            _ => None,
+        });
+        queues.find(|queue| queue.drops_before(delay_ms))
     }
 
     /// Hashes the plugin's output. This comes before `notified`, because the envelope is not part
@@ -120,6 +137,22 @@ impl<'r> Prepared<'r> {
     pub(crate) fn stored_bytes(&self) -> usize {
         self.changed.as_ref().map_or(0, |(_, stored)| stored.len())
     }
+}
+
+/// Checks all of an output that does not depend on a subscription. Returns the event and its stored
+/// form, unless the output is the event as it came. `place` and `id` are as for [`Prepared::new`].
+pub(crate) fn changed(
+    event: &Event,
+    output: Output,
+    (place, id): (usize, Option<String>),
+) -> Result<Option<(Event, Bytes)>, Failure> {
+    check_delay(output.delay_ms)?;
+    if place == 1 && edit::is_untouched(&output) {
+        return Ok(None);
+    }
+    let event = edit::edited(event, output, id)?;
+    let stored = edit::stored(&event)?;
+    Ok(Some((event, stored)))
 }
 
 /// Refuses a delay that no queue can have.
@@ -183,19 +216,11 @@ impl OutputCheck {
                 let due = prepared.due.map_or_else(|| event.deliver_at(), |due| due.0);
                 let until_due = due.map(|due| due.since(self.accepted_at));
                 let delay_ms = prepared.delay_ms.or(until_due);
-                let is_late = delay_ms.is_some_and(|ms| self.is_late(&prepared.targets, ms));
+                let late = delay_ms.and_then(|ms| prepared.queue_that_drops(&self.catalog, ms));
+                let is_late = late.is_some();
                 bytes <= EVENT_FORMS_BYTES_MAX && all.len() <= EVENT_DELIVERIES_MAX && !is_late
             })
         });
         passes.then_some(all)
-    }
-
-    /// Whether one of the queues would drop a message before this delay is over.
-    fn is_late(&self, targets: &[&Target], delay_ms: u64) -> bool {
-        let mut queues = targets.iter().filter_map(|target| match target {
-            Target::Queue { id, .. } => self.catalog.queue(*id),
-            _ => None,
-        });
-        queues.any(|queue| queue.drops_before(delay_ms))
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::Event;
+use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
 use millrace_model::memory::Memory;
 use millrace_model::router::PlanError;
 use millrace_model::trial::{
@@ -14,6 +15,7 @@ use crate::contract::{Output, Payload};
 use crate::failure::Failure;
 use crate::instance::Decision;
 use crate::shared::Shared;
+use crate::{edit, outputs};
 
 /// Runs a plugin on all events at once, and again on each alone. The second time the last event
 /// comes first: a plugin that remembers the events before would else answer the same.
@@ -37,9 +39,10 @@ pub(crate) async fn run(
             return Ok(vec![tried; events.len()]);
         }
         let verdicts = together.handle(&events, request.accepted_at, memory, &room);
-        let tried = verdicts.await?.into_iter().map(|verdict| Tried {
+        let verdicts = verdicts.await?.into_iter().zip(&events);
+        let tried = verdicts.map(|(verdict, event)| Tried {
             fuel: verdict.fuel,
-            answer: answer(verdict, &request.destinations),
+            answer: answer(event, verdict, &request.destinations),
             alone: None,
         });
         return Ok(tried.collect());
@@ -48,10 +51,10 @@ pub(crate) async fn run(
     let mut tried = Vec::with_capacity(verdicts.len());
     for (event, verdict) in events.chunks(1).zip(verdicts).rev() {
         let fuel = verdict.fuel;
-        let answer = answer(verdict, &request.destinations);
+        let answer = answer(event[0], verdict, &request.destinations);
         let mut verdicts = single.run(event, request.accepted_at, &room).await?;
         let alone = verdicts.pop().expect("one verdict for each event");
-        let alone = self::answer(alone, &request.destinations);
+        let alone = self::answer(event[0], alone, &request.destinations);
         tried.push(Tried {
             alone: Some(alone).filter(|alone| *alone != answer),
             answer,
@@ -88,12 +91,15 @@ fn binding(shared: &Arc<Shared>, request: &TrialRequest) -> Binding {
     )
 }
 
-fn answer(verdict: Verdict, destinations: &[String]) -> PluginAnswer {
+fn answer(event: &Event, verdict: Verdict, destinations: &[String]) -> PluginAnswer {
     let answer = match verdict.said {
         Ok(Decision::Keep(keeps)) => PluginAnswer::Keep(keeps),
         Ok(Decision::To(names)) => PluginAnswer::To(names),
         Ok(Decision::Outputs(outputs) | Decision::Handled(outputs, _)) => {
-            PluginAnswer::Outputs(outputs.into_iter().map(output).collect())
+            match check(event, &outputs) {
+                Ok(()) => PluginAnswer::Outputs(outputs.into_iter().map(output).collect()),
+                Err(failure) => failed(failure),
+            }
         }
         Ok(Decision::Refuse(why)) => PluginAnswer::Reject(PluginReason {
             code: why.code,
@@ -119,6 +125,19 @@ fn answer(verdict: Verdict, destinations: &[String]) -> PluginAnswer {
             failed(Failure::new("unknown_destination", detail))
         }
     }
+}
+
+/// Makes the checks that a subscription makes, as far as they do not depend on its destinations.
+fn check(event: &Event, all: &[Output]) -> Result<(), Failure> {
+    let mut bytes = 0;
+    for (place, output) in (1..).zip(all) {
+        let changed = outputs::changed(event, output.clone(), (place, None))?;
+        bytes += changed.map_or(0, |(_, stored)| stored.len());
+        if bytes > EVENT_FORMS_BYTES_MAX {
+            return Err(edit::forms_too_large());
+        }
+    }
+    Ok(())
 }
 
 fn failed(failure: Failure) -> PluginAnswer {
