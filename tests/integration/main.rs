@@ -29,6 +29,7 @@ mod crowds;
 mod cursors;
 mod damage;
 mod deletions;
+mod deployment_states;
 mod deployments;
 mod deprecated;
 mod disk;

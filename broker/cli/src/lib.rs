@@ -55,6 +55,7 @@ mod team;
 mod testing;
 mod top;
 mod topic;
+mod trial;
 mod user;
 
 use anyhow::Result;

@@ -173,7 +173,11 @@ impl Collection {
     }
 
     pub(crate) async fn show(&mut self, name: &str) -> Result<()> {
-        self.out.object(&self.get(name).await?)
+        let shown = self.get(name).await?;
+        if !self.out.is_json() {
+            crate::trial::note(&shown);
+        }
+        self.out.object(&shown)
     }
 
     /// Creates a resource. An existing one is left unchanged, and must have these fields.

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::document::{DEFAULT_ACCOUNT, Document};
 use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
 use crate::client::{Client, Endpoint};
+use crate::trial::{self, Trial};
 use crate::{failure, shipped, stages};
 
 const PLUGINS: &str = "these plugins";
@@ -24,12 +25,12 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
         }
         is_hidden
     };
-    let own = listing::shown(client, &mut is_optional).await?;
+    let mut own = listing::shown(client, &mut is_optional).await?;
     let selected = client.replace_account(None);
     client.replace_account(selected.clone());
     let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
     let mut omissions = Omissions::default();
-    omissions.add("", &own);
+    omissions.add("", &mut own);
     omissions.remove_shipped(client, "").await;
     let mut accounts = BTreeMap::new();
     for account in own[ACCOUNTS].keys() {
@@ -42,9 +43,9 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
             continue;
         }
         match listing::shown_in(client, account).await {
-            Ok(things) => {
+            Ok(mut things) => {
                 let prefix = format!("{account}:");
-                omissions.add(&prefix, &things);
+                omissions.add(&prefix, &mut things);
                 let previous = client.replace_account(Some(account.clone()));
                 omissions.remove_shipped(client, &prefix).await;
                 client.replace_account(previous);
@@ -61,17 +62,38 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
     Ok((Document { own, accounts }, notes))
 }
 
+fn omitted_trial(trial: Trial) -> &'static str {
+    match trial {
+        Trial::Partial => "the outcome of these open trials, which applying it later starts again",
+        Trial::GuardedSwitch => "the guards of these switches, and has their new versions",
+        Trial::Migration => "these running state migrations, and has their new versions",
+    }
+}
+
 /// The names of the resources of which an export lacks a part, by that part.
 #[derive(Default)]
 struct Omissions(BTreeMap<&'static str, BTreeSet<String>>);
 
 impl Omissions {
-    /// Adds the resources of one account, with `prefix` in front of their names.
-    fn add(&mut self, prefix: &str, things: &Things) {
+    /// Adds the resources of one account, with `prefix` in front of their names, and gives those
+    /// that are switching their new version: applying the file later must not restore the old one.
+    fn add(&mut self, prefix: &str, things: &mut Things) {
         let mut add = |part, name: &str| {
             let names = self.0.entry(part).or_default();
             names.insert(format!("{prefix}{name}"));
         };
+        for kind in [SUBSCRIPTIONS, "topics"] {
+            for (name, config) in things.get_mut(kind).into_iter().flatten() {
+                let Some(open) = Trial::of(config) else {
+                    continue;
+                };
+                // A canary or shadow is a setting that a file may manage.
+                if open != Trial::Partial {
+                    trial::end(config, true);
+                }
+                add(omitted_trial(open), name);
+            }
+        }
         for (name, queue) in &things["queues"] {
             if queue["push"].is_object() {
                 add(

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::item::{self, Gap, Inventory, List, Place};
 use crate::config::{self, Change, Things};
 use crate::resource::has;
+use crate::trial::{self, Trial};
 
 /// The changes to one account of the target.
 pub(super) struct Plan {
@@ -166,18 +167,13 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             );
         }
         "topics" => {
-            let fields = config.as_object_mut();
-            if fields
-                .and_then(|it| it.remove("admission_canary"))
-                .is_some()
-            {
+            if end_trial(config) {
                 gap("topics", "its admission canary or shadow: deploy it again");
             }
         }
         "subscriptions" => {
-            let mut remove = |field: &str| config.as_object_mut().and_then(|it| it.remove(field));
-            remove("start");
-            if remove("canary").is_some() {
+            config.as_object_mut().and_then(|it| it.remove("start"));
+            if end_trial(config) {
                 gap("subscriptions", "its canary or shadow: deploy it again");
             }
             if config["notification"]["unsubscribe_url"].is_string() {
@@ -190,4 +186,12 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
         _ => {}
     }
     gaps
+}
+
+/// Leaves only the version in force. Returns whether another version was on trial beside it.
+fn end_trial(config: &mut Value) -> bool {
+    let open = Trial::of(config);
+    let is_switched = open == Some(Trial::GuardedSwitch);
+    trial::end(config, is_switched);
+    open.is_some() && !is_switched
 }

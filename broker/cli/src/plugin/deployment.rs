@@ -31,8 +31,8 @@ Examples:
 With --fail-if, the version is first backtested against the current one, and is deployed only if no
 condition is met.
 
-A guard rolls the version back automatically. Its fields are failures (allowed increase in failed
-events), drift (allowed share of events handled differently), fuel (allowed ratio of instructions),
+A guard rolls the version back automatically. Its fields are failures (allowed share of events that
+newly fail), drift (allowed share of events handled differently), fuel (allowed ratio of instructions),
 events (number of events to compare before deciding; default 20), and seconds (time until automatic
 promotion).")]
 pub(crate) struct DeployArgs {
@@ -238,6 +238,7 @@ impl EndArgs {
 pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
     let mut history = client.get(on.endpoint("deployments")).await?;
     if let Some(items) = history["items"].as_array_mut().filter(|_| !out.is_json()) {
+        move_rollback_reasons(items);
         for item in items {
             if item["to"].is_null() && item["plugins"].is_null() {
                 item["to"] = json!("no plugin");
@@ -255,6 +256,24 @@ pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription)
         "reason",
     ];
     out.items(&history, &columns, "there are no deployments")
+}
+
+/// Shows why a version was rolled back in its own row, not in that of the restored version. `items`
+/// are the newest first.
+fn move_rollback_reasons(items: &mut [Value]) {
+    for at in 1..items.len() {
+        let reason = items[at]["ended"]["reason"].clone();
+        if items[at]["state"] != "rolled_back" || !reason.is_string() {
+            continue;
+        }
+        if items[at - 1]["reason"] == reason {
+            items[at - 1]["reason"] = json!(format!("rollback of {}", items[at]["id"]));
+        }
+        items[at]["reason"] = match (items[at]["reason"].as_str(), reason.as_str()) {
+            (Some(own), Some(end)) => json!(format!("{own}; ended: {end}")),
+            _ => reason,
+        };
+    }
 }
 
 #[derive(Deserialize)]

@@ -14,6 +14,7 @@ use millrace_model::{Catalog, Pipeline, Revision, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::catalog::phase::Phase;
 use crate::catalog::pipeline::Proposed;
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError};
 
@@ -80,7 +81,16 @@ impl Deployable {
         subscription.map_or(self.topic.settings.version, |it| it.settings.version)
     }
 
-    /// The plugins of the current version.
+    pub(crate) fn phase(&self) -> Phase<'_> {
+        Phase::of(self.canary())
+    }
+
+    /// See [`Phase::in_force`].
+    pub(crate) fn in_force(&self) -> &[PluginBinding] {
+        self.phase().in_force(self.stages())
+    }
+
+    /// The stored version. During a trial it is the one that a rollback restores.
     pub(crate) fn stages(&self) -> &[PluginBinding] {
         match &self.subscription {
             Some(subscription) => subscription.settings.config.stages(),
@@ -116,10 +126,32 @@ impl Deployable {
 
     /// Resolves the version that a request asks for.
     pub(crate) fn propose(&self, wanted: &Candidates<'_>) -> Result<Proposed, ServiceError> {
+        self.propose_from(wanted, self.in_force())
+    }
+
+    fn propose_from(
+        &self,
+        wanted: &Candidates<'_>,
+        inherited: &[PluginBinding],
+    ) -> Result<Proposed, ServiceError> {
         if self.subscription.is_none() {
             ServiceError::check(Admission::problem(wanted).into_iter().collect())?;
         }
-        Proposed::new(wanted, self.stages())
+        Proposed::new(wanted, inherited)
+    }
+
+    /// As [`Self::propose`], for a deployment. A request that names the plugin versions of the open
+    /// trial inherits their configurations.
+    pub(crate) fn propose_deployment(
+        &self,
+        wanted: &Candidates<'_>,
+    ) -> Result<Proposed, ServiceError> {
+        let named = wanted.stages().iter().map(|it| (&it.name, &it.version));
+        let tried = self.canary().map(Canary::stages);
+        match tried.filter(|it| it.iter().map(|it| (&it.name, &it.version)).eq(named)) {
+            Some(tried) => self.propose_from(wanted, tried),
+            None => self.propose(wanted),
+        }
     }
 
     /// A copy with other versions, which is not stored yet. An admission takes at most one stage.

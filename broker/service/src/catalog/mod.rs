@@ -8,6 +8,7 @@ pub(crate) mod detach;
 pub(crate) mod effects;
 mod links;
 pub(crate) mod moves;
+pub(crate) mod phase;
 pub(crate) mod pipeline;
 pub(crate) mod plugins;
 pub(crate) mod pushes;

@@ -36,6 +36,16 @@ impl Proposed {
         }
     }
 
+    /// As [`Self::of`], for stages that the request does not name.
+    pub(crate) fn of_stages(stages: &[PluginBinding]) -> Self {
+        let (plugin, plugins) = Pipeline::from(stages).into_fields();
+        Self::of(Fields {
+            parent: "",
+            plugin: plugin.as_ref(),
+            plugins: plugins.as_deref(),
+        })
+    }
+
     /// Each stage with its JSON Pointer.
     pub(crate) fn located(&self) -> impl Iterator<Item = (&String, &PluginBinding)> {
         self.pointers.iter().zip(self.pipeline.iter())

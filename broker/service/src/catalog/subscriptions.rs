@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Subscription};
 use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::{Cause, Deployment, Permissions};
+use millrace_model::deployment::{Cause, Deployment, OldState, Permissions};
 use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
 use millrace_model::subscription::{Canary, DestinationRef, Destinations, PluginBinding};
@@ -14,6 +14,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
 use crate::base::lookup;
 use crate::catalog::deployable::check_guard;
+use crate::catalog::phase;
 use crate::catalog::pipeline::{self, Proposed};
 use crate::messaging::plugin_state::is_stateful;
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
@@ -100,12 +101,15 @@ impl CatalogApi<'_> {
         principal: Principal,
         topic: Name,
         name: Name,
-        config: SubscriptionConfig,
+        mut config: SubscriptionConfig,
         precondition: &Precondition,
     ) -> Result<Put<Subscription>, ServiceError> {
         let names = (topic, name);
         let found = self.check_subscription(principal, &names, &config, precondition);
         let found = found.await?;
+        if let Some(present) = &found.0 {
+            skip_finished_migration(present, &mut config);
+        }
         self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
             .await?;
         self.write_subscription(principal, names, config, found)
@@ -275,11 +279,28 @@ fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
     Some(subscription.settings.version)
 }
 
+/// Replaces a migration that has already run by its result, so that a file which is applied again
+/// does not convert the state twice.
+fn skip_finished_migration(present: &Subscription, config: &mut SubscriptionConfig) {
+    if let [.., begun, ended] = &present.deployments[..]
+        && (ended.old_state, &ended.canary) == (OldState::Migrate, &None)
+        && config.migration() == Some(&ended.pipeline[..])
+        && config.stages() == &begun.pipeline[..]
+    {
+        config.set_pipeline(ended.pipeline.clone());
+        config.canary = None;
+    }
+}
+
 /// Refuses changes that would have no effect. Stored settings may stay as they are.
 fn check_effective(
     before: Option<&SubscriptionConfig>,
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
+    if let Some(before) = before {
+        let versions = [before, config].map(|it| (it.stages(), it.canary.as_ref()));
+        phase::check_change(versions[0], versions[1])?;
+    }
     match &config.canary {
         Some(canary) if before.is_none_or(|before| before.canary != config.canary) => {
             check_guard(config.stages(), canary, "/canary")

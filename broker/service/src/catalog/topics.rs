@@ -9,6 +9,7 @@ use millrace_model::{Catalog, Name, Pipeline, Refusal, TopicConfig, Versioned, p
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::deployable::{Deployable, check_guard};
+use crate::catalog::phase;
 use crate::catalog::pipeline::check_admission_format;
 use crate::catalog::resource::{self, Change, NamedResource, Stored};
 use crate::{CatalogApi, Precondition, Principal, ServiceError, Span, schema};
@@ -85,6 +86,9 @@ impl NamedResource for Topic {
         let Some(present) = Self::find(catalog, change.name.as_str()) else {
             return Ok(());
         };
+        let versions = [&present.settings.config, config];
+        let [before, after] = versions.map(|it| (it.stages(), it.admission_canary.as_ref()));
+        phase::check_change(before, after)?;
         let is_new = |plugin| present.settings.config.all_plugins().all(|it| it != plugin);
         let new: Vec<_> = config.located_plugins().filter(|it| is_new(it.1)).collect();
         for (pointer, plugin) in new {

@@ -49,7 +49,7 @@ enum Versions {
 
 impl Versions {
     fn new(present: &Deployable, candidate: Pipeline) -> Result<Self, ServiceError> {
-        let pipelines = [present.stages().into(), candidate];
+        let pipelines = [present.in_force().into(), candidate];
         let Some(subscription) = &present.subscription else {
             return Ok(Self::Admission(pipelines));
         };
@@ -89,13 +89,13 @@ impl Rollout<'_> {
             .await?;
         let stages = &proposed.pipeline;
         let versions = Versions::new(&present, stages.clone())?;
-        let scratch = scratch_states(&catalog, [present.stages(), stages], &wanted)?;
+        let scratch = scratch_states(&catalog, [present.in_force(), stages], &wanted)?;
         let has_redo = present.subscription.is_some()
             && scratch.is_none()
             && catalog.has(Feature::DeliveryRecord);
         let report = BacktestReport {
             redo: has_redo.then(RedoForecast::default),
-            from: (!present.stages().is_empty()).then(|| label(present.stages())),
+            from: (!present.in_force().is_empty()).then(|| label(present.in_force())),
             to: label(stages),
             state: scratch.as_ref().map(|_| BacktestState::default()),
             ..self.range(route, &wanted).await?

@@ -13,6 +13,7 @@ use millrace_model::{Pipeline, Revision, limit, problem};
 
 use crate::auth::access::Action;
 use crate::catalog::deployable::{Deployable, check_guard};
+use crate::catalog::phase::Phase;
 use crate::catalog::pipeline::check_admission_format;
 use crate::messaging::plugin_state::check_not_migrating;
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
@@ -73,8 +74,9 @@ impl Rollout<'_> {
             .map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let guard = guard(&wanted)?;
         let present = self.changeable(principal, target).await?;
-        let proposed = present.propose(&candidates)?;
+        let proposed = present.propose_deployment(&candidates)?;
         check_can_replace(&present, &proposed.pipeline)?;
+        let (share, guard) = continued(&wanted, present.phase(), (share, guard));
         let to = present.destinations();
         let permissions = self
             .catalog()
@@ -265,6 +267,22 @@ fn guard(wanted: &Deploy) -> Result<Guard, ServiceError> {
     Ok(guard)
 }
 
+/// The share and guard of a request, with those of the open trial where it names none.
+fn continued(
+    wanted: &Deploy,
+    phase: Phase<'_>,
+    (share, guard): (Option<u8>, Guard),
+) -> (Option<u8>, Guard) {
+    let share = match (phase, wanted.mode, wanted.share_percent) {
+        (Phase::Canary(open), Mode::Canary, None) => Some(open.share_percent),
+        _ => share,
+    };
+    let open = phase
+        .trial()
+        .filter(|_| wanted.guard.is_none() && share.is_some());
+    (share, open.map_or(guard, |it| it.guard.clone()))
+}
+
 /// Refuses to remove a plugin that was never there, and to try two versions at once.
 fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result<(), ServiceError> {
     if pipeline.is_empty() && present.history().is_empty() {
@@ -277,7 +295,11 @@ fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result
         return Ok(());
     };
     let version = label(other.stages());
-    let detail = format!("{version} is being tried: promote it or roll it back first");
+    let how = match version == label(pipeline) {
+        true => " with another configuration",
+        false => "",
+    };
+    let detail = format!("{version} is being tried{how}: promote it or roll it back first");
     Err(ServiceError::problem("", "deployment_open", detail))
 }
 

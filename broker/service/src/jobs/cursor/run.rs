@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use super::pace::{self, CursorTurns, Pace};
 use super::step::{Here, Tried};
+use crate::catalog::phase::Phase;
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
 use crate::messaging::plugin_state::StepMemory;
@@ -46,6 +47,13 @@ const PLUGIN_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// … and while there is no room, or no leader.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The pause between the first retries of a version on trial. A stopped subscription has no other
+/// events, so its guard judges by these.
+const TRIAL_PAUSE: Duration = Duration::from_millis(25);
+
+/// How many retries have that pause.
+const TRIAL_RETRIES: u32 = 1_000;
 
 /// The topic, name and version of the subscription that a task runs.
 type Target = (Name, Name, Revision);
@@ -284,6 +292,7 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
     let jobs = jobs.part().with(&context);
     let mut known = Known::default();
     let (mut pause, mut failures, mut group) = (PAUSE, 0, None);
+    let mut trial_retries = 0..TRIAL_RETRIES;
     loop {
         let catalog = jobs.context.log().catalog();
         let route = catalog.topics.get(&topic);
@@ -291,7 +300,7 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
             let subscription = route.subscriptions.get(&name)?;
             (subscription.settings.version == version).then_some((&catalog, route, subscription))
         });
-        let Some(place @ (_, route, _)) = found else {
+        let Some(place @ (_, route, subscription)) = found else {
             return;
         };
         if group.replace(route.topic.group) != Some(route.topic.group) {
@@ -310,6 +319,12 @@ async fn run(jobs: OwnedPart<JobsState>, target: Target, turns: CursorTurns, tas
             Ok(None) => {
                 pause = PAUSE;
                 continue;
+            }
+            Ok(Some(PLUGIN_PAUSE_MAX))
+                if Phase::of(subscription.settings.config.canary.as_ref()).is_guarded()
+                    && trial_retries.next().is_some() =>
+            {
+                TRIAL_PAUSE
             }
             Ok(Some(most)) => most,
             Err(denied) => {

@@ -9,10 +9,12 @@ use millrace_model::command::{StartRedo, StopRedo};
 use millrace_model::cursor::Start;
 use millrace_model::deployment::{Candidate, Candidates};
 use millrace_model::redo::{Corrected, RedoTask};
+use millrace_model::subscription::Canary;
 use millrace_model::{Catalog, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
+use crate::catalog::phase::Phase;
 use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::is_stateful;
@@ -188,13 +190,14 @@ impl Rollout<'_> {
         order: &RedoOrder,
     ) -> Result<Pipeline, ServiceError> {
         let config = &found.settings.config;
+        let phase = Phase::of(config.canary.as_ref());
         let version = match order.candidates() {
-            Some(with) => Proposed::new(&with, config.stages())?,
+            Some(with) => Proposed::new(&with, phase.in_force(config.stages()))?,
             None if found.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
                 return Err(ServiceError::problem("/plugin", "missing_field", detail));
             }
-            None => Proposed::of(config.fields()),
+            None => Proposed::of_stages(phase.sole(config.stages())?),
         };
         check_version_format(catalog, &version.pipeline)?;
         self.catalog()
@@ -206,8 +209,12 @@ impl Rollout<'_> {
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
         if !order.is_dry {
+            // The version on trial has had its consent at its deployment.
+            let tried = phase.trial().map(Canary::stages);
+            let accepted = tried.filter(|it| **it == *version.pipeline);
+            let accepted = accepted.unwrap_or(config.stages());
             self.catalog()
-                .check_consent((config.stages(), Some(&config.to)), &version, &order.accept)
+                .check_consent((accepted, Some(&config.to)), &version, &order.accept)
                 .await?;
         }
         // An impure plugin would send new messages in every redo. The subscription's own plugin is

@@ -1,0 +1,72 @@
+//! The open trial in the configuration of a subscription or topic.
+//!
+//! The broker stores a guarded switch as the previous version with a canary of 100 %.
+
+use serde_json::{Value, json};
+
+use crate::stages;
+
+/// Which version a trial lets handle the events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trial {
+    /// A canary or shadow, beside the stored version.
+    Partial,
+    /// The new version handles all events.
+    GuardedSwitch,
+    /// The new version takes over when it has converted the state.
+    Migration,
+}
+
+impl Trial {
+    pub(crate) fn of(config: &Value) -> Option<Self> {
+        let canary = config.get(field(config)).filter(|it| it.is_object())?;
+        Some(if canary["migrates"] == true {
+            Self::Migration
+        } else if canary["share_percent"] == 100 {
+            Self::GuardedSwitch
+        } else {
+            Self::Partial
+        })
+    }
+}
+
+/// Removes the trial, and leaves the new version if `promotes`, or else the stored one.
+pub(crate) fn end(config: &mut Value, promotes: bool) {
+    let field = field(config);
+    let Some(fields) = config.as_object_mut() else {
+        return;
+    };
+    let Some(canary) = fields.remove(field).filter(|_| promotes) else {
+        return;
+    };
+    let stages = stages::of(&canary);
+    if field == "admission_canary" {
+        let admission = stages.first().map(|it| json!({ "plugin": it }));
+        fields.insert("admission".to_owned(), json!(admission));
+        return;
+    }
+    fields.remove("plugins");
+    fields.insert("plugin".to_owned(), Value::Null);
+    match stages {
+        [] => None,
+        [only] => fields.insert("plugin".to_owned(), only.clone()),
+        _ => fields.insert("plugins".to_owned(), stages.into()),
+    };
+}
+
+/// Says which version is in force, if the fields of a configuration suggest another.
+pub(crate) fn note(config: &Value) {
+    if Trial::of(config) == Some(Trial::GuardedSwitch) {
+        crate::failure::note(&format!(
+            "the version in `{}` handles all events. The other one is kept for a rollback.",
+            field(config)
+        ));
+    }
+}
+
+fn field(config: &Value) -> &'static str {
+    match config.get("admission_canary") {
+        Some(_) => "admission_canary",
+        None => "canary",
+    }
+}

@@ -1,0 +1,100 @@
+//! The state of a deployment: which version handles the events of a subscription or admission.
+//!
+//! A configuration stores the version from before a trial as `plugin`, and the new one as `canary`,
+//! even if the new one handles all events. Ask [`Phase`] instead of reading those fields.
+
+use millrace_model::pipeline::label;
+use millrace_model::subscription::{Canary, PluginBinding};
+
+use crate::ServiceError;
+
+/// The state of a deployment, with the version on trial.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Phase<'c> {
+    /// No trial is open.
+    Settled,
+    /// The new version is compared, and handles no events.
+    Shadow(&'c Canary),
+    /// Each version handles a share of the events.
+    Canary(&'c Canary),
+    /// The new version handles all events. The previous one is kept for a rollback.
+    GuardedSwitch(&'c Canary),
+    /// The new version converts the state, and then takes over.
+    Migration,
+}
+
+/// The fields `plugin` and `canary` of a configuration.
+pub(super) type Versions<'c> = (&'c [PluginBinding], Option<&'c Canary>);
+
+impl<'c> Phase<'c> {
+    pub(crate) fn of(canary: Option<&'c Canary>) -> Self {
+        match canary {
+            None => Self::Settled,
+            Some(it) if it.migrates => Self::Migration,
+            Some(it) if it.share_percent == 0 => Self::Shadow(it),
+            Some(it) if it.share_percent < 100 => Self::Canary(it),
+            Some(it) => Self::GuardedSwitch(it),
+        }
+    }
+
+    /// The version in force, given the `stored` one. It is the baseline of a backtest.
+    pub(crate) fn in_force(self, stored: &'c [PluginBinding]) -> &'c [PluginBinding] {
+        match self {
+            Self::GuardedSwitch(it) => it.stages(),
+            Self::Settled | Self::Shadow(_) | Self::Canary(_) | Self::Migration => stored,
+        }
+    }
+
+    /// As [`Self::in_force`], for work that gives all events to one version.
+    ///
+    /// # Errors
+    /// `deployment_open` while two versions share the events.
+    pub(crate) fn sole(
+        self,
+        stored: &'c [PluginBinding],
+    ) -> Result<&'c [PluginBinding], ServiceError> {
+        let Self::Canary(canary) = self else {
+            return Ok(self.in_force(stored));
+        };
+        Err(open(format!(
+            "a canary of {} handles {} % of the events: name the version, or end the trial first",
+            label(canary.stages()),
+            canary.share_percent
+        )))
+    }
+
+    /// The version that is being compared.
+    pub(crate) fn trial(self) -> Option<&'c Canary> {
+        match self {
+            Self::Shadow(it) | Self::Canary(it) | Self::GuardedSwitch(it) => Some(it),
+            Self::Settled | Self::Migration => None,
+        }
+    }
+
+    /// Whether a version handles events that its guard can still roll back.
+    pub(crate) fn is_guarded(self) -> bool {
+        matches!(self, Self::Canary(_) | Self::GuardedSwitch(_))
+    }
+}
+
+/// Refuses a new configuration whose change of plugins would not hold.
+pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<(), ServiceError> {
+    let Some(canary) = before.1.filter(|_| before.0 != after.0) else {
+        return Ok(());
+    };
+    let version = label(canary.stages());
+    match after.1 {
+        Some(kept) if kept.stages() == canary.stages() => Err(open(format!(
+            "a deployment of {version} is open, and would overwrite this change of plugins: \
+             promote it or roll it back first"
+        ))),
+        None if canary.migrates && after.0 == canary.stages() => Err(open(format!(
+            "{version} is migrating the state: wait until it has taken over"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn open(detail: String) -> ServiceError {
+    ServiceError::problem("", "deployment_open", detail)
+}
