@@ -34,6 +34,27 @@ pub(crate) enum Binding {
     Id(QueueId),
 }
 
+/// How long a request is retried.
+#[derive(Default)]
+struct Patience {
+    until: Option<Instant>,
+    late_retries: u32,
+}
+
+impl Patience {
+    /// A change of the configuration is no wait for a move, so it gets a few retries even after a
+    /// slow group has used up the time.
+    fn allows_retry(&mut self, refusal: &Refusal) -> bool {
+        const LATE_RETRIES_MAX: u32 = 3;
+        let now = Instant::now();
+        if now < *self.until.get_or_insert(now + MOVE_MAX) {
+            return true;
+        }
+        self.late_retries += 1;
+        matches!(refusal, Refusal::StalePlan(_)) && self.late_retries <= LATE_RETRIES_MAX
+    }
+}
+
 impl Context {
     /// Runs `work` on the named queue, and retries while the queue moves.
     ///
@@ -77,7 +98,7 @@ impl Context {
         F: Future<Output = GroupResult<T>>,
     {
         let mut catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
-        let mut until = None;
+        let mut patience = Patience::default();
         let mut attempt = 0;
         loop {
             let begun = Instant::now();
@@ -113,10 +134,9 @@ impl Context {
             );
             if begun.elapsed() >= MOVE_MAX {
                 // The attempt was a long poll, not a wait for the move: reset the deadline.
-                (until, attempt) = (None, 0);
+                (patience, attempt) = (Patience::default(), 0);
             }
-            let until = *until.get_or_insert_with(|| Instant::now() + MOVE_MAX);
-            if !may_be_elsewhere || Instant::now() >= until {
+            if !may_be_elsewhere || !patience.allows_retry(&refusal) {
                 return Err(refusal.into());
             }
             attempt += 1;
@@ -129,4 +149,20 @@ impl Context {
 /// The refusal `queue_moving` for the queue of this name.
 pub(crate) fn moving(name: &str) -> Refusal {
     Refusal::QueueMoving(name.to_owned().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_raise_after_a_long_wait_is_retried() {
+        let (moves, stale) = (moving("q"), Refusal::StalePlan(millrace_model::Revision(1)));
+        let mut patience = Patience::default();
+        assert!(patience.allows_retry(&moves));
+        tokio::time::advance(MOVE_MAX).await;
+        assert!(patience.allows_retry(&stale));
+        assert!(!patience.allows_retry(&moves));
+        assert!((0..3).any(|_| !patience.allows_retry(&stale)));
+    }
 }
