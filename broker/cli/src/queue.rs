@@ -411,6 +411,7 @@ impl PeekArgs {
 /// What can be done about the users of a queue.
 const USERS: &str = "\
 `millrace subscription delete TOPIC NAME` deletes a subscription that delivers to the queue;
+  `millrace link delete NAME` deletes a link that uses it;
   `millrace schedule delete NAME` deletes a schedule that sends to it;
   `millrace queue update NAME --unset dead_letter` stops another queue from dead-lettering to it.";
 

@@ -156,4 +156,5 @@ impl Verbs for TopicVerb {
 const USERS: &str = "\
 `millrace topic delete NAME --cascade` also deletes the topic's subscriptions;
   `millrace subscription delete TOPIC NAME` deletes a subscription that publishes to it;
+  `millrace link delete NAME` deletes a link that uses it;
   `millrace schedule delete NAME` deletes a schedule that publishes to it.";

@@ -230,6 +230,13 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     let purge = "/v1/topics/t/subscriptions/link.out/parked/purge";
     user.post(purge, &json!({})).refused(403, "forbidden");
     operator.post(purge, &json!({})).expect(200);
+    let paused = outbound(endpoint.url(), &json!({}));
+    operator.put(OUT, &paused).expect(200);
+    operator.post(topic, &json!(1)).expect(200);
+    let replay = "/v1/topics/t/subscriptions/link.out/replay";
+    let skip = json!({"from": {"sequence": 4}});
+    user.post(replay, &skip).refused(403, "forbidden");
+    operator.post(replay, &skip).expect(200);
 }
 
 #[test]

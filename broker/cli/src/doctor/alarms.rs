@@ -82,6 +82,12 @@ fn found(alarm: &str, states: &[&State], note: String) -> Finding {
         _ => Severity::Warn,
     };
     let sentence = format!("alarm {alarm} is firing for {}{more}", names.join(", "));
+    // The note of an alarm is the same for all its objects.
+    let show = format!("`millrace link show {}`", states[0].object);
+    let note = match states[0].metric.starts_with("link.") {
+        true => note.replace("`millrace link show`", &show),
+        false => note,
+    };
     Finding::new(severity, "alarm_fires", sentence, note)
 }
 
@@ -91,6 +97,14 @@ mod tests {
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
+
+    #[test]
+    fn the_command_for_a_link_names_it() {
+        let state = json!({"alarm": "a", "metric": "link.lost", "object": "l", "severity": "info"});
+        let note = "See `millrace link show`.".to_owned();
+        let finding = found("a", &[&decode(&state).unwrap()], note);
+        assert_eq!(finding.fix, "See `millrace link show l`.");
+    }
 
     #[tokio::test]
     async fn alarms_tell_what_nothing_else_has_told() {
