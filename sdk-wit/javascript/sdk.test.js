@@ -44,6 +44,10 @@ test('a result of the wrong shape fails the event', () => {
     ['transform', () => [{ id: 1 }], /but has id/],
     ['transform', () => [{ delay: 5 }], /but has delay/],
     ['transform', () => ['text'], /but is text/],
+    ['transform', () => [Promise.resolve({ data: 1 })], /of type Promise/],
+    ['transform', () => [{ data: new Map() }], /of type Map/],
+    ['transform', () => [{ attributes: 'x' }], /attributes must be an object/],
+    ['admit', () => new Error('no'), /of type Error/],
     ['handle', (_, state) => state.add(7), /key must be a string/],
     ['handle', (_, state) => state.put('k', 1, { ttl: 5 }), /but has ttl/],
   ];

@@ -21,6 +21,9 @@ function list(value, what) {
   throw new TypeError(`${what} must be an array, not of type ${typeof value}`);
 }
 
+/** @param {unknown} value */
+const kindOf = (value) => Object.prototype.toString.call(value).slice('[object '.length, -1);
+
 /**
  * Throws unless `value` is an object with no other fields than `names`. A misspelled field, or data
  * outside of `data`, would otherwise leave the event unchanged.
@@ -31,10 +34,11 @@ function list(value, what) {
  */
 export function fields(value, names, what) {
   const expected = `${what} must be an object with any of ${names.join(', ')}`;
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    throw new TypeError(`${expected}, but is ${Array.isArray(value) ? 'an array' : String(value)}`);
+  if (kindOf(value) !== 'Object') {
+    const found = typeof value === 'object' ? `of type ${kindOf(value)}` : String(value);
+    throw new TypeError(`${expected}, but is ${found}`);
   }
-  const unknown = Object.keys(value).find((name) => !names.includes(name));
+  const unknown = Object.keys(/** @type {object} */ (value)).find((name) => !names.includes(name));
   if (unknown !== undefined) throw new TypeError(`${expected}, but has ${unknown}`);
   return value;
 }
@@ -68,6 +72,10 @@ function delay(ms) {
  * @param {MediaType} mediaType That of the event.
  */
 export function change({ data, attributes }, mediaType) {
+  if (['Promise', 'Map', 'Set'].includes(kindOf(data))) {
+    throw new TypeError(`data must have a JSON form, but is of type ${kindOf(data)}`);
+  }
+  if (kindOf(attributes ?? {}) !== 'Object') throw new TypeError('attributes must be an object');
   const edits = Object.entries(attributes ?? {}).map(edit);
   if (data === undefined) return { payload: { tag: 'same' }, attributes: edits };
   const chosen = edits.find(({ name }) => name === 'datacontenttype');
