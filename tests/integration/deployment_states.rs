@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::first_minute::{refused, said};
 use crate::scene::{
-    drain, eventually, gate_text, publish, queue, queue_with, subscribe, topic, upload_version,
+    drain, eventually, gate_text, publish, queue, queue_with, send, subscribe, topic,
+    upload_version,
 };
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -50,9 +51,22 @@ fn commands_use_the_version_in_force() {
                 assert_eq!(get(&client, &path)["plugin"], version(3));
             } else {
                 assert!(refused(&broker, &update).contains("deployment_open"));
+                let mut config = json!({"plugin": version(3), "to": {"queue": name}, "run": run});
+                config["canary"] = get(&client, &path)["canary"].take();
+                client.put(&path, &config).refused(409, "deployment_open");
             }
         }
     }
+    let back = [
+        "subscription",
+        "update",
+        "switch-at_publish",
+        "s",
+        "--jq",
+        "{v: 1}",
+    ];
+    assert!(refused(&broker, &back).contains("deployment_open"));
+    a_rollback_ends_the_redo_of_its_version(&client);
     a_continued_trial_keeps_what_is_not_named(&client);
     a_guard_counts_each_newly_failing_event(&client);
     a_guard_ends_a_stop(&client);
@@ -178,12 +192,36 @@ fn check_redo(client: &Client, name: &str, runs: Option<u64>) {
     let response = client.post(&path, &json!({"from": {"sequence": 1}}));
     let Some(runs) = runs else {
         response.refused(409, "deployment_open");
+        let either = json!({"from": {"sequence": 1}, "with": {"name": "jq", "version": "1.0.0"}});
+        client.post(&path, &either).refused(409, "deployment_open");
         return;
     };
     response.expect(202);
     assert_eq!(finished(client, &path)["state"], "done");
     let corrections = Vec::from_iter((runs != 1).then(|| json!({"v": runs})));
     assert_eq!(drain(client, name), corrections, "{name}");
+}
+
+fn a_rollback_ends_the_redo_of_its_version(client: &Client) {
+    let path = set_up(client, "undone", "{v: 1}", &json!({}));
+    publish(client, "undone", &json!({}));
+    // The correction finds the queue full, so the redo cannot finish.
+    assert_eq!(drain(client, "undone").len(), 1);
+    let limit = json!({"max_entries": 1});
+    client.put("/v1/queues/undone", &limit).expect(200);
+    send(client, "undone", &json!(0));
+    deploy(client, &path, &trial(&version(2), "switch"));
+    let redo = format!("{path}/redo");
+    let request = json!({"from": {"sequence": 1}});
+    client.post(&redo, &request).expect(202);
+    eventually("the wait", PATIENCE, || {
+        get(client, &redo)["obstacle"].is_object()
+    });
+    let rollback = format!("{path}/deployments/latest/rollback");
+    client.post(&rollback, &json!({})).expect(200);
+    let ended = finished(client, &redo);
+    assert_eq!(ended["obstacle"]["code"], "deployment_ended", "{ended}");
+    assert_eq!(drain(client, "undone"), [json!(0)]);
 }
 
 fn a_continued_trial_keeps_what_is_not_named(client: &Client) {
@@ -201,6 +239,9 @@ fn a_continued_trial_keeps_what_is_not_named(client: &Client) {
     deploy(client, &path, &request);
     expected["guard"]["min_events"] = 7.into();
     assert_eq!(get(client, &path)["canary"], expected);
+    deploy(client, &path, &trial(&version(2), "switch"));
+    deploy(client, &path, &json!({"plugin": plugin, "mode": "shadow"}));
+    assert!(get(client, &path)["canary"]["guard"]["seconds"].is_null());
 }
 
 fn a_guard_counts_each_newly_failing_event(client: &Client) {

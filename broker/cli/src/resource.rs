@@ -222,8 +222,16 @@ impl Collection {
             config.remove(field);
         }
         let Fields(given) = changes(&Value::Object(config.clone()))?;
+        let named = given
+            .keys()
+            .map(String::as_str)
+            .chain(unset.iter().copied());
+        let names_plugins = named.into_iter().any(crate::trial::is_version_field);
         config.extend(given);
         let config = Value::Object(config);
+        if names_plugins {
+            crate::trial::check_update(&config)?;
+        }
         let updated = client.put(endpoint, &config, current.etag.as_deref());
         let sentence = format!("{noun} {name} updated");
         self.out.done(&sentence, &updated.await?.json()?)

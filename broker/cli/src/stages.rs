@@ -75,7 +75,8 @@ impl PluginOptions {
         };
         let mut fields = Map::new();
         for field in ["plugin", "plugins"] {
-            if !present[field].is_null() {
+            // A trial must see that the command names the plugins, even if it names none.
+            if !present[field].is_null() || (field == "plugin" && present["canary"].is_object()) {
                 fields.insert(field.to_owned(), Value::Null);
             }
         }

@@ -64,6 +64,22 @@ pub(crate) fn note(config: &Value) {
     }
 }
 
+/// Whether a field of a subscription or topic holds its stored version.
+pub(crate) fn is_version_field(field: &str) -> bool {
+    ["plugin", "plugins", "admission"].contains(&field)
+}
+
+/// Refuses to name the plugins of a configuration that keeps a guarded switch. If they are those of
+/// the replaced version, the broker sees no change, and the new version would keep all events.
+pub(crate) fn check_update(config: &Value) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        Trial::of(config) != Some(Trial::GuardedSwitch),
+        "a guarded switch is open, and its version handles all events: end it first with \
+         `millrace plugin rollback` or `millrace plugin promote` (deployment_open)"
+    );
+    Ok(())
+}
+
 fn field(config: &Value) -> &'static str {
     match config.get("admission_canary") {
         Some(_) => "admission_canary",

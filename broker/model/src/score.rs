@@ -84,6 +84,14 @@ impl Guard {
         score.events >= self.min_events
     }
 
+    /// Whether the events suffice for a promotion. Those on which both versions fail say nothing,
+    /// and may all be retries of one.
+    #[must_use]
+    pub fn is_proven_by(&self, score: &Score) -> bool {
+        let shared = score.to.failed.saturating_sub(score.newly_failed);
+        score.events.saturating_sub(shared) >= self.min_events
+    }
+
     /// Why the new version has to go, if it has to.
     #[must_use]
     pub fn broken_by(&self, score: &Score) -> Option<String> {

@@ -14,7 +14,7 @@ use millrace_model::{Catalog, Pipeline, Revision, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::phase::Phase;
+use crate::catalog::phase::{self, Phase};
 use crate::catalog::pipeline::Proposed;
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError};
 
@@ -126,7 +126,7 @@ impl Deployable {
 
     /// Resolves the version that a request asks for.
     pub(crate) fn propose(&self, wanted: &Candidates<'_>) -> Result<Proposed, ServiceError> {
-        self.propose_from(wanted, self.in_force())
+        self.propose_from(wanted, self.phase().inherited(self.stages(), wanted))
     }
 
     fn propose_from(
@@ -146,9 +146,8 @@ impl Deployable {
         &self,
         wanted: &Candidates<'_>,
     ) -> Result<Proposed, ServiceError> {
-        let named = wanted.stages().iter().map(|it| (&it.name, &it.version));
         let tried = self.canary().map(Canary::stages);
-        match tried.filter(|it| it.iter().map(|it| (&it.name, &it.version)).eq(named)) {
+        match tried.filter(|it| phase::names(wanted, it)) {
             Some(tried) => self.propose_from(wanted, tried),
             None => self.propose(wanted),
         }

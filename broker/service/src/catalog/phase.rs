@@ -3,6 +3,7 @@
 //! A configuration stores the version from before a trial as `plugin`, and the new one as `canary`,
 //! even if the new one handles all events. Ask [`Phase`] instead of reading those fields.
 
+use millrace_model::deployment::Candidates;
 use millrace_model::pipeline::label;
 use millrace_model::subscription::{Canary, PluginBinding};
 
@@ -57,10 +58,44 @@ impl<'c> Phase<'c> {
             return Ok(self.in_force(stored));
         };
         Err(open(format!(
-            "a canary of {} handles {} % of the events: name the version, or end the trial first",
-            label(canary.stages()),
+            "a canary handles {} % of the events: name the version, or end the trial first",
             canary.share_percent
         )))
+    }
+
+    /// The version whose configurations a backtest or redo of `wanted` inherits: that of the trial
+    /// if only it has these plugin versions, or else the one in force.
+    pub(crate) fn inherited(
+        self,
+        stored: &'c [PluginBinding],
+        wanted: &Candidates<'_>,
+    ) -> &'c [PluginBinding] {
+        let in_force = self.in_force(stored);
+        let tried = self.trial().map(Canary::stages);
+        let tried = tried.filter(|it| names(wanted, it) && !names(wanted, in_force));
+        tried.unwrap_or(in_force)
+    }
+
+    /// As [`Self::inherited`], for work that gives all events to one version.
+    ///
+    /// # Errors
+    /// `deployment_open` if `wanted` could mean either of two versions that share the events.
+    pub(crate) fn inherited_by_sole(
+        self,
+        stored: &'c [PluginBinding],
+        wanted: &Candidates<'_>,
+    ) -> Result<&'c [PluginBinding], ServiceError> {
+        let lacks_config = wanted.stages().iter().any(|it| it.config.is_none());
+        match self {
+            Self::Canary(it)
+                if lacks_config && names(wanted, it.stages()) && names(wanted, stored) =>
+            {
+                let detail = "a canary has the same plugin with another configuration: name the \
+                              configuration, or end the trial first";
+                Err(open(detail.to_owned()))
+            }
+            _ => Ok(self.inherited(stored, wanted)),
+        }
     }
 
     /// The version that is being compared.
@@ -77,6 +112,12 @@ impl<'c> Phase<'c> {
     }
 }
 
+/// Whether a request names the plugin versions of `stages`, whatever their configurations.
+pub(super) fn names(wanted: &Candidates<'_>, stages: &[PluginBinding]) -> bool {
+    let named = wanted.stages().iter().map(|it| (&it.name, &it.version));
+    stages.iter().map(|it| (&it.name, &it.version)).eq(named)
+}
+
 /// Refuses a new configuration whose change of plugins would not hold.
 pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<(), ServiceError> {
     let Some(canary) = before.1.filter(|_| before.0 != after.0) else {
@@ -85,7 +126,7 @@ pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<
     let version = label(canary.stages());
     match after.1 {
         Some(kept) if kept.stages() == canary.stages() => Err(open(format!(
-            "a deployment of {version} is open, and would overwrite this change of plugins: \
+            "the open trial (new version: {version}) would overwrite this change of plugins: \
              promote it or roll it back first"
         ))),
         None if canary.migrates && after.0 == canary.stages() => Err(open(format!(

@@ -280,7 +280,12 @@ fn continued(
     let open = phase
         .trial()
         .filter(|_| wanted.guard.is_none() && share.is_some());
-    (share, open.map_or(guard, |it| it.guard.clone()))
+    let mut guard = open.map_or(guard, |it| it.guard.clone());
+    if open.is_some() && matches!(phase, Phase::GuardedSwitch(_)) {
+        // The default time of a switch must not promote a version that was taken back a step.
+        guard.seconds.take_if(|it| *it == GUARDED_SECONDS);
+    }
+    (share, guard)
 }
 
 /// Refuses to remove a plugin that was never there, and to try two versions at once.

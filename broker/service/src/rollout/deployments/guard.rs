@@ -132,7 +132,7 @@ fn sentence(deployment: &Deployment, score: &Score, now: Timestamp) -> Option<Gu
     let seconds = now.0.saturating_sub(deployment.at.0) / 1_000;
     if let Some(most) = guard.seconds
         && seconds >= most.into()
-        && guard.has_enough(score)
+        && guard.is_proven_by(score)
     {
         let events = score.events;
         let reason = format!("the guard held for {most} seconds and {events} events");
@@ -167,6 +167,19 @@ mod tests {
             GuardDecision::Promote(_) => 'p',
             GuardDecision::RollBack(_) => 'r',
         })
+    }
+
+    #[test]
+    fn events_on_which_both_versions_fail_promote_nothing() {
+        let mut score = Score {
+            events: 100,
+            ..Score::default()
+        };
+        (score.from.failed, score.to.failed) = (81, 81);
+        let open = deployment(&json!({"seconds": 1}));
+        assert_eq!(sentence(&open, &score, Timestamp(9_000)), None);
+        score.events += 1;
+        assert!(sentence(&open, &score, Timestamp(9_000)).is_some());
     }
 
     #[test]

@@ -192,7 +192,7 @@ impl Rollout<'_> {
         let config = &found.settings.config;
         let phase = Phase::of(config.canary.as_ref());
         let version = match order.candidates() {
-            Some(with) => Proposed::new(&with, phase.in_force(config.stages()))?,
+            Some(with) => Proposed::new(&with, phase.inherited_by_sole(config.stages(), &with)?)?,
             None if found.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
                 return Err(ServiceError::problem("/plugin", "missing_field", detail));

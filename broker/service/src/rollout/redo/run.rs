@@ -5,6 +5,7 @@
 //! for another position, so a new leader resumes there and overlapping leaders cause no duplicates.
 
 mod schedule;
+mod withdrawn;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ use millrace_model::{
 };
 use tokio::time::Instant;
 
+use self::withdrawn::{missing_plugin, rolled_back};
 use super::compare::compare;
 use super::remote::Recalled;
 use crate::limits::memory::{answer_bytes, cut};
@@ -93,7 +95,8 @@ impl Rollout<'_> {
             // It was deleted, and its group will hear of that.
             return Ok(false);
         };
-        if let Some(failure) = missing_plugin(&catalog, task) {
+        if let Some(failure) = missing_plugin(&catalog, task).or_else(|| rolled_back(present, task))
+        {
             self.fail_redo(group, (id, task), failure).await?;
             return Ok(false);
         }
@@ -433,14 +436,6 @@ fn obstacle(denied: &ServiceError) -> Obstacle {
         detail: denied.to_string(),
         plugin: None,
     }
-}
-
-/// Why a redo cannot go on whose plugin was deleted.
-fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
-    let mut stages = task.pipeline.iter();
-    let missing = stages.find(|it| catalog.plugin(&it.name, &it.version).is_none())?;
-    let missing = Refusal::PluginNotFound(missing.to_string());
-    Some(obstacle(&missing.into()))
 }
 
 /// The subscription with the plugin of a redo. What its filter took is settled, so it has none.
