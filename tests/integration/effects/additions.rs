@@ -227,16 +227,24 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     crate::scene::eventually("the line", most, || shows(&operator));
     let user = operator.user("user", &[allow("subscription:* plugin:get", "*")]);
     assert!(!shows(&user));
-    let purge = "/v1/topics/t/subscriptions/link.out/parked/purge";
-    user.post(purge, &json!({})).refused(403, "forbidden");
-    operator.post(purge, &json!({})).expect(200);
-    let paused = outbound(endpoint.url(), &json!({}));
-    operator.put(OUT, &paused).expect(200);
-    operator.post(topic, &json!(1)).expect(200);
-    let replay = "/v1/topics/t/subscriptions/link.out/replay";
-    let skip = json!({"from": {"sequence": 4}});
-    user.post(replay, &skip).refused(403, "forbidden");
-    operator.post(replay, &skip).expect(200);
+    let user = operator.user("unlinked", &[allow("*", "*"), deny("link:put", "*")]);
+    let from = json!({"from": {"sequence": 1}});
+    let changes = [
+        ("topics/t/subscriptions/link.out/parked/purge", json!({})),
+        ("topics/t/subscriptions/link.out/parked/redrive", json!({})),
+        ("topics/t/subscriptions/link.out/replay", from.clone()),
+        ("topics/t/subscriptions/link.out/redo", from),
+        ("queues/pay/import", letter("link.out")),
+    ];
+    for (path, body) in changes {
+        let path = format!("/v1/{path}");
+        user.post(&path, &body).refused(403, "forbidden");
+        let response = operator.post(&path, &body);
+        assert!(response.status < 300, "{path}: {}", response.text());
+    }
+    let state = "/v1/topics/t/subscriptions/link.out/state";
+    let reset = json!({"reset": true});
+    user.post(state, &reset).refused(403, "forbidden");
 }
 
 #[test]

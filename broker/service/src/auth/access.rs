@@ -256,7 +256,11 @@ impl<'a> Auth<'a> {
         let deed = principal.context(Deed::new(action, resource));
         let deed = deed.within(self.context.account());
         if let Some(link) = link {
-            return Some(Box::pin(self.authorize_buffer(principal, deed, link)));
+            return Some(Box::pin(self.authorize_buffer(
+                principal,
+                (deed, resource),
+                link,
+            )));
         }
         if self.may(who, &deed) && self.state.lease.is_current() {
             return None;

@@ -176,13 +176,14 @@ impl Messaging<'_> {
             let sent =
                 self.auth()
                     .authorize(principal, Action::Send, Resource::Queue(name.as_str()));
-            let link = catalog
-                .buffer_owner(name.as_str())
-                .and_then(|it| it.parts());
+            let link = catalog.buffer_owner(name.as_str());
+            let link = link.and_then(|it| Some((it, it.parts()?)));
             match (sent.await, link) {
-                // Nobody may send to a link's buffer. It sends what its topic's publishers choose.
-                (Err(error), Some(link)) if error.code() == "in_use" => {
-                    let topic = Resource::Topic(link.topic.as_str());
+                // Nobody may send to a link's buffer. Its dead letters bypass the link's plugins.
+                (Err(error), Some((link, parts))) if error.code() == "in_use" => {
+                    let link = Resource::Link(link.name.as_str());
+                    self.auth().authorize(principal, Action::Put, link).await?;
+                    let topic = Resource::Topic(parts.topic.as_str());
                     self.auth()
                         .authorize(principal, Action::Publish, topic)
                         .await?;

@@ -1,5 +1,6 @@
 //! Permissions for the parts of a link. Its buffer and parked events are copies of the topic's
-//! events, and a failure text can quote one, so reading any of them needs `topic:peek`.
+//! events, and a failure text can quote one, so reading any of them needs `topic:peek`. Every
+//! change through its subscription needs `link:put`.
 
 use std::sync::Arc;
 
@@ -20,12 +21,13 @@ impl Auth<'_> {
         action: Action,
         resource: Resource<'_>,
     ) -> Option<Arc<Link>> {
-        use Action::{Discard, Peek, Purge, PutPolicy, Receive, Redrive, Send};
+        use Action::{Get, List, Peek, Purge, PutPolicy, Receive, Redrive, Send};
         let (topic, name) = match (action, resource) {
             (Send | Receive | Redrive | PutPolicy | Purge | Peek, Resource::Queue(name)) => {
                 (None, name)
             }
-            (Peek | Discard, Resource::Subscription(topic, name)) => (Some(topic), name),
+            (Get | List, _) => return None,
+            (_, Resource::Subscription(topic, name)) => (Some(topic), name),
             _ => return None,
         };
         if who == Who::Broker || !Account::split(name).1.starts_with(link::PREFIX) {
@@ -45,7 +47,7 @@ impl Auth<'_> {
     pub(super) async fn authorize_buffer(
         self,
         principal: Principal,
-        deed: Deed<'_>,
+        (deed, resource): (Deed<'_>, Resource<'_>),
         link: Arc<Link>,
     ) -> Result<(), ServiceError> {
         let (is_user, action) = (principal.acting().is_user(), deed.action);
@@ -57,8 +59,10 @@ impl Auth<'_> {
             (Action::Peek, Some(parts)) => {
                 Deed::new(Action::Peek, Resource::Topic(parts.topic.as_str()))
             }
-            // The link's target would never get these events.
-            (Action::Discard, _) => Deed::new(Action::Put, Resource::Link(link.name.as_str())),
+            // A replay, a redo, a discard or a new state changes what the target gets.
+            _ if matches!(resource, Resource::Subscription(..)) => {
+                Deed::new(Action::Put, Resource::Link(link.name.as_str()))
+            }
             _ => return Err(link.reserved().into()),
         };
         if is_user {

@@ -88,14 +88,6 @@ impl Jobs<'_> {
         }
         self.check_replayed((route.topic.group, found.id), from, &order)
             .await?;
-        // A skip keeps events from a link's target, as discarding its parked events does.
-        if catalog.subscription_owner(topic, name).is_some()
-            && from > self.first_unread(route.topic.group, found.id).await?
-        {
-            self.auth()
-                .authorize(principal, Action::Discard, resource)
-                .await?;
-        }
         if from <= last {
             self.messaging().check_storage()?;
         }
@@ -133,7 +125,8 @@ impl Jobs<'_> {
             None if order.has_new_ids => "/ids",
             None => return Ok(()),
         };
-        let next = self.first_unread(group, id).await?;
+        let (cursor, _) = self.messaging().cursor_of(group, id).await??;
+        let next = cursor.replay.map_or(cursor.next, |replay| replay.then);
         if from <= next {
             return Ok(());
         }
@@ -143,12 +136,6 @@ impl Jobs<'_> {
         );
         let code = "conflicting_settings";
         Err(ServiceError::problem(pointer, code, detail))
-    }
-
-    /// The first event that a subscription has never handled.
-    async fn first_unread(self, group: GroupId, id: SubscriptionId) -> Result<u64, ServiceError> {
-        let (cursor, _) = self.messaging().cursor_of(group, id).await??;
-        Ok(cursor.replay.map_or(cursor.next, |replay| replay.then))
     }
 
     /// Changes a cursor, as soon as its group has heard of the subscription.
