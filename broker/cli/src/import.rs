@@ -240,7 +240,10 @@ async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec
     if from.account.is_some() || to.account.is_some() {
         first.plan.changes.retain(|it| it.kind != "accounts");
         for number in others.drain(..) {
-            let why = "skipped because the command selects one account";
+            let why = match from.account.as_ref() == Some(&number) {
+                true => "its own settings, such as limits; only its resources are copied",
+                false => "skipped because the command selects one account",
+            };
             report.omit(format!("account {number}"), why);
         }
     }

@@ -231,10 +231,11 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     let from = json!({"from": {"sequence": 1}});
     let changes = [
         ("topics/t/subscriptions/link.out/parked/purge", json!({})),
-        ("topics/t/subscriptions/link.out/parked/redrive", json!({})),
         ("topics/t/subscriptions/link.out/replay", from.clone()),
         ("topics/t/subscriptions/link.out/redo", from),
         ("queues/pay/import", letter("link.out")),
+        ("queues/pay/import", letter("link.topic")),
+        ("queues/pay/import", letter("link.later")),
     ];
     for (path, body) in changes {
         let path = format!("/v1/{path}");
@@ -242,6 +243,10 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
         let response = operator.post(&path, &body);
         assert!(response.status < 300, "{path}: {}", response.text());
     }
+    let redrive = "/v1/topics/t/subscriptions/link.out/parked/redrive";
+    user.post(redrive, &json!({})).expect(200);
+    let stranger = operator.user("stranger", &[allow("*:get", "*")]);
+    stranger.post(redrive, &json!({})).refused(403, "forbidden");
     let state = "/v1/topics/t/subscriptions/link.out/state";
     let reset = json!({"reset": true});
     user.post(state, &reset).refused(403, "forbidden");

@@ -167,7 +167,8 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             );
         }
         "topics" => {
-            if end_trial(config) {
+            let had_trial = end_trial(config);
+            if had_trial {
                 gap("topics", "its admission canary or shadow: deploy it again");
             }
         }

@@ -11,7 +11,9 @@ use millrace_model::catalog::Queue;
 use millrace_model::command::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Park};
 use millrace_model::letter::Letter;
 use millrace_model::outcome::Imported;
-use millrace_model::{Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, limit};
+use millrace_model::{
+    Account, Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, limit, link,
+};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -177,12 +179,19 @@ impl Messaging<'_> {
                 self.auth()
                     .authorize(principal, Action::Send, Resource::Queue(name.as_str()));
             let link = catalog.buffer_owner(name.as_str());
-            let link = link.and_then(|it| Some((it, it.parts()?)));
-            match (sent.await, link) {
-                // Nobody may send to a link's buffer. Its dead letters bypass the link's plugins.
-                (Err(error), Some((link, parts))) if error.code() == "in_use" => {
-                    let link = Resource::Link(link.name.as_str());
-                    self.auth().authorize(principal, Action::Put, link).await?;
+            // A link takes the letters of its name, even if it is inbound or is created later.
+            let (account, own) = Account::split(name.as_str());
+            if let Some(owner) = own.strip_prefix(link::PREFIX)
+                && (link.is_some() || !catalog.queues.contains_key(&name))
+            {
+                let owner = account.map_or(owner.into(), |it| it.full(owner));
+                self.auth()
+                    .authorize(principal, Action::Put, Resource::Link(&owner))
+                    .await?;
+            }
+            match (sent.await, link.and_then(|it| it.parts())) {
+                // Nobody may send to a link's buffer. It sends what its topic's publishers choose.
+                (Err(error), Some(parts)) if error.code() == "in_use" => {
                     let topic = Resource::Topic(parts.topic.as_str());
                     self.auth()
                         .authorize(principal, Action::Publish, topic)

@@ -365,7 +365,7 @@ impl Messaging<'_> {
         key: Option<IdempotencyKey>,
     ) -> Result<ParkedRedrive, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Redrive, list.resource())
+            .authorize_parked_redrive(principal, list.resource())
             .await?;
         self.check_storage()?;
         self.auth()

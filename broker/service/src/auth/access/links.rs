@@ -1,5 +1,5 @@
 //! Permissions for the parts of a link. Its buffer and parked events are copies of the topic's
-//! events, and a failure text can quote one, so reading any of them needs `topic:peek`. Every
+//! events, and a failure text can quote one, so reading any of them needs `topic:peek`. A
 //! change through its subscription needs `link:put`.
 
 use std::sync::Arc;
@@ -70,6 +70,23 @@ impl Auth<'_> {
             self.authorize_again(principal, further).await?;
         }
         Ok(())
+    }
+
+    /// Authorizes a redrive of parked events. A link's need no `link:put`, since it sends only its
+    /// own events through its own plugins.
+    pub(crate) async fn authorize_parked_redrive(
+        self,
+        principal: Principal,
+        subscription: Resource<'_>,
+    ) -> Result<(), ServiceError> {
+        if !principal.acting().is_user() {
+            return self
+                .authorize(principal, Action::Redrive, subscription)
+                .await;
+        }
+        let deed = principal.context(Deed::new(Action::Redrive, subscription));
+        self.authorize_again(principal, deed.within(self.context.account()))
+            .await
     }
 
     /// Whether `principal`, who may get a subscription, may also read what its plugins log.
