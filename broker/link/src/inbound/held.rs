@@ -24,6 +24,10 @@ const RENEW_WITHIN: Duration = Duration::from_secs(20);
 /// A message with less time left is not stored, since a consumer there may get it first.
 const MARGIN: Duration = Duration::from_secs(2);
 
+/// The time for a source to notice that a stopped link has closed its long polls. A message that
+/// is released sooner can be leased to one of them, and lose an attempt.
+const DISCONNECT_TIME: Duration = Duration::from_millis(500);
+
 impl Puller {
     /// Releases the `blocked` messages if the source allows it, and holds the others. A released
     /// message that is `rejected` would come back at once.
@@ -64,7 +68,11 @@ impl Puller {
     }
 
     pub(super) async fn release_held(&self) {
-        self.release(&mut *self.held.lock().await).await;
+        let mut held = self.held.lock().await;
+        if !held.is_empty() {
+            sleep(DISCONNECT_TIME).await;
+            self.release(&mut held).await;
+        }
     }
 
     /// Empties `messages` if the source takes them back, and returns whether it did.

@@ -128,7 +128,7 @@ impl Messaging<'_> {
             let id: &str = id;
             let sent_at = shared
                 .zip(past.sent_at)
-                .map(|(it, at)| kept_from(it, at, now));
+                .map(|(it, at)| kept_from(it.settings.config.retention_seconds, at, now));
             let ttl = shared.and_then(|it| it.settings.config.ttl_seconds);
             let letter = past.letter.map(|letter| match is_rejected {
                 true => letter,
@@ -144,7 +144,8 @@ impl Messaging<'_> {
                     letter: letter.map(|it| Box::new(shortened(it))),
                 },
                 receives: shared.map_or(0, |_| past.receives),
-                ttl_ends: sent_at
+                ttl_ends: past
+                    .sent_at
                     .zip(ttl)
                     .map(|(at, it)| at.plus_ms(it * 1_000).max(now.plus_ms(TTL_LEFT_MS_MIN))),
             };
@@ -290,11 +291,13 @@ fn shortened(mut letter: Letter) -> Letter {
     letter
 }
 
-/// The time from which the retention of a shared queue counts.
-fn kept_from(queue: &Queue, sent_at: Timestamp, now: Timestamp) -> Timestamp {
-    let retention = queue.settings.config.retention_seconds;
+/// The time from which the retention of a shared queue counts. Half of it is always left, since
+/// the source may retain messages for longer.
+fn kept_from(retention: Option<u64>, sent_at: Timestamp, now: Timestamp) -> Timestamp {
     let oldest = retention.map_or(u64::MAX, |it| {
-        (it * 1_000).saturating_sub(RETENTION_LEFT_MS_MIN)
+        (it * 1_000)
+            .saturating_sub(RETENTION_LEFT_MS_MIN)
+            .min(it * 500)
     });
     sent_at.max(Timestamp(now.0.saturating_sub(oldest)))
 }
@@ -311,4 +314,23 @@ fn refusing_queues<'c>(catalog: &'c Catalog, topic: &Name) -> Vec<&'c Arc<Queue>
             DestinationRef::Topic(name) => catalog.reachable(name),
         });
     queues.filter(|it| it.is_limited()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_message_keeps_half_of_the_retention() {
+        const DAY: u64 = 86_400;
+        let now = Timestamp(20 * DAY * 1_000);
+        let age = |retention, seconds: u64| {
+            let sent_at = Timestamp(now.0 - seconds * 1_000);
+            now.since(kept_from(retention, sent_at, now)) / 1_000
+        };
+        assert_eq!(age(Some(4 * DAY), DAY), DAY);
+        assert_eq!(age(Some(4 * DAY), 5 * DAY), 2 * DAY);
+        assert_eq!(age(Some(70), 45), 10);
+        assert_eq!(age(None, 5 * DAY), 5 * DAY);
+    }
 }
