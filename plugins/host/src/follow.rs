@@ -181,17 +181,10 @@ impl Planner<'_> {
         for (place, output) in (1..).zip(outputs) {
             let id = is_split.then(|| piece_id(event, here.names(), place));
             let prepared = Prepared::new(&here.ready.targets, event, output, (place, id));
-            let notified = |it: Prepared<'h>| {
-                it.notified(here.ready.notification(), event, request.accepted_at)
-            };
-            // Stored events are checked later, against the time at which they are sent.
-            let prepared = prepared.and_then(|it| match request.scope {
-                Scope::Topic => it
-                    .check_due(&request.catalog, request.accepted_at)
-                    .map(|()| it),
-                _ => Ok(it),
-            });
+            let notification = here.ready.notification();
+            let prepared = prepared.and_then(|it| it.check_due(request));
             let prepared = prepared.map(|it| it.hashed(hashes));
+            let notified = |it: Prepared<'h>| it.notified(notification, event, request.accepted_at);
             let prepared = match prepared.and_then(notified) {
                 Ok(prepared) => prepared,
                 Err(failure) => return Ok(Err(failure)),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Subscription};
 use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
 use millrace_model::output::{self, Destination, UNTOUCHED};
+use millrace_model::router::{PlanRequest, Scope};
 use millrace_model::{Event, Name, Notification, Timestamp};
 
 use crate::contract::Output;
@@ -66,11 +67,14 @@ impl<'r> Prepared<'r> {
     }
 
     /// Fails if a queue would drop the output before the delay that the plugin has set is over.
-    pub(crate) fn check_due(&self, catalog: &Catalog, now: Timestamp) -> Result<(), Failure> {
+    /// Stored events are checked later, against the time at which they are sent.
+    pub(crate) fn check_due(self, request: &PlanRequest) -> Result<Self, Failure> {
+        let (catalog, now) = (&request.catalog, request.accepted_at);
         let until_due = self.due.and_then(|due| due.0).map(|due| due.since(now));
-        let late = self.delay_ms.or(until_due);
+        let is_publish = matches!(request.scope, Scope::Topic);
+        let late = self.delay_ms.or(until_due).filter(|_| is_publish);
         let Some(queue) = late.and_then(|ms| self.queue_that_drops(catalog, ms)) else {
-            return Ok(());
+            return Ok(self);
         };
         let detail = format!(
             "the plugin's delay outlasts the retention of queue {}: shorten it, or raise the \
