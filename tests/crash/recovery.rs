@@ -340,7 +340,9 @@ fn a_bad_entry_halts_its_group_only_and_the_backup_ends_before_it() {
         let node = cluster.wait("a halted node that is ready", |it| {
             (1..=3).find(|node| {
                 let client = Client::new(&it.url(*node));
-                client.get("/v1/cluster").text().contains(&message)
+                let metrics = client.get("/metrics").text();
+                metrics.contains("\nmillrace_halted_replicas 1\n")
+                    && client.get("/v1/cluster").text().contains(&message)
                     && client.get("/readyz").status == 200
             })
         });
