@@ -79,7 +79,8 @@ export const cluster = {
   cpuWhat: '占一个核心',
   sync: '磁盘同步',
   syncWhat: '每次发布都要等待一次',
-  onHold: '集群处于保持状态：消息不会过期，推送、定时任务和链接均在等待。运行 millrace cluster end-hold 即可恢复。',
+  onHold:
+    '集群处于保持状态：消息不会过期，推送、定时任务和链接均在等待。运行 millrace cluster end-hold 即可恢复。',
   move: '迁移队列或主题',
   moveWhy: '迁移期间可以照常发布和接收。共用死信的队列一起迁移。',
   moving: '正在迁移的队列',
