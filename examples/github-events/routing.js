@@ -6,7 +6,7 @@ const router = (config, queues) => ({
   to: { destinations: Object.fromEntries(queues.map((queue) => [queue, { queue }])) },
 });
 const prefix = (text) => ({ attributes: { type: { prefix: text } } });
-const jq = (expression) => ({ name: "jq", version: "1.0.0", config: { expression } });
+const jq = (expression) => ({ name: "jq", version: "1.1.0", config: { expression } });
 const hideEmails = {
   name: "field-redactor",
   version: "1.0.0",

@@ -48,7 +48,7 @@ test('shipped plugins are listed before their first use', async () => {
 test('the editor shows the result of an expression on stored events', async () => {
   await go('topics/orders?tab=plugins')
   await button('Deploy a version', panel('orders / slim')).click()
-  await page.getByLabel('Add a plugin').selectOption('jq@1.0.0')
+  await page.getByLabel('Add a plugin').selectOption('jq@1.1.0')
   await expression().fill('{id,\n total')
   await shows(/line 2, column \d+/, preview())
   await expression().fill('select(.total > 100) | {id, note}')
@@ -57,7 +57,7 @@ test('the editor shows the result of an expression on stored events', async () =
 })
 
 test('a later stage previews the outputs of the stage before it', async () => {
-  await page.getByLabel('Add a plugin').selectOption('jq@1.0.0')
+  await page.getByLabel('Add a plugin').selectOption('jq@1.1.0')
   await expression().fill('keys | set_attr("type"; "keys")')
   await shows('["id","note"]', preview())
   await shows('type: keys', preview())

@@ -45,14 +45,23 @@ fn listed(client: &Client) -> Value {
     client.get("/v1/plugins?prefix=content").with(200).json()["shipped"][0].clone()
 }
 
-/// The names of the shipped components, sorted.
-fn components() -> Vec<String> {
-    let files = fs::read_dir(repository().join("plugins/guests/dist")).unwrap();
-    let files = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let names = files.filter_map(|file| Some(file.strip_suffix(".wasm")?.to_owned()));
-    let mut names: Vec<_> = names.filter(|it| !NOT_SHIPPED.contains(&&**it)).collect();
-    names.sort();
-    names
+/// The shipped components: the name and the bytes of each, sorted by name and with older ones first.
+fn components() -> Vec<(String, Vec<u8>)> {
+    let files = ["released", "dist"].into_iter().flat_map(|folder| {
+        let files = fs::read_dir(repository().join("plugins/guests").join(folder)).unwrap();
+        let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+        files.sort();
+        files
+    });
+    let components = files.filter_map(|path| {
+        let file = path.file_name()?.to_str()?.strip_suffix(".wasm")?;
+        Some((file.split('@').next()?.to_owned(), fs::read(&path).unwrap()))
+    });
+    let mut all: Vec<_> = components
+        .filter(|it| !NOT_SHIPPED.contains(&&*it.0))
+        .collect();
+    all.sort_by(|one, other| one.0.cmp(&other.0));
+    all
 }
 
 /// Compiles each component and compares it with `plugins/shipped.json`, which `UPDATE=1` rewrites.
@@ -62,16 +71,17 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
     let reader = pages::Reader::new();
     let client = patient(reader.broker.url());
     let (mut entries, mut checks) = (Vec::new(), Vec::new());
-    for name in components() {
+    for (name, component) in components() {
         let wasm = [("content-type", "application/wasm")];
-        let checked = client.send("POST", "/v1/plugins/check", &wasm, &shipped(&name));
+        let checked = client.send("POST", "/v1/plugins/check", &wasm, &component);
         let mut checked = checked.with(200).json();
+        let version = checked["version"].as_str().unwrap().to_owned();
         let fields = checked.as_object_mut().unwrap();
         fields.retain(|field, _| !matches!(field.as_str(), "name" | "version"));
         let mut description = fields.clone();
         description.retain(|field, _| !matches!(field.as_str(), "digest" | "bytes"));
-        entries.push(json!({"name": name, "version": "1.0.0", "description": description}));
-        checks.push((name, fields.clone()));
+        entries.push(json!({"name": name, "version": version, "description": description}));
+        checks.push((name, version, fields.clone()));
     }
     let manifest = repository().join("plugins/shipped.json");
     if env::var_os("UPDATE").is_some() {
@@ -79,8 +89,8 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
     }
     let present: Value = serde_json::from_slice(&fs::read(manifest).unwrap()).unwrap();
     assert_eq!(present, json!(entries), "run UPDATE=1 cargo test manifest");
-    for (name, checked) in checks {
-        let shown = client.get(&format!("/v1/plugins/{name}/versions/1.0.0"));
+    for (name, version, checked) in checks {
+        let shown = client.get(&format!("/v1/plugins/{name}/versions/{version}"));
         let shown = shown.with(200).json();
         for (field, value) in checked {
             assert_eq!(shown[&field], value, "{field} of {name}");
@@ -97,7 +107,10 @@ fn shipped_plugins_are_listed_and_downloaded_without_being_compiled_or_stored() 
     let page = client.get("/v1/plugins").with(200).json();
     let all = page["shipped"].as_array().unwrap();
     let names: Vec<_> = all.iter().map(|it| it["name"].as_str().unwrap()).collect();
-    assert_eq!(names, components());
+    assert_eq!(
+        names,
+        Vec::from_iter(components().into_iter().map(|it| it.0))
+    );
     assert!(all.iter().all(|it| it["is_stored"] == false), "{page}");
     assert_eq!(listed(&client)["world"], "router");
     let later = client.get("/v1/plugins?after=a").with(200).json();

@@ -9,6 +9,7 @@ mod member;
 mod node;
 mod picture;
 mod placement;
+mod plugins;
 mod queue;
 mod redact;
 
@@ -72,6 +73,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
         Err(error) => findings.push(queue::unseen(&error)),
     }
     findings.extend(links::look(&mut nodes[0]).await);
+    findings.extend(plugins::look(&mut nodes[0]).await);
     let firing = alarms::look(&mut nodes[0], &findings).await?;
     findings.extend(firing);
     if !out.is_json()

@@ -11,10 +11,10 @@ struct Entry {
     version: String,
 }
 
-/// The version in which this binary ships a plugin.
+/// The newest version in which this binary ships a plugin.
 pub(crate) fn version(name: &str) -> Option<String> {
     let entries: Vec<Entry> = serde_json::from_str(MANIFEST).expect("a test generates it");
-    let found = entries.into_iter().find(|entry| entry.name == name);
+    let found = entries.into_iter().rfind(|entry| entry.name == name);
     found.map(|entry| entry.version)
 }
 

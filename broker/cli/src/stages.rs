@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::choice::{JsonArg, PluginVersion};
 use crate::failure::Usage;
+use crate::shipped;
 
 const POSITIONAL: &str = "stages";
 const PLUGIN: &str = "plugin";
@@ -37,8 +38,8 @@ struct Stage {
 /// The shipped plugin that runs an expression, and its configuration.
 pub(crate) fn jq(expression: &str) -> (PluginVersion, Value) {
     let plugin = PluginVersion {
-        name: "jq".to_owned(),
-        version: "1.0.0".to_owned(),
+        name: JQ.to_owned(),
+        version: shipped::version(JQ).expect("jq is in the manifest"),
     };
     (plugin, json!({ "expression": expression }))
 }
@@ -75,7 +76,7 @@ impl PluginOptions {
         };
         let mut fields = Map::new();
         for field in ["plugin", "plugins"] {
-            // A trial must see that the command names the plugins, even if it names none.
+            // During a trial, `plugin` is always sent: an update that names plugins ends the trial.
             if !present[field].is_null() || (field == "plugin" && present["canary"].is_object()) {
                 fields.insert(field.to_owned(), Value::Null);
             }

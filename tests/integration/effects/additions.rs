@@ -43,7 +43,7 @@ fn with(mut config: Value, more: &Value) -> Value {
 }
 
 fn jq() -> Value {
-    json!([{"name": "jq", "version": "1.0.0", "config": {"expression": "."}}])
+    json!([{"name": "jq", "version": "1.1.0", "config": {"expression": "."}}])
 }
 
 fn letter(queue: &str) -> Value {

@@ -127,7 +127,7 @@ fn unread_searches_and_peeks_leave_memory_for_other_accounts() {
 #[test]
 fn an_event_fails_on_the_budget_of_its_pipeline_and_holds_up_no_other_cursor() {
     let site = Site::start();
-    let jq = |it: &str| json!({"name": "jq", "version": "1.0.0", "config": {"expression": it}});
+    let jq = |it: &str| json!({"name": "jq", "version": "1.1.0", "config": {"expression": it}});
     let mut stages = vec![jq("range(1000)")];
     stages.resize(8, jq("last(range(20000))"));
     let slow = json!({"to": {"queue": "q"}, "run": "from_events", "plugins": stages});

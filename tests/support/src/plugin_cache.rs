@@ -1,4 +1,4 @@
-//! Shares the compiled plugins of `plugins/guests/dist` between the brokers of tests, because
+//! Shares the compiled plugins of `plugins/guests` between the brokers of tests, because
 //! compiling one costs more than most tests do.
 //!
 //! A broker accepts compiled files that are sealed with the secret in its `compiled` folder, and
@@ -24,7 +24,9 @@ static PREFIXES: LazyLock<Vec<String>> = LazyLock::new(|| {
         let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
         format!("sha256-{hex}-")
     };
-    files(&repository().join("plugins/guests/dist"))
+    ["dist", "released"]
+        .into_iter()
+        .flat_map(|folder| files(&repository().join("plugins/guests").join(folder)))
         .filter(|path| path.extension().is_some_and(|it| it == "wasm"))
         .map(prefix)
         .collect()

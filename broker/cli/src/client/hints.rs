@@ -2,11 +2,13 @@
 //! the command that prints them.
 
 /// The commands in the advice of a diagnosis that take connection flags.
-const CLIENT_COMMANDS: [&str; 8] = [
+const CLIENT_COMMANDS: [&str; 10] = [
     "alarm",
     "cluster",
     "doctor",
     "link",
+    "parked",
+    "plugin",
     "queue",
     "subscription",
     "top",

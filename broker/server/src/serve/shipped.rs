@@ -13,10 +13,10 @@ use serde::Deserialize;
 const MANIFEST: &str = include_str!("../../../../plugins/shipped.json");
 
 macro_rules! components {
-    ($($name:literal),*) => {
-        [$(($name, {
+    ($($label:literal in $folder:literal as $file:literal),* $(,)?) => {
+        [$(($label, {
             const BYTES: &[u8] =
-                include_bytes!(concat!("../../../../plugins/guests/dist/", $name, ".wasm"));
+                include_bytes!(concat!("../../../../plugins/guests/", $folder, "/", $file, ".wasm"));
             // The first use stores a component with a single command.
             const _: () = assert!(BYTES.len() <= limit::COMPONENT_PART_BYTES);
             BYTES
@@ -25,11 +25,12 @@ macro_rules! components {
 }
 
 static COMPONENTS: &[(&str, &[u8])] = &components!(
-    "attribute-filler",
-    "content-router",
-    "event-counter",
-    "field-redactor",
-    "jq"
+    "attribute-filler@1.0.0" in "dist" as "attribute-filler",
+    "content-router@1.0.0" in "dist" as "content-router",
+    "event-counter@1.0.0" in "dist" as "event-counter",
+    "field-redactor@1.0.0" in "dist" as "field-redactor",
+    "jq@1.0.0" in "released" as "jq@1.0.0",
+    "jq@1.1.0" in "dist" as "jq",
 );
 
 #[derive(Deserialize)]
@@ -39,7 +40,7 @@ struct Entry {
     description: Description,
 }
 
-/// The shipped versions, by name.
+/// The shipped versions, by name, and the newest of each name last.
 pub(super) fn plugins() -> &'static [ShippedPlugin] {
     static PLUGINS: LazyLock<Vec<ShippedPlugin>> = LazyLock::new(|| {
         let entries: Vec<Entry> = serde_json::from_str(MANIFEST).expect("a test generates it");
@@ -49,7 +50,8 @@ pub(super) fn plugins() -> &'static [ShippedPlugin] {
 }
 
 fn with_component(entry: Entry) -> ShippedPlugin {
-    let found = COMPONENTS.iter().find(|it| it.0 == entry.name.as_str());
+    let label = format!("{}@{}", entry.name, entry.version);
+    let found = COMPONENTS.iter().find(|it| it.0 == label);
     let (_, component) = found.expect("each plugin of the manifest is in COMPONENTS");
     let component = Bytes::from_static(component);
     ShippedPlugin::new(entry.name, entry.version, entry.description, component)

@@ -14,7 +14,8 @@ const NOT_STORED: Timestamp = Timestamp(0);
 /// The largest edit distance at which a name counts as a misspelling.
 const TYPOS_MAX: usize = 2;
 
-/// Returns the shipped versions. A function, so that a broker that uses none never reads them.
+/// Returns the shipped versions, the newest of each name last. A function, so that a broker that
+/// uses none never reads them.
 pub type ShippedPlugins = fn() -> &'static [ShippedPlugin];
 
 /// A plugin version with its component.

@@ -56,7 +56,11 @@ impl Context {
     /// The error for the plugin or version `wanted`, which suggests a similar shipped version.
     pub(crate) fn plugin_not_found(&self, name: &Name, wanted: String) -> ServiceError {
         let error = ServiceError::from(Refusal::PluginNotFound(wanted));
-        let Some(similar) = self.shipped().iter().find(|it| it.resembles(name.as_str())) else {
+        let Some(similar) = self
+            .shipped()
+            .iter()
+            .rfind(|it| it.resembles(name.as_str()))
+        else {
             return error;
         };
         let mut declined = error.told();

@@ -1,35 +1,28 @@
-//! Checks how an expression uses the event functions, and finds the attributes that it reads.
+//! Checks how an expression uses the event functions, checks its literal patterns and date formats,
+//! and finds the attributes that it reads.
 
 use jaq_core::load::parse::{BinaryOp, Def, Term};
 use millrace_plugin::Problem;
 
+use crate::builtins;
+use crate::constants::constant;
 use crate::data::MEDIA_TYPE;
-use crate::syntax::{Children, children, literal};
+use crate::regex::{Reads, Regexes};
+use crate::syntax::{Children, Mistake, children, literal};
+use crate::value::Value;
 
 /// Most attributes that the host passes to a plugin.
 const ATTRIBUTES_MAX: usize = 64;
-
-/// An error in an expression.
-pub(crate) struct Mistake<'a> {
-    /// A slice of the expression that begins at the error.
-    pub(crate) at: &'a str,
-    pub(crate) message: String,
-}
-
-impl<'a> Mistake<'a> {
-    pub(crate) fn new(at: &'a str, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self { at, message }
-    }
-}
 
 /// Checks a parsed expression, and returns the names of the attributes that a run needs.
 pub(crate) fn check<'a>(
     term: &mut Term<&'a str>,
     destinations: &[String],
+    regexes: &Regexes,
 ) -> Result<Vec<String>, Mistake<'a>> {
     let mut analysis = Analysis {
         destinations,
+        regexes,
         attributes: vec![MEDIA_TYPE.to_owned()],
         scope: Vec::new(),
     };
@@ -42,6 +35,7 @@ type Directs<'a> = Option<&'a str>;
 
 struct Analysis<'a, 'd> {
     destinations: &'d [String],
+    regexes: &'d Regexes,
     attributes: Vec<String>,
     /// The expression's own functions: name, arity, and whether they direct outputs.
     scope: Vec<(&'a str, usize, bool)>,
@@ -113,9 +107,49 @@ impl<'a> Analysis<'a, '_> {
             }
             ("to", [names]) => self.check_destinations(names)?,
             ("delay", [_]) => {}
-            _ => return Ok(None),
+            _ => {
+                let checked = self.check_literals(name, arguments);
+                return checked.map(|()| None).map_err(|it| Mistake::new(name, it));
+            }
         }
         Ok(Some(name))
+    }
+
+    /// Refuses a literal pattern or date format that would fail on every event.
+    fn check_literals(&self, name: &str, arguments: &[Term<&'a str>]) -> Result<(), String> {
+        let flags = match (name, arguments) {
+            ("test" | "match" | "capture" | "scan" | "splits", [_]) | ("sub" | "gsub", [_, _]) => {
+                Some(Value::Null)
+            }
+            ("test" | "match" | "capture" | "scan" | "splits" | "split", [_, flags])
+            | ("sub" | "gsub", [_, _, flags]) => constant(flags),
+            ("strftime" | "strflocaltime" | "strptime", [format]) => {
+                let Some(Value::String(format)) = constant(format) else {
+                    return Ok(());
+                };
+                return builtins::check_date_format(format.as_str());
+            }
+            _ => return Ok(()),
+        };
+        let (pattern, flags) = match constant(&arguments[0]) {
+            Some(Value::Array(pair)) => (
+                pair.items().first().cloned(),
+                pair.items().get(1).cloned().or(flags),
+            ),
+            pattern => (pattern, flags),
+        };
+        let Some(flags) = flags else {
+            return Ok(());
+        };
+        // Without a literal pattern, this checks the flags.
+        let pattern = pattern.unwrap_or_default();
+        let texts = [&pattern, &flags].map(|it| it.text().unwrap_or_default());
+        let reads = match name {
+            "match" | "scan" => Reads::AllGroups,
+            "capture" | "sub" | "gsub" => Reads::NamedGroups,
+            _ => Reads::Nothing,
+        };
+        self.regexes.get(texts[0], texts[1], reads).map(drop)
     }
 
     fn read(&mut self, call: &'a str, attribute: &Term<&'a str>) -> Result<(), Mistake<'a>> {

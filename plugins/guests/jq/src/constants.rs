@@ -24,9 +24,7 @@ pub(crate) fn extract<'a>(term: &mut Term<&'a str>, names: &'a Arena) -> Vec<(&'
             tables.push((name, table));
             *term = Term::Var(name);
         } else {
-            let children = children(term);
-            pending.extend(children.streams);
-            pending.extend(children.values);
+            pending.extend(children(term).all());
         }
     }
     tables
@@ -40,7 +38,8 @@ fn is_large(value: &Value) -> bool {
     }
 }
 
-fn constant(term: &Term<&str>) -> Option<Value> {
+/// The value of a term that consists of literals.
+pub(crate) fn constant(term: &Term<&str>) -> Option<Value> {
     match term {
         Term::Num(number) => Value::from_num(number).ok(),
         Term::Neg(number) if matches!(**number, Term::Num(_)) => (-constant(number)?).ok(),

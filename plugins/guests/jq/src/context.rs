@@ -6,8 +6,8 @@ use std::rc::Rc;
 use jaq_core::data::HasLut;
 use jaq_core::{DataT, Lut, ValXs};
 use millrace_plugin::{AttributeEdit, Event, Output};
-use regex_lite::Regex;
 
+use crate::regex::Regexes;
 use crate::value::Value;
 
 /// The types with which jaq runs.
@@ -17,9 +17,6 @@ impl DataT for Types {
     type V<'a> = Value;
     type Data<'a> = &'a Context<'a>;
 }
-
-/// Compiled regular expressions by pattern, with flags inline.
-pub(crate) type Regexes = RefCell<Vec<Rc<Regex>>>;
 
 /// The effect of a call of `to`, `set_attr` or `delay`.
 pub(crate) enum Directive {
@@ -35,6 +32,10 @@ pub(crate) struct Context<'a> {
     pub(crate) regexes: &'a Regexes,
     /// The directives of the branch that is being evaluated, oldest first.
     pub(crate) directives: RefCell<Vec<Rc<Directive>>>,
+    /// The states of `foreach` loops.
+    pub(crate) states: RefCell<Vec<Value>>,
+    /// The input of `halt_error`.
+    pub(crate) halted_with: RefCell<Option<Value>>,
 }
 
 impl<'a> HasLut<'a, Types> for &'a Context<'a> {

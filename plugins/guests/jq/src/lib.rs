@@ -8,9 +8,12 @@ mod builtins;
 mod constants;
 mod context;
 mod data;
+mod parser;
 mod plugin;
 mod program;
 mod projection;
+mod regex;
+mod rewrite;
 mod syntax;
 #[cfg(test)]
 mod tests;

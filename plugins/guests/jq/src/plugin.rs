@@ -6,7 +6,7 @@ use jaq_core::{Ctx, Exn};
 use millrace_plugin::{Description, Event, Failure, Output, Payload, Problem, Transform, Wishes};
 use serde::Deserialize;
 
-use crate::context::{Context, Regexes, Types};
+use crate::context::{Context, Types};
 use crate::data::Input;
 use crate::program::Program;
 use crate::projection::Projection;
@@ -31,7 +31,6 @@ pub struct Config {
 /// Runs a jq expression on each event.
 pub struct Jq {
     program: Program,
-    regexes: Regexes,
 }
 
 impl Transform for Jq {
@@ -39,7 +38,7 @@ impl Transform for Jq {
 
     fn describe() -> Description {
         let summary = "Reshapes, splits, drops and routes events with a jq expression.";
-        Description::new("jq", "1.0.0", summary)
+        Description::new("jq", "1.1.0", summary)
             .config_schema(include_str!("../config.schema.json"))
     }
 
@@ -47,7 +46,6 @@ impl Transform for Jq {
         let program = Program::compile(&config.expression, destinations);
         Ok(Self {
             program: program.map_err(|message| vec![Problem::new("/expression", message)])?,
-            regexes: Regexes::default(),
         })
     }
 
@@ -68,8 +66,10 @@ impl Transform for Jq {
         let context = Context {
             lut: &filter.lut,
             event: *event,
-            regexes: &self.regexes,
+            regexes: &self.program.regexes,
             directives: RefCell::default(),
+            states: RefCell::default(),
+            halted_with: RefCell::default(),
         };
         let start = Ctx::<Types>::new(&context, self.program.constants.clone());
         let (mut outputs, mut bytes) = (Vec::with_capacity(1), 0);
@@ -79,7 +79,11 @@ impl Transform for Jq {
                 Err(Ok(error)) => return Err(failure(error)),
                 Err(Err(halt)) => match halt.get_halt() {
                     Ok(0) => break,
-                    _ => return Err(failure(Error::str("the expression halted with an error"))),
+                    _ => {
+                        let error = context.halted_with.take().map(Error::new);
+                        let halted = || Error::str("the expression halted with an error");
+                        return Err(failure(error.unwrap_or_else(halted)));
+                    }
                 },
             };
             let output = input.write(&value, context.directed_output())?;

@@ -4,6 +4,20 @@ use jaq_core::load::lex::StrPart;
 use jaq_core::load::parse::{BinaryOp, Pattern, Term};
 use jaq_core::path::Part;
 
+/// An error in an expression.
+pub(crate) struct Mistake<'a> {
+    /// A slice of the expression that begins at the error.
+    pub(crate) at: &'a str,
+    pub(crate) message: String,
+}
+
+impl<'a> Mistake<'a> {
+    pub(crate) fn new(at: &'a str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { at, message }
+    }
+}
+
 /// The terms directly inside a term.
 #[derive(Default)]
 pub(crate) struct Children<'t, 'a> {
@@ -11,6 +25,12 @@ pub(crate) struct Children<'t, 'a> {
     pub(crate) streams: Vec<&'t mut Term<&'a str>>,
     /// Those whose outputs are consumed: elements, conditions, operands and arguments.
     pub(crate) values: Vec<&'t mut Term<&'a str>>,
+}
+
+impl<'t, 'a> Children<'t, 'a> {
+    pub(crate) fn all(self) -> impl Iterator<Item = &'t mut Term<&'a str>> {
+        self.streams.into_iter().chain(self.values)
+    }
 }
 
 pub(crate) fn children<'t, 'a>(term: &'t mut Term<&'a str>) -> Children<'t, 'a> {
@@ -76,7 +96,7 @@ pub(crate) fn children<'t, 'a>(term: &'t mut Term<&'a str>) -> Children<'t, 'a> 
     children
 }
 
-fn indices<T>(part: &mut Part<T>) -> [Option<&mut T>; 2] {
+pub(crate) fn indices<T>(part: &mut Part<T>) -> [Option<&mut T>; 2] {
     match part {
         Part::Index(index) => [Some(index), None],
         Part::Range(start, end) => [start.as_mut(), end.as_mut()],

@@ -3,7 +3,7 @@
 use jaq_core::ValT;
 
 use super::native::{Function, nullary, unary};
-use crate::value::{Error, Map, Value, ValueResult, bounds, clamp, position};
+use crate::value::{Error, Value, ValueResult};
 
 pub(super) const FUNCTIONS: &[Function] = &[
     // jaq computes these five, which takes longer.
@@ -22,13 +22,12 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("contains", 1, |call| unary(call, contains)),
     ("indices", 1, |call| unary(call, indices)),
     ("bsearch", 1, |call| unary(call, bsearch)),
-    ("delpaths", 1, |call| unary(call, delpaths)),
 ];
 
 fn length(value: Value) -> ValueResult {
     Ok(match &value {
         Value::Null => 0_usize.into(),
-        Value::Bool(_) => return Err(Error::str(format!("{} has no length", value.described()))),
+        Value::Bool(_) => return Err(Error::str(format!("{value} has no length"))),
         Value::Number(number) if number.as_f64() < 0.0 => Value::Number(number.negated()),
         Value::Number(_) => value,
         Value::String(text) => text.as_str().chars().count().into(),
@@ -62,15 +61,14 @@ fn has(value: Value, key: Value) -> ValueResult {
         (Value::Null, _) => false,
         (Value::Object(object), Value::String(key)) => object.items().contains_key(key),
         (Value::Array(array), Value::Number(index)) => {
-            (0.0..array.items().len() as f64).contains(&index.as_f64())
+            (0.0..array.items().len() as f64).contains(&index.as_f64().trunc())
         }
         _ => return Err(value.not_indexable(&key)),
     }))
 }
 
 fn contains(whole: Value, part: Value) -> ValueResult {
-    if whole.type_name() != part.type_name() {
-        let (whole, part) = (whole.described(), part.described());
+    if whole.rank() != part.rank() {
         return Err(Error::str(format!(
             "cannot check whether {whole} contains {part}"
         )));
@@ -113,72 +111,4 @@ fn bsearch(sorted: Value, wanted: Value) -> ValueResult {
         Ok(at) => at.into(),
         Err(at) => (-1 - at as isize).into(),
     })
-}
-
-fn delpaths(mut value: Value, paths: Value) -> ValueResult {
-    let paths = paths.elements()?.iter().map(Value::elements);
-    let paths = paths.collect::<ValueResult<Vec<_>>>()?;
-    let is_kept = delete(&mut value, &paths)?;
-    Ok(if is_kept { value } else { Value::Null })
-}
-
-/// Deletes all `paths` at once, so that no deletion shifts the indices of another. Returns whether
-/// `value` itself stays.
-fn delete(value: &mut Value, paths: &[&[Value]]) -> ValueResult<bool> {
-    if paths.iter().any(|path| path.is_empty()) {
-        return Ok(false);
-    }
-    if paths.is_empty() {
-        return Ok(true);
-    }
-    let count = match &*value {
-        Value::Null => return Ok(true),
-        Value::Array(array) => array.items().len(),
-        Value::Object(object) => object.items().len(),
-        scalar => return Err(scalar.not_indexable(&paths[0][0])),
-    };
-    let mut by_child = vec![Vec::new(); count];
-    for path in paths {
-        distribute(value, path, &mut by_child)?;
-    }
-    let mut by_child = by_child.iter();
-    let mut outcome = Ok(true);
-    let mut keep = |child: &mut Value| {
-        let paths = by_child.next().map_or(&[][..], Vec::as_slice);
-        delete(child, paths).unwrap_or_else(|error| {
-            outcome = Err(error);
-            true
-        })
-    };
-    match value {
-        Value::Array(array) => array.items_mut().retain_mut(keep),
-        Value::Object(object) => Map::retain(object.items_mut(), |_, child| keep(child)),
-        _ => {}
-    }
-    outcome
-}
-
-/// Adds the rest of `path` to the lists of the children that its first step selects.
-fn distribute<'a>(
-    parent: &Value,
-    path: &'a [Value],
-    by_child: &mut [Vec<&'a [Value]>],
-) -> ValueResult<()> {
-    let selected = match (parent, &path[0]) {
-        (Value::Object(object), Value::String(key)) => object.items().get_index_of(key),
-        (Value::Array(_), Value::Number(index)) => position(index, by_child.len()),
-        (Value::Array(_), Value::Object(slice)) => {
-            let range = clamp(bounds(slice.items()), by_child.len())?;
-            if path.len() > 1 {
-                return distribute(parent, &path[1..], &mut by_child[range]);
-            }
-            by_child[range].iter_mut().for_each(|paths| paths.push(&[]));
-            None
-        }
-        (_, step) => return Err(parent.not_indexable(step)),
-    };
-    if let Some(paths) = selected.and_then(|at| by_child.get_mut(at)) {
-        paths.push(&path[1..]);
-    }
-    Ok(())
 }

@@ -1,12 +1,12 @@
 //! Functions that read the event, direct its outputs, or write to the plugin's log.
 
 use jaq_core::box_iter::{box_once, then};
-use jaq_core::native::{Fun, bome};
-use jaq_core::{Bind, Exn, Native, ValT, ValX};
+use jaq_core::native::bome;
+use jaq_core::{Exn, ValT, ValX};
 use millrace_plugin::{AttributeEdit, log};
 
 use super::native::{Call, Function, Outputs};
-use crate::context::{Directive, Types};
+use crate::context::Directive;
 use crate::value::{Value, ValueResult};
 
 /// Longest line that the host logs, in bytes.
@@ -39,15 +39,12 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// `to(names)`. It collects all outputs of its argument, so `to("a", "b")` is a single output.
-pub(super) fn to() -> Fun<Types> {
-    let native = Native::<Types>::new(|mut call: Call<'_>| {
-        then(destinations(&mut call), |names| match names.is_empty() {
-            true => Box::new(std::iter::empty()),
-            false => direct(call, Ok(Directive::To(names))),
-        })
-    });
-    ("to", [Bind::Fun(())].into(), native)
-}
+pub(super) const FILTERS: &[Function] = &[("to", 1, |mut call| {
+    then(destinations(&mut call), |names| match names.is_empty() {
+        true => Box::new(std::iter::empty()),
+        false => direct(call, Ok(Directive::To(names))),
+    })
+})];
 
 fn destinations<'a>(call: &mut Call<'a>) -> ValX<'a, Vec<String>, Value> {
     let (argument, scope) = call.0.pop_fun();

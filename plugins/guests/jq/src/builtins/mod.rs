@@ -1,9 +1,12 @@
 //! The functions that an expression can call: jaq's, and those that this crate adds or replaces.
 
 mod collections;
+mod control;
 mod event;
+mod formats;
 mod math;
 mod native;
+mod paths;
 mod regex;
 mod strings;
 mod time;
@@ -11,23 +14,41 @@ mod time;
 use jaq_core::load::parse::Def;
 use jaq_core::native::Fun;
 
+pub(crate) use time::check_date_format;
+
 use crate::context::Types;
 
-/// Definitions of jaq that jq lacks, and whose native functions are not provided.
-const OMITTED: [&str; 1] = ["@htmld"];
+/// Definitions of jaq that need native functions which are not provided.
+const OMITTED: [&str; 10] = [
+    "@htmld",
+    "capture",
+    "gsub",
+    "halt_error",
+    "match",
+    "scan",
+    "scan_",
+    "split",
+    "splits",
+    "sub",
+];
 
 /// Returns the functions that are written in jq, and the native ones.
 pub(crate) fn library() -> (Vec<Def>, Vec<Fun<Types>>) {
     let own = [
         collections::FUNCTIONS,
+        control::FUNCTIONS,
         event::FUNCTIONS,
+        formats::FUNCTIONS,
+        paths::FUNCTIONS,
         math::FUNCTIONS,
         regex::FUNCTIONS,
         strings::FUNCTIONS,
         time::FUNCTIONS,
     ];
     let mut natives: Vec<_> = own.into_iter().flatten().map(native::bind).collect();
-    natives.push(event::to());
+    let filters = [event::FILTERS, paths::FILTERS, regex::FILTERS];
+    natives.extend(filters.into_iter().flatten().map(native::bind_filter));
+    natives.extend(control::transparent());
     // jaq prefers a definition to a native function, so the replaced ones are left out.
     let is_kept = |it: &Def| {
         let replaces = |(name, arguments, _): &Fun<Types>| {

@@ -1,7 +1,7 @@
 //! The form of the tables of native functions.
 
 use jaq_core::native::{Fun, bome, v};
-use jaq_core::{Cv, Native, RunPtr, ValXs};
+use jaq_core::{Bind, Cv, Native, RunPtr, ValXs};
 
 use crate::context::Types;
 use crate::value::{Value, ValueResult};
@@ -16,6 +16,15 @@ pub(super) type Outputs<'a> = ValXs<'a, Value>;
 
 pub(super) fn bind(&(name, arity, run): &Function) -> Fun<Types> {
     (name, v(arity), Native::<Types>::new(run))
+}
+
+/// Binds a function that evaluates its arguments itself.
+pub(super) fn bind_filter(&(name, arity, run): &Function) -> Fun<Types> {
+    (
+        name,
+        vec![Bind::Fun(()); arity].into(),
+        Native::<Types>::new(run),
+    )
 }
 
 /// Runs a function of the input alone.

@@ -1,28 +1,48 @@
 # Functions of jq that jaq lacks, or defines differently. They shadow jaq's.
 
 def del_attr($name): set_attr($name; null);
-def halt_error: error;
-def halt_error($status): error;
+def halt_error($status): halt_error;
 def have_literal_numbers: true;
 def have_decnum: true;
 
 # Paths
-def del(f): delpaths([path(f)]);
+def _getpath($path): getpath($path);
+def getpath($path):
+  if $path | isarray then _getpath($path) else error("a path must be an array") end;
+def paths(condition): path(.. | select(condition)) | select(. != []);
 def pick(f): reduce path_value(f) as [$path, $value] (null; setpath($path; $value));
 def leaf_paths: paths(scalars);
+
+# Generators
+def _count: if isnumber and . >= 0 then . else error("expected a count, found \(tojson)") end;
+def _limit($count; f): limit($count; f);
+def limit($count; f): _limit($count | _count; f);
+def _skip($count; f): skip($count; f);
+def skip($count; f): _skip($count | _count | floor; f);
+def nth($index; f): first(skip($index; f));
+def _range($from; $to; $step): range($from; $to; $step);
+def range($from; $to; $step): if $step == 0 then empty else _range($from; $to; $step) end;
+def range($from; $to):
+  if ($from | isnumber) and ($to | isnumber) then _range($from; $to; 1)
+  else error("the bounds of a range must be numbers") end;
+def range($to): range(0; $to);
 
 # Arrays
 def _reverse_array: reverse;
 def reverse:
   if isstring then explode | _reverse_array | implode
-  elif . == null then []
+  elif length == 0 then []
   else _reverse_array end;
 def flatten($depth):
-  def leaves($left): if isarray and $left > 0 then .[] | leaves($left - 1) end;
+  def leaves($left): if isarray and $left != 0 then .[] | leaves($left - 1) end;
   if $depth < 0 then error("the depth of flatten must not be negative")
   else [.[] | leaves($depth)] end;
 def flatten: flatten(infinite);
-def transpose: [range(map(length) | max // 0) as $column | map(.[$column])];
+def sort_by(key): [group_by(key)[][]];
+def combinations:
+  if length == 0 then [] else .[0][] as $head | .[1:] | combinations | [$head] + . end;
+def combinations(count): . as $items | [range(count) | $items] | combinations;
+def transpose: [range(map(length) | max // 0) as $column | [.[][$column]]];
 def in(container): . as $key | container | has($key);
 def inside(whole): . as $part | whole | contains($part);
 def index($part): indices($part)[0];
@@ -30,7 +50,7 @@ def rindex($part): indices($part)[-1];
 
 # Membership and joins
 def IN(candidates): . as $wanted | any(candidates; . == $wanted);
-def IN(wanted; candidates): any(wanted; IN(candidates));
+def IN(wanted; candidates): any(candidates as $candidate | wanted == $candidate; .);
 def INDEX(rows; key): [rows | {key: (key | tostring), value: .}] | from_entries;
 def INDEX(key): INDEX(.[]; key);
 def JOIN($table; rows; key): rows | [., $table[key]];
@@ -43,26 +63,37 @@ def toboolean:
   elif . == false or . == "false" then false
   else error("cannot parse \(tojson) as a boolean") end;
 def trimstr($affix): ltrimstr($affix) | rtrimstr($affix);
+def split($separator):
+  if isstring and ($separator | isstring) then . / $separator
+  else error("the input and the separator of split must be strings") end;
+
+# Regular expressions
+def _with_flags($pattern): $pattern | if isarray then . else [.] end;
+def match($pattern; $flags): _matches($pattern; $flags)[];
+def capture($pattern; $flags): _captures($pattern; $flags)[];
+def test($both): _with_flags($both) as [$pattern, $flags] | test($pattern; $flags);
+def match($both): _with_flags($both) as [$pattern, $flags] | match($pattern; $flags);
+def capture($both): _with_flags($both) as [$pattern, $flags] | capture($pattern; $flags);
 def scan($pattern; $flags):
-  matches($pattern; "g" + $flags)[] | map(.string) | if length > 1 then .[1:] else .[0] end;
+  match($pattern; "g" + $flags) | if .captures == [] then .string else [.captures[].string] end;
 def scan($pattern): scan($pattern; null);
-def test($pattern):
-  if $pattern | isarray then test($pattern[0]; $pattern[1]) else test($pattern; null) end;
-def match($pattern):
-  if $pattern | isarray then match($pattern[0]; $pattern[1]) else match($pattern; null) end;
-def capture($pattern):
-  if $pattern | isarray then capture($pattern[0]; $pattern[1]) else capture($pattern; null) end;
+def split($pattern; $flags): _gaps($pattern; "g" + $flags);
+def splits($pattern; $flags): split($pattern; $flags)[];
+def splits($pattern): splits($pattern; null);
+def sub($pattern; f; $flags): _substitute(f; $pattern; $flags);
+def sub($pattern; f): sub($pattern; f; null);
+def gsub($pattern; f; $flags): sub($pattern; f; "g" + $flags);
+def gsub($pattern; f): sub($pattern; f; "g");
 
 # Formats
-def _replace($old; $new): . / $old | join($new);
-def _row(quote; $separator):
-  if isarray then map(if isstring then quote end) | join($separator)
-  else error("expected an array as a row, found \(type)") end;
-def @csv: _row("\"" + _replace("\""; "\"\"") + "\""; ",");
-def @tsv:
-  _row(_replace("\\"; "\\\\") | _replace("\t"; "\\t") | _replace("\n"; "\\n")
-    | _replace("\r"; "\\r"); "\t");
 def @json: tojson;
+def format($name):
+  if $name == "text" then @text elif $name == "json" then @json
+  elif $name == "csv" then @csv elif $name == "tsv" then @tsv
+  elif $name == "html" then @html elif $name == "sh" then @sh
+  elif $name == "uri" then @uri elif $name == "urid" then @urid
+  elif $name == "base64" then @base64 elif $name == "base64d" then @base64d
+  else error("unknown format \($name | tojson)") end;
 
 # Numbers and dates
 def ldexp($number; $power): scalbln($number; $power);

@@ -1,127 +1,158 @@
-//! The functions with which jaq defines `match`, `capture`, `split` and `sub`.
+//! Functions that search with regular expressions. The prelude defines the others with them.
 
+use std::ops::Range;
 use std::rc::Rc;
 
+use jaq_core::ValX;
+use jaq_core::box_iter::then;
 use jaq_core::native::bome;
-use regex_lite::{Captures, Regex};
 
 use super::native::{Call, Function, Outputs};
-use crate::context::Regexes;
+use crate::regex::{Match, Reads, Regex};
 use crate::value::{Error, Value, ValueResult};
-
-/// Most compiled patterns that are kept for later events.
-const CACHED_MAX: usize = 32;
 
 pub(super) const FUNCTIONS: &[Function] = &[
     ("test", 2, |call| {
-        search(call, |it| it.regex.is_match(it.text).into())
+        search(call, Reads::Nothing, |regex, text| {
+            regex.matches(text).next().is_some().into()
+        })
     }),
-    ("matches", 2, |call| {
-        search(call, |it| it.parts(true, false))
+    ("_matches", 2, |call| {
+        search(call, Reads::AllGroups, matches)
     }),
-    ("split_", 2, |call| search(call, |it| it.parts(false, true))),
-    ("split_matches", 2, |call| {
-        search(call, |it| it.parts(true, true))
+    ("_captures", 2, |call| {
+        search(call, Reads::NamedGroups, |regex, text| {
+            regex.matches(text).map(|it| named(&it, text)).collect()
+        })
     }),
+    ("_gaps", 2, |call| search(call, Reads::Nothing, gaps)),
 ];
 
-struct Search<'a> {
-    text: &'a str,
-    regex: Rc<Regex>,
-    flags: &'a str,
-}
-
-fn search(mut call: Call<'_>, run: fn(Search<'_>) -> Value) -> Outputs<'_> {
-    let (flags, pattern) = (call.0.pop_var(), call.0.pop_var());
-    let prepare = || {
-        let flags = if flags == Value::Null {
-            ""
-        } else {
-            flags.text()?
-        };
-        Ok(Search {
-            text: call.1.text()?,
-            regex: compile(call.0.data().regexes, &pattern, flags)?,
-            flags,
-        })
+/// `_substitute(replacement; pattern; flags)`, whose last two arguments are variables.
+pub(super) const FILTERS: &[Function] = &[("_substitute", 3, |mut call| {
+    let mut value = || {
+        let (argument, scope) = call.0.pop_fun();
+        argument
+            .run((scope, Value::Null))
+            .flatten()
+            .next()
+            .unwrap_or_default()
     };
-    bome(prepare().map(run))
+    let (flags, pattern) = (value(), value());
+    then(substitute(call, &pattern, &flags), |results| {
+        Box::new(results.into_iter().map(|it| Ok(it.into())))
+    })
+})];
+
+fn compile(
+    call: &Call<'_>,
+    pattern: &Value,
+    flags: &Value,
+    reads: Reads,
+) -> ValueResult<Rc<Regex>> {
+    let flags = match flags {
+        Value::Null => "",
+        flags => flags.text()?,
+    };
+    let regex = call.0.data().regexes.get(pattern.text()?, flags, reads);
+    regex.map_err(Error::str)
 }
 
-fn compile(cache: &Regexes, pattern: &Value, flags: &str) -> ValueResult<Rc<Regex>> {
-    let mut source = String::new();
-    for flag in flags.chars() {
-        source.push_str(match flag {
-            'i' => "(?i)",
-            'x' => "(?x)",
-            'm' | 'p' => "(?s)",
-            'g' | 'n' | 's' => "",
-            _ => {
-                return Err(Error::str(format!(
-                    "the regex flag {flag} is not supported"
-                )));
-            }
-        });
-    }
-    source.push_str(pattern.text()?);
-    let mut cache = cache.borrow_mut();
-    if let Some(regex) = cache.iter().find(|regex| regex.as_str() == source) {
-        return Ok(Rc::clone(regex));
-    }
-    let invalid = |error| Error::str(format!("invalid regex {pattern}: {error}"));
-    let regex = Rc::new(Regex::new(&source).map_err(invalid)?);
-    cache.truncate(CACHED_MAX - 1);
-    cache.push(Rc::clone(&regex));
-    Ok(regex)
+fn search(mut call: Call<'_>, reads: Reads, run: fn(&Regex, &str) -> Value) -> Outputs<'_> {
+    let (flags, pattern) = (call.0.pop_var(), call.0.pop_var());
+    let regex = compile(&call, &pattern, &flags, reads);
+    bome(regex.and_then(|regex| Ok(run(&regex, call.1.text()?))))
 }
 
-impl Search<'_> {
-    /// The matches, each an array of its groups, and the strings around them, in order.
-    fn parts(&self, with_matches: bool, with_gaps: bool) -> Value {
-        let count = if self.flags.contains('g') {
-            usize::MAX
-        } else {
-            1
-        };
-        let keeps_empty = !self.flags.contains('n');
-        let found = self.regex.captures_iter(self.text);
-        let found = found.filter_map(|groups| Some((groups.get(0)?.range(), groups)));
-        let found = found.filter(|(range, _)| keeps_empty || !range.is_empty());
-        let mut parts = Vec::new();
-        // The end of the previous match, in bytes and in characters.
-        let (mut end, mut characters) = (0, 0);
-        for (range, groups) in found.take(count) {
-            if with_gaps {
-                parts.push(self.text[end..range.start].into());
-            }
-            if with_matches {
-                characters += self.text[end..range.start].chars().count();
-                parts.push(self.groups(&groups, range.start, characters));
-                characters += self.text[range.clone()].chars().count();
-            }
-            end = range.end;
-        }
-        if with_gaps {
-            parts.push(self.text[end..].into());
-        }
-        parts.into()
-    }
+/// The named groups of a match.
+fn named(found: &Match<'_>, text: &str) -> Value {
+    Value::object(
+        found.groups().filter_map(|(name, range)| {
+            Some((name?, range.map_or(Value::Null, |it| text[it].into())))
+        }),
+    )
+}
 
-    /// Describes the groups of a match that begins after `start` bytes, or `offset` characters.
-    fn groups(&self, groups: &Captures<'_>, start: usize, offset: usize) -> Value {
-        let named = groups.iter().zip(self.regex.capture_names()).enumerate();
-        let described = named.map(|(index, (group, name))| {
-            let at = group.map(|it| offset + self.text[start..it.start()].chars().count());
-            let text = group.map(|it| it.as_str());
-            let members = [
-                ("offset", at.map_or((-1_isize).into(), Value::from)),
-                ("length", text.map_or(0, |it| it.chars().count()).into()),
-                ("string", text.map_or(Value::Null, Value::from)),
-                ("name", name.map_or(Value::Null, Value::from)),
+/// The strings around the matches.
+fn gaps(regex: &Regex, text: &str) -> Value {
+    let ranges = regex.matches(text).map(|it| it.range());
+    let mut end = 0;
+    let gap = |next: Range<usize>| text[std::mem::replace(&mut end, next.end)..next.start].into();
+    ranges
+        .chain(std::iter::once(text.len()..text.len()))
+        .map(gap)
+        .collect()
+}
+
+/// The results of `match`.
+fn matches(regex: &Regex, text: &str) -> Value {
+    // The last position, in bytes and in characters. Counting from it keeps a long text linear.
+    let (mut bytes, mut characters) = (0, 0);
+    let mut describe = |range: Option<Range<usize>>| {
+        let Some(range) = range else {
+            let offset = Value::from(-1_isize);
+            return [
+                ("offset", offset),
+                ("length", 0_usize.into()),
+                ("string", Value::Null),
             ];
-            // The whole match has no name.
-            Value::object(members.into_iter().take(if index == 0 { 3 } else { 4 }))
+        };
+        match range.start < bytes {
+            true => characters -= text[range.start..bytes].chars().count(),
+            false => characters += text[bytes..range.start].chars().count(),
+        }
+        bytes = range.start;
+        let part = &text[range];
+        let length = part.chars().count().into();
+        [
+            ("offset", characters.into()),
+            ("length", length),
+            ("string", part.into()),
+        ]
+    };
+    let matches = regex.matches(text).map(|found| {
+        let whole = describe(Some(found.range()));
+        let groups = found.groups().map(|(name, range)| {
+            let is_empty = range.as_ref().is_none_or(Range::is_empty);
+            let mut members = describe(range);
+            // The order of keys is visible, and this is jq's.
+            if is_empty {
+                members.swap(1, 2);
+            }
+            let name = ("name", name.map_or(Value::Null, Value::from));
+            Value::object(members.into_iter().chain([name]))
         });
-        described.collect()
+        Value::object(whole.into_iter().chain([("captures", groups.collect())]))
+    });
+    matches.collect()
+}
+
+/// One result for each output of the replacement: the nth uses the nth output for every match.
+fn substitute<'a>(
+    mut call: Call<'a>,
+    pattern: &Value,
+    flags: &Value,
+) -> ValX<'a, Vec<String>, Value> {
+    let (replacement, scope) = call.0.pop_fun();
+    let (regex, text) = (
+        compile(&call, pattern, flags, Reads::NamedGroups)?,
+        call.1.text()?,
+    );
+    let (mut results, mut end) = (Vec::<String>::new(), 0);
+    for found in regex.matches(text) {
+        let outputs = replacement.run((scope.clone(), named(&found, text)));
+        for (index, output) in outputs.enumerate() {
+            results.resize(results.len().max(index + 1), String::new());
+            results[index].push_str(&text[end..found.range().start]);
+            match output? {
+                Value::Null => {}
+                output => results[index].push_str(output.text()?),
+            }
+        }
+        end = found.range().end;
     }
+    if results.is_empty() {
+        return Ok(vec![text.to_owned()]);
+    }
+    Ok(results.into_iter().map(|it| it + &text[end..]).collect())
 }

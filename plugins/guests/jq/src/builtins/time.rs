@@ -1,15 +1,13 @@
 //! Functions on dates. All times are in UTC.
 
-use chrono::format::{self, Parsed, StrftimeItems};
+use chrono::format::{self, Fixed, Item, Numeric, Parsed, StrftimeItems};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, Timelike, Utc};
 
 use super::native::{Function, nullary, unary};
 use crate::value::{Error, Value, ValueResult};
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    ("gmtime", 0, |call| {
-        nullary(call, |it| read(&it).map(fields))
-    }),
+    ("gmtime", 0, |call| nullary(call, gmtime)),
     ("mktime", 0, |call| nullary(call, mktime)),
     ("fromdateiso8601", 0, |call| nullary(call, from_rfc3339)),
     ("todateiso8601", 0, |call| nullary(call, to_rfc3339)),
@@ -17,32 +15,50 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("strptime", 1, |call| unary(call, strptime)),
 ];
 
+/// Fails for a format with an unknown conversion.
+pub(crate) fn check_date_format(format: &str) -> Result<(), String> {
+    match StrftimeItems::new(format).any(|item| item == Item::Error) {
+        true => Err(format!(
+            "the date format {format:?} has an unknown conversion"
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Reads seconds since 1970, or an array as `gmtime` returns it.
 fn read(time: &Value) -> ValueResult<DateTime<Utc>> {
     let seconds = match time {
         Value::Array(array) => seconds(array.items()),
         _ => time.number().ok(),
     };
-    let micros = seconds
-        .filter(|it| it.is_finite())
-        .map(|it| (it * 1e6).round() as i64);
-    let read = micros.and_then(DateTime::from_timestamp_micros);
+    let read = seconds.filter(|it| it.is_finite()).and_then(|it| {
+        let micros = ((it - it.floor()) * 1e6).round().min(999_999.0);
+        DateTime::from_timestamp(it as i64, micros as u32 * 1000)
+    });
     read.ok_or_else(|| time.unexpected("seconds since 1970 or the result of gmtime"))
 }
 
-/// Fields may exceed their range, as in `.[2] += 30 | mktime`.
+/// Fields may exceed their range, as in `.[2] += 30 | mktime`, and the last ones may be missing.
 fn seconds(fields: &[Value]) -> Option<f64> {
-    let field = |at: usize| fields.get(at)?.number().ok();
-    let months = (field(0)? * 12.0 + field(1)?).floor();
+    let mut numbers = [1900.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
+    for (number, field) in numbers.iter_mut().zip(fields) {
+        *number = field.number().ok()?.trunc();
+    }
+    let [year, month, day, hour, minute, second, ..] = numbers;
+    let months = year * 12.0 + month;
     let (year, month) = (months.div_euclid(12.0), months.rem_euclid(12.0));
     let first = NaiveDate::from_ymd_opt(year as i32, month as u32 + 1, 1)?;
     let first = first.and_time(NaiveTime::MIN).and_utc().timestamp();
-    let hours = (field(2)? - 1.0) * 24.0 + field(3)?;
-    Some(first as f64 + (hours * 60.0 + field(4)?) * 60.0 + field(5)?)
+    Some(first as f64 + (((day - 1.0) * 24.0 + hour) * 60.0 + minute) * 60.0 + second)
+}
+
+fn gmtime(time: Value) -> ValueResult {
+    let seconds = time.number()?;
+    Ok(fields(read(&time)?, seconds - seconds.floor()))
 }
 
 /// The result of `gmtime`.
-fn fields(time: DateTime<Utc>) -> Value {
+fn fields(time: DateTime<Utc>, fraction: f64) -> Value {
     let time = time.naive_utc();
     let fields: [f64; 8] = [
         time.year().into(),
@@ -50,7 +66,7 @@ fn fields(time: DateTime<Utc>) -> Value {
         time.day().into(),
         time.hour().into(),
         time.minute().into(),
-        f64::from(time.second()) + f64::from(time.nanosecond()) / 1e9,
+        f64::from(time.second()) + fraction,
         time.weekday().num_days_from_sunday().into(),
         time.ordinal0().into(),
     ];
@@ -58,24 +74,46 @@ fn fields(time: DateTime<Utc>) -> Value {
 }
 
 fn mktime(time: Value) -> ValueResult {
+    time.elements()?;
     Ok((read(&time)?.timestamp() as f64).into())
 }
 
 fn strftime(time: Value, format: Value) -> ValueResult {
     let mut text = String::new();
-    let written = read(&time)?.format(format.text()?).write_to(&mut text);
-    written.map_err(|_| Error::str(format!("invalid date format {format}")))?;
+    let time = read(&time)?;
+    let years = [time.year(), time.iso_week().year(), time.year() / 100];
+    let [year, iso_year, century] = years.map(|it| it.to_string());
+    // chrono pads a short year, and signs a long one.
+    let items = StrftimeItems::new(format.text()?).map(|item| match item {
+        Item::Numeric(Numeric::Year, _) => Item::Literal(&year),
+        Item::Numeric(Numeric::IsoYear, _) => Item::Literal(&iso_year),
+        Item::Numeric(Numeric::YearDiv100, _) => Item::Literal(&century),
+        other => other,
+    });
+    let written = time.format_with_items(items).write_to(&mut text);
+    written.map_err(|_| format.unexpected("a date format"))?;
     Ok(text.into())
 }
 
 fn strptime(text: Value, format: Value) -> ValueResult {
-    let time = parse(text.text()?, format.text()?).map(fields);
+    let time = parse(text.text()?, format.text()?);
+    let time = time.map(|it| fields(it, f64::from(it.nanosecond()) / 1e9));
     time.map_err(|error| Error::str(format!("cannot parse {text} as {format}: {error}")))
 }
 
 fn parse(text: &str, format: &str) -> format::ParseResult<DateTime<Utc>> {
     let mut parsed = Parsed::new();
-    format::parse(&mut parsed, text, StrftimeItems::new(format))?;
+    // The long forms also accept abbreviations.
+    let items = StrftimeItems::new(format).map(|item| match item {
+        Item::Fixed(Fixed::ShortMonthName) => Item::Fixed(Fixed::LongMonthName),
+        Item::Fixed(Fixed::ShortWeekdayName) => Item::Fixed(Fixed::LongWeekdayName),
+        other => other,
+    });
+    format::parse(&mut parsed, text, items)?;
+    // The first year of POSIX is 1969, and that of chrono 1970.
+    if parsed.year_mod_100() == Some(69) && parsed.year().is_none() {
+        _ = parsed.set_year_div_100(19);
+    }
     // These defaults fail, harmlessly, for a field that the text has set.
     if parsed.timestamp().is_none() {
         if parsed.hour_mod_12().is_none() {

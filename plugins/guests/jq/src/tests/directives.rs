@@ -50,6 +50,8 @@ fn a_directive_ends_with_its_branch() {
         r#"(1 | to("a")), ((null | to("b")) // 2)"#,
         r#"(label $out | 1 | to("a") | ., break $out), 2"#,
         r#"(try (to("a") | 1, error) catch empty), 2"#,
+        r#"try (1 | to("a") | ., (delay(1) | error)) catch 2"#,
+        r#"foreach (1, 2) as $n (0; $n, empty; if $n == 1 then to("a") end)"#,
         r#"def count: if . < 1 then . + 1 | to("a") | count end; count, 2"#,
         r#"foreach (1, 2) as $n (0; $n; if $n == 1 then to("a") end)"#,
     ] {

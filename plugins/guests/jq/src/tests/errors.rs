@@ -53,6 +53,39 @@ fn mistakes_are_refused_with_their_position() {
             "to(if . then \"a\" else \"c\" end)",
             "line 1, column 24: the subscription declares no",
         ),
+        (
+            r#". | test("(")"#,
+            "line 1, column 5: invalid regex: `)` is missing",
+        ),
+        (
+            r#"gsub(.a; ""; "l")"#,
+            "line 1, column 1: invalid regex: the flag l",
+        ),
+        (
+            r#"test(["\\K", "g"])"#,
+            r"line 1, column 1: invalid regex: \K is not",
+        ),
+        (
+            r#"test("(a)?\\1")"#,
+            "line 1, column 1: invalid regex: a back-reference",
+        ),
+        (
+            r#"match("(?:(a)|(b))+")"#,
+            "line 1, column 1: invalid regex: an optional group",
+        ),
+        (
+            r#"strftime("%Q")"#,
+            r#"line 1, column 1: the date format "%Q" has"#,
+        ),
+        (
+            r#""\ud83c\udf55" | x"#,
+            "line 1, column 18: unknown function x/0",
+        ),
+        ("% 2", "line 1, column 1: expected an expression, found `%`"),
+        (
+            ".a = .b = 1",
+            "line 1, column 9: an assignment cannot be assigned to",
+        ),
         ("map(to(\"a\"))", "line 1, column 5: to applies to outputs"),
         (
             "def later: delay(1); {a: later}",
@@ -76,7 +109,11 @@ fn mistakes_are_refused_with_their_position() {
 fn a_failure_names_its_cause() {
     let too_large = "output_too_large";
     for (expression, code, detail) in [
-        (".n.x", "jq_error", r#"cannot index number (1) with "x""#),
+        (
+            ".n.x",
+            "jq_error",
+            r#"cannot index number (1) with string ("x")"#,
+        ),
         (
             ".n + \"a\"",
             "jq_error",
@@ -87,8 +124,10 @@ fn a_failure_names_its_cause() {
             "jq_error",
             "cannot calculate number (1) / number (0)",
         ),
-        ("[range(99)].x", "jq_error", r#",21,22,...) with "x""#),
+        ("[range(99)].x", "jq_error", r#",21,22,...) with string"#),
         ("1, error(\"no total\")", "jq_error", "no total"),
+        ("try halt_error catch 1", "jq_error", r#"{"n":1}"#),
+        ("limit(-1; 1)", "jq_error", "expected a count"),
         ("halt_error", "jq_error", r#"{"n":1}"#),
         (
             "to(.missing)",
@@ -100,7 +139,7 @@ fn a_failure_names_its_cause() {
             "jq_error",
             "as an attribute, found array",
         ),
-        ("\"a\" | test(\"(\")", "jq_error", "invalid regex"),
+        ("\"(\" | test(.)", "jq_error", "invalid regex"),
         ("\"a\" * 1e12", "jq_error", "the repeated string exceeds"),
         (".x[1e9] = 1", "jq_error", "out of range"),
         ("repeat(1)", too_large, "more than 10000 outputs"),

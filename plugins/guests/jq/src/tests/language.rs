@@ -42,12 +42,12 @@ fn numbers_keep_their_digits() {
         (
             "6 / 2, 1 / 4, 1.5 * 2, -7 % 4, 1e30 * 2, 007.5",
             "0",
-            "3 0.25 3 -3 2e30 7.5",
+            "3 0.25 3 -3 2e+30 7.5",
         ),
         (
             "nan, infinite, (2.5 | floor), pow(2; 10)",
             "0",
-            "null 1.7976931348623157e308 2 1024",
+            "null 1.7976931348623157e+308 2 1024",
         ),
     ]);
 }
@@ -157,7 +157,7 @@ fn regular_expressions_count_characters() {
         ),
         // The second group begins before the first.
         (
-            r#"[match("(?:(a)|(b))+").captures[].offset]"#,
+            r#"[match("(a)(?<=(b)a)").captures[].offset]"#,
             r#""ba""#,
             "[1,0]",
         ),
@@ -201,5 +201,64 @@ fn lookup_tables_can_be_large() {
         (&lookups, r#"{"k":"k7","at":1999}"#, r#"[-7] "e1999""#),
         (kinds, "0", kinds),
         ("[1, 2, 3, 4, 5, 6, 7, 8, .]", "0", "[1,2,3,4,5,6,7,8,0]"),
+    ]);
+}
+
+#[test]
+fn assignments_find_their_paths_first() {
+    let user = r#"{"user":{"name":"Ann"}}"#;
+    check(&[
+        (
+            r#"(.user.email | select(. != null)) |= "***""#,
+            user,
+            "same",
+        ),
+        (r#"(.billing.card | strings) = "***""#, user, "same"),
+        (".user.tags[]? += 1", user, "same"),
+        ("(.[0], .[1]) |= empty", "[1,2,3]", "[3]"),
+        ("first(.[] | select(. > 1)) = 0", "[1,2,3]", "[1,0,3]"),
+    ]);
+}
+
+#[test]
+fn the_syntax_is_that_of_jq() {
+    check(&[
+        (". * .5, 2 * 7 % 4", "8", "4 2"),
+        (".a = .b // 1", "{}", r#"{"a":null}"#),
+        (r#""\ud83c\udf55 \\ud83c""#, "0", r#""🍕 \\ud83c""#),
+        ("def twice($n): n * 2; twice(.)", "4", "8"),
+        ("reduce . + 1 as $x (0; $x)", "4", "5"),
+        (
+            r#"format("csv"), [nth(0, 2; .[])]"#,
+            "[1,2,3]",
+            r#""1,2,3" [1,3]"#,
+        ),
+        ("@base64d", r#""Y3Vwcw==\n""#, r#""cups""#),
+        ("mktime", "[2024,1,2]", "1706832000"),
+    ]);
+}
+
+#[test]
+fn patterns_are_read_as_jq_reads_them() {
+    check(&[
+        (
+            r#"test("^[\\w-.]+@"), test("\\<")"#,
+            r#""é.a@b""#,
+            "true false",
+        ),
+        (
+            r#"gsub("{{code}}"; "42") | gsub("[[]"; "(")"#,
+            r#""[{{code}}""#,
+            r#""(42""#,
+        ),
+        (r#"test("a$"), test("a\\z")"#, r#""tea\n""#, "true false"),
+        (r#"gsub("[^[:alnum:]]"; "")"#, r#""café 1""#, r#""café1""#),
+        (r#"gsub("a*"; "-")"#, r#""ab""#, r#""--b-""#),
+        (r#"gsub("a"; "1", "2")"#, r#""aa""#, r#""11" "22""#),
+        (
+            r#"gsub("\\d(?=\\d{4})"; "*")"#,
+            r#""42224222""#,
+            r#""****4222""#,
+        ),
     ]);
 }

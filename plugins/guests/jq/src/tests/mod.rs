@@ -1,6 +1,7 @@
 //! Runs the plugin natively, as the broker would.
 
 mod data;
+mod differential;
 mod directives;
 mod errors;
 mod language;

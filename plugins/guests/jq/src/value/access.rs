@@ -31,9 +31,11 @@ pub(crate) fn position(index: &Number, length: usize) -> Option<usize> {
 pub(crate) fn clamp(bounds: Bounds<'_>, length: usize) -> ValueResult<Range<usize>> {
     let resolve = |bound: Option<&Value>, default, round: fn(f64) -> f64| match bound {
         None | Some(Value::Null) => Ok(default),
+        Some(bound) if bound.number()?.is_nan() => Ok(default),
         Some(bound) => {
-            let index = position(&round(bound.number()?).into(), length);
-            Ok::<_, Error>(index.unwrap_or(0).min(length))
+            let bound = bound.number()?;
+            let index = bound + if bound < 0.0 { length as f64 } else { 0.0 };
+            Ok::<_, Error>((round(index) as usize).min(length))
         }
     };
     let start = resolve(bounds.start, 0, f64::floor)?;
@@ -43,6 +45,11 @@ pub(crate) fn clamp(bounds: Bounds<'_>, length: usize) -> ValueResult<Range<usiz
 /// The bounds of a slice in a path, which is an object with `start` and `end`.
 pub(crate) fn bounds(slice: &Map) -> Bounds<'_> {
     slice.get(&b"start"[..])..slice.get(&b"end"[..])
+}
+
+fn is_slice(index: &Map) -> bool {
+    let Range { start, end } = bounds(index);
+    start.is_some() && end.is_some()
 }
 
 impl Value {
@@ -73,12 +80,13 @@ impl Value {
         members.collect::<Map>().into()
     }
 
+    /// `..` and `?` discard this error and the next, so they are formatted only if they are shown.
     pub(crate) fn not_indexable(&self, index: &Self) -> Error {
-        Error::str(format!("cannot index {} with {index}", self.described()))
+        Error::index(self.clone(), index.clone())
     }
 
     fn not_iterable(&self) -> Error {
-        Error::str(format!("cannot iterate over {}", self.described()))
+        Error::typ(self.clone(), "an array or object")
     }
 
     /// Replaces an element by the result of `update`, or removes it if there is none.
@@ -158,8 +166,7 @@ impl ValT for Value {
             Self::Object(object) => {
                 Box::new((0..object.items().len()).map(move |at| Ok(object.items()[at].clone())))
             }
-            // `..` discards this error at every scalar, so it is formatted only if it is shown.
-            other => box_once(Err(Error::typ(other, "an array or object"))),
+            other => box_once(Err(other.not_iterable())),
         }
     }
 
@@ -170,7 +177,7 @@ impl ValT for Value {
                 position(index, array.items().len()).and_then(|at| array.items().get(at))
             }
             (Self::Null, Self::String(_) | Self::Number(_) | Self::Object(_)) => None,
-            (Self::Array(_) | Self::String(_), Self::Object(slice)) => {
+            (Self::Array(_) | Self::String(_), Self::Object(slice)) if is_slice(slice.items()) => {
                 return self.range(bounds(slice.items()));
             }
             (Self::Array(array), Self::Array(part)) => {
@@ -247,7 +254,7 @@ impl ValT for Value {
             (Self::Null | Self::Array(_), Self::Number(index)) => {
                 self.update_element(index, |old| update(old).next())
             }
-            (Self::Null | Self::Array(_), Self::Object(slice)) => {
+            (Self::Null | Self::Array(_), Self::Object(slice)) if is_slice(slice.items()) => {
                 self.map_range(bounds(slice.items()), opt, update)
             }
             _ => opt.fail(self, |it| it.not_indexable(index).into()),
@@ -265,8 +272,8 @@ impl ValT for Value {
             Self::Null => &[],
             _ => return opt.fail(self, |it| it.unexpected("an array").into()),
         };
-        let range = clamp(bounds, elements.len())?;
-        let new = update(elements[range.clone()].to_vec().into()).next();
+        let range = clamp(bounds.clone(), elements.len())?;
+        let new = update(self.clone().range(bounds)?).next();
         let new = new.unwrap_or_else(|| Ok(Vec::new().into()))?;
         let parts = [
             &elements[..range.start],

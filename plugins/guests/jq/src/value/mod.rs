@@ -13,7 +13,7 @@ mod tree;
 mod write;
 
 pub(crate) use access::{bounds, clamp, position};
-pub(crate) use scan::LEVELS_MAX;
+pub(crate) use scan::{LEVELS_MAX, unescape};
 pub(crate) use text::Text;
 pub(crate) use tree::{Error, Map, Value, ValueResult};
 pub(crate) use write::Overflow;

@@ -57,7 +57,7 @@ impl Number {
     }
 
     /// Whether it is written without a fraction and an exponent.
-    pub(super) fn is_integer(&self) -> bool {
+    pub(crate) fn is_integer(&self) -> bool {
         match self {
             Self::Integer(_) => true,
             Self::Float(_) => false,
@@ -138,8 +138,18 @@ impl fmt::Display for Number {
             Self::Integer(integer) => integer.fmt(out),
             Self::Literal(text) => out.write_str(text.as_str()),
             Self::Float(float) if float.is_nan() => out.write_str("null"),
-            Self::Float(float) if (1e-5..1e17).contains(&float.abs()) => float.fmt(out),
-            Self::Float(float) => write!(out, "{:e}", float.clamp(f64::MIN, f64::MAX)),
+            Self::Float(float) if (1e-4..1e16).contains(&float.abs()) => float.fmt(out),
+            Self::Float(float) => {
+                let scientific = format!("{:e}", float.clamp(f64::MIN, f64::MAX));
+                let (digits, exponent) = scientific.split_once('e').unwrap_or_default();
+                let exponent: i32 = exponent.parse().unwrap_or_default();
+                // jq writes up to 15 zeros after the digits.
+                let count = digits.matches(|it: char| it.is_ascii_digit()).count() as i32;
+                match (0..count + 15).contains(&exponent) {
+                    true => float.fmt(out),
+                    false => write!(out, "{digits}e{exponent:+03}"),
+                }
+            }
         }
     }
 }

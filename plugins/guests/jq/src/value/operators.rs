@@ -12,7 +12,6 @@ use super::tree::{Error, Map, Value, ValueResult};
 const REPEAT_BYTES_MAX: usize = 16 << 20;
 
 fn undefined(left: &Value, operator: char, right: &Value) -> ValueResult {
-    let (left, right) = (left.described(), right.described());
     Err(Error::str(format!(
         "cannot calculate {left} {operator} {right}"
     )))
@@ -131,11 +130,14 @@ impl Rem for Value {
     type Output = ValueResult;
 
     fn rem(self, other: Self) -> ValueResult {
-        let truncated = |it: &Number| it.as_i128().unwrap_or_else(|| it.as_f64() as i128);
-        if let (Self::Number(left), Self::Number(right)) = (&self, &other)
-            && let Some(remainder) = truncated(left).checked_rem(truncated(right))
-        {
-            return Ok(Self::Number(remainder.into()));
+        let truncated = |it: &Number| it.as_i128().unwrap_or_else(|| (it.as_f64() as i64).into());
+        if let (Self::Number(left), Self::Number(right)) = (&self, &other) {
+            if left.as_f64().is_nan() || right.as_f64().is_nan() {
+                return Ok(f64::NAN.into());
+            }
+            if let Some(remainder) = truncated(left).checked_rem(truncated(right)) {
+                return Ok(Self::Number(remainder.into()));
+            }
         }
         undefined(&self, '%', &other)
     }
@@ -173,7 +175,7 @@ impl Value {
     }
 
     /// The position of the type in jq's sort order.
-    fn rank(&self) -> u8 {
+    pub(crate) fn rank(&self) -> u8 {
         match self {
             Self::Null => 0,
             Self::Bool(false) => 1,

@@ -76,10 +76,10 @@ fn escaped_string(json: &[u8], mut at: usize) -> Option<usize> {
 }
 
 /// Decodes the contents of a valid string. A lone surrogate becomes U+FFFD.
-pub(super) fn unescape(mut rest: &str) -> String {
+pub(crate) fn unescape(mut rest: &str) -> String {
     let unit = |text: &str| u16::from_str_radix(text.strip_prefix("\\u")?.get(..4)?, 16).ok();
     let mut decoded = String::with_capacity(rest.len());
-    while let Some(at) = special(rest.as_bytes(), 0) {
+    while let Some(at) = rest.find('\\') {
         decoded.push_str(&rest[..at]);
         rest = &rest[at..];
         let (character, length) = match rest.as_bytes()[1] {

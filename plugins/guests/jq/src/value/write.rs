@@ -143,26 +143,29 @@ impl Value {
             let end = writer.out.floor_char_boundary(bytes_max);
             writer.out.replace_range(end.., "...");
         }
-        writer.out
-    }
-
-    /// The type and an excerpt, for error messages.
-    pub(crate) fn described(&self) -> String {
-        match self {
-            Self::Null => "null".to_owned(),
-            _ => format!("{} ({self})", self.type_name()),
+        match writer.out.contains('\x7f') {
+            true => writer.out.replace('\x7f', "\\u007f"),
+            false => writer.out,
         }
     }
 
     /// The error for a value of the wrong type.
     pub(crate) fn unexpected(&self, expected: &str) -> Error {
-        Error::str(format!("expected {expected}, found {}", self.described()))
+        Error::str(format!("expected {expected}, found {self}"))
     }
 }
 
-/// An excerpt: jaq uses this only in error messages.
+/// The type and an excerpt, for error messages.
 impl fmt::Display for Value {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.to_json(EXCERPT_BYTES))
+        match self {
+            Self::Null => out.write_str("null"),
+            _ => write!(
+                out,
+                "{} ({})",
+                self.type_name(),
+                self.to_json(EXCERPT_BYTES)
+            ),
+        }
     }
 }
