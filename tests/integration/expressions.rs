@@ -5,6 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
+use crate::first_minute::said;
 use crate::scene::{counter, drain, eventually, publish, queue, receive, topic};
 
 const BY_TOTAL: &str = r#"{id, total} | to(if .total > 100 then "large" else "small" end)"#;
@@ -16,12 +17,13 @@ fn an_expression_reshapes_routes_and_changes_safely() {
     reshapes_splits_drops_and_routes(&client);
     mistakes_are_refused(&client);
     bad_events_are_parked_alone(&client);
+    a_large_event_is_walked(&client);
     a_change_is_backtested_guarded_and_redone(&client);
     a_backtest_uses_the_time_of_each_event(&client);
 }
 
 fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.0.0", "config": {"expression": expression}})
+    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
 }
 
 /// A subscription of the topic `name` to the queues `name-small` and `name-large`.
@@ -142,10 +144,62 @@ fn bad_events_are_parked_alone(client: &Client) {
     for event in &parked[cases.len()..] {
         let reason = event["reason"].as_str().expect("a reason");
         assert!(
-            reason.contains(r#"cannot index number (7) with "id""#),
+            reason.contains(r#"cannot index number (7) with string ("id")"#),
             "{event}"
         );
     }
+}
+
+fn a_large_event_is_walked(client: &Client) {
+    let expression = r#"del(.. | .email?) | walk(values) | to("small")"#;
+    set_up(client, "large", expression);
+    let item =
+        json!({"id": 1, "tags": ["a", "b"], "note": null, "buyer": {"email": "a@b.example"}});
+    let count = 1_000_000 / (item.to_string().len() + 1);
+    let data = json!(vec![item; count]);
+    let trial = json!({"config": {"expression": "length"}, "cases": [{"event": {"data": data}}]});
+    let tried = client.post("/v1/plugins/jq/versions/1.1.0/try", &trial);
+    assert_eq!(
+        tried.with(200).json()["results"][0]["answer"]["outputs"][0]["data"],
+        count
+    );
+    publish(client, "large", &data);
+    let redacted = json!({"id": 1, "tags": ["a", "b"], "buyer": {}});
+    assert!(drain(client, "large-small") == [json!(vec![redacted; count])]);
+}
+
+#[test]
+fn the_doctor_advises_a_backtest_of_the_corrected_version() {
+    let broker = Broker::start();
+    let client = Client::patient(broker.url(), Duration::from_secs(600));
+    topic(&client, "t");
+    queue(&client, "q");
+    let expression = r#"(.user.email | strings) = "***""#;
+    let old = json!({"name": "jq", "version": "1.0.0", "config": {"expression": expression}});
+    let config = json!({"plugins": [old, jq(".")], "to": {"queue": "q"}});
+    client
+        .put("/v1/topics/t/subscriptions/s", &config)
+        .expect(201);
+    publish(&client, "t", &json!({"user": {}}));
+    assert_eq!(drain(&client, "q"), [json!({"user": {"email": null}})]);
+
+    let json_of = |words: &[&str]| -> Value {
+        serde_json::from_str(&said(&broker, &[words, &["--output", "json"]].concat())).unwrap()
+    };
+    let advice = || {
+        let found = json_of(&["doctor"]);
+        let mut findings = found["findings"].as_array().unwrap().iter();
+        let finding = findings.find(|it| it["code"] == "plugin_outdated")?;
+        Some(finding["fix"].as_str()?.split('`').nth(1)?.to_owned())
+    };
+    let command = advice().expect("a finding");
+    let mut words: Vec<_> = command.split(' ').skip(1).collect();
+    assert_eq!(json_of(&words)["changed"], 1);
+    words[1] = "deploy";
+    json_of(&words);
+    publish(&client, "t", &json!({"user": {}}));
+    assert_eq!(drain(&client, "q"), [json!({"user": {}})]);
+    assert_eq!(advice(), None);
 }
 
 fn a_change_is_backtested_guarded_and_redone(client: &Client) {
@@ -163,7 +217,7 @@ fn a_change_is_backtested_guarded_and_redone(client: &Client) {
         BY_TOTAL.replace("100", "50")
     ));
     let backtests = format!("{path}/backtests");
-    let inherited = json!({"name": "jq", "version": "1.0.0"});
+    let inherited = json!({"name": "jq", "version": "1.1.0"});
     for (plugin, changed) in [(&inherited, 0), (&lowered, 1)] {
         let task = client
             .post(&backtests, &json!({"plugin": plugin}))

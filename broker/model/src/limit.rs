@@ -288,6 +288,21 @@ pub const PLUGIN_CALL_MS_MAX: u64 = 100;
 /// WebAssembly instructions of one call of a plugin.
 pub const PLUGIN_CALL_FUEL_MAX: u64 = 1_000_000_000;
 
+/// A call gets its time and instructions once for each started unit of data in its largest event.
+pub const PLUGIN_CALL_UNIT_BYTES: usize = 16 * 1024;
+
+/// How many times a call gets its time and instructions, if its largest event has `bytes` of data.
+#[must_use]
+pub fn plugin_call_units(bytes: usize) -> u32 {
+    let units = bytes
+        .clamp(1, EVENT_BYTES_MAX)
+        .div_ceil(PLUGIN_CALL_UNIT_BYTES);
+    u32::try_from(units).unwrap_or(u32::MAX)
+}
+
+/// Size of a trial run: the largest event with its expected output, and a configuration.
+pub const TRIAL_BYTES_MAX: usize = 3 * EVENT_BYTES_MAX;
+
 /// Bytes that one call of a plugin may return.
 pub const PLUGIN_OUTPUT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
@@ -448,7 +463,8 @@ pub const MOVE_QUEUES_MAX: usize = 64;
 /// Most topics and queues that one request moves because transactions or limits tie them together.
 pub const MOVE_TIED_MAX: usize = 1_024;
 
-/// The instructions and the running time of one event, over all stages of a pipeline.
+/// The instructions and the running time of one event, over all stages of a pipeline. A large event
+/// gets at least those of two calls.
 pub const PIPELINE_FUEL_MAX: u64 = 8 * PLUGIN_CALL_FUEL_MAX;
 /// See [`PIPELINE_FUEL_MAX`].
 pub const PIPELINE_MS_MAX: u64 = 20 * PLUGIN_CALL_MS_MAX;

@@ -81,7 +81,8 @@ pub struct PluginLimits {
     /// Memory of an instance, in bytes.
     pub memory_bytes: u64,
     /// Running time of a call, in milliseconds. A call has up to 64 events; one that exceeds a
-    /// limit is split in half and retried, down to single events.
+    /// limit is split in half and retried, down to single events. A call gets this time and
+    /// `call_fuel` once for each started 16 KiB of data in its largest event.
     pub call_ms: u64,
     /// WebAssembly instructions of a call.
     pub call_fuel: u64,

@@ -218,9 +218,11 @@ impl Binding {
                 continue;
             }
             let is_spent = result.is_err() || self.remembers() || instance.retains_random();
+            // Batching weighs a call against its limits, which grow with its events.
+            let ran = instance.ran() / instance.units();
             match result {
                 Ok(results) => {
-                    batching.succeeded(count, instance.ran(), instance.fuel());
+                    batching.succeeded(count, ran, instance.fuel() / u64::from(instance.units()));
                     for verdict in results {
                         verdicts.push(kept(room, verdict).map_err(NotReady::Now)?);
                     }
@@ -229,7 +231,7 @@ impl Binding {
                 // fresh instance.
                 Err(_) if count == 1 && !was_fresh => {}
                 Err(failure) => {
-                    if !batching.splits(count, instance.ran()) {
+                    if !batching.splits(count, ran) {
                         let failure = if count > 1 { failure.shared() } else { failure };
                         let failed = (&failure, instance.fuel() / count as u64);
                         fail_all(room, count, failed, verdicts).map_err(NotReady::Now)?;
@@ -332,7 +334,7 @@ impl Binding {
         let result = instance.run(events, accepted_at, draws).await;
         let fuel = instance.fuel();
         let time = began.elapsed();
-        self.stats.ran(events.len(), time, fuel);
+        self.stats.ran(events.len(), instance.units(), time, fuel);
         self.account.charge(fuel);
         match result {
             Ok(said) => {

@@ -78,6 +78,11 @@ impl Configured {
         self.instance.fuel()
     }
 
+    /// How many times the last call got the limits of time and instructions.
+    pub(crate) fn units(&self) -> u32 {
+        self.instance.units()
+    }
+
     /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
         self.instance.lend(memory);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::limit::plugin_call_units;
 use millrace_model::memory::Memory;
 use millrace_model::plugin::World;
 use millrace_model::state::Write;
@@ -101,6 +102,8 @@ pub(crate) struct Instance {
     world: World,
     run: Func,
     batches: u32,
+    /// How many times the last call got the limits of time and instructions.
+    units: u32,
 }
 
 impl Instance {
@@ -135,6 +138,7 @@ impl Instance {
             world: compiled.world,
             run,
             batches: 0,
+            units: 1,
         })
     }
 
@@ -179,6 +183,8 @@ impl Instance {
         batch: &[Event<'_>],
     ) -> Result<Vec<Result<Decision, Failure>>, CallError> {
         self.batches += 1;
+        let sizes = batch.iter().filter_map(|event| event.body.map(<[u8]>::len));
+        self.units = plugin_call_units(sizes.max().unwrap_or(0));
         let time = self.sandbox.limits.run_time_max;
         let results: Vec<Result<Decision, Failure>> = match self.world {
             World::Filter => decisions(self.call(self.run, time, (batch,)).await?, Decision::Keep),
@@ -221,6 +227,7 @@ impl Instance {
         &mut self,
         old: &[OldEntry<'_>],
     ) -> Result<Result<(), Failure>, CallError> {
+        self.units = 1;
         let migrate = function(&mut self.store, self.instance, MIGRATE)?;
         let time = self.sandbox.limits.run_time_max;
         let (said,): (Result<(), contract::Failure>,) = self.call(migrate, time, (old,)).await?;
@@ -271,7 +278,19 @@ impl Instance {
     /// Instructions that the last call used, also one that failed.
     pub(crate) fn fuel(&self) -> u64 {
         let left = self.store.get_fuel().unwrap_or(0);
-        self.sandbox.limits.fuel_max.saturating_sub(left)
+        self.fuel_max().saturating_sub(left)
+    }
+
+    /// How many times the last call got the limits of time and instructions.
+    pub(crate) fn units(&self) -> u32 {
+        self.units
+    }
+
+    fn fuel_max(&self) -> u64 {
+        self.sandbox
+            .limits
+            .fuel_max
+            .saturating_mul(self.units.into())
     }
 
     /// Bytes of linear memory.
@@ -309,7 +328,8 @@ impl Instance {
     {
         let result = {
             let _running = self.sandbox.clock.run();
-            allow(&mut self.store, time, self.sandbox.limits.fuel_max)?;
+            let fuel = self.fuel_max();
+            allow(&mut self.store, time * self.units, fuel)?;
             match function.typed::<P, R>(&self.store) {
                 Ok(function) => function.call_async(&mut self.store, params).await,
                 Err(error) => Err(error),

@@ -25,7 +25,7 @@ pub struct Limits {
     /// Tables within one component instance.
     pub tables_max: usize,
     /// Time that one call may run, not counting the time in which others run. Checked about once a
-    /// millisecond.
+    /// millisecond. This limit and `fuel_max` grow with [`limit::plugin_call_units`].
     pub run_time_max: Duration,
     /// Time that instantiating, describing and configuring may run, each. Interpreters start
     /// slowly.
@@ -134,7 +134,7 @@ impl Default for Limits {
             compiled_max: 64,
             compile_waiting_max: 8,
             compile_time_max: Duration::from_secs(600),
-            small_component_bytes_max: 1 << 20,
+            small_component_bytes_max: 2 << 20,
             // Enough for the shipped `jq` on a slow core.
             small_compile_time_max: Duration::from_secs(30),
             compile_memory_bytes_max: 1 << 30,

@@ -33,6 +33,8 @@ type Labels = [String; 3];
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     batches: AtomicU64,
+    /// How many times the calls got the limit of instructions.
+    units: AtomicU64,
     events: AtomicU64,
     run_ns: AtomicU64,
     fuel: AtomicU64,
@@ -55,7 +57,8 @@ const OUTCOMES: [Verdict; 4] = [
 
 impl Stats {
     /// A call is over, however it ended. The call took `fuel` instructions.
-    pub(crate) fn ran(&self, events: usize, time: Duration, fuel: u64) {
+    pub(crate) fn ran(&self, events: usize, units: u32, time: Duration, fuel: u64) {
+        self.units.fetch_add(units.into(), Ordering::Relaxed);
         self.fuel.fetch_add(fuel, Ordering::Relaxed);
         self.batches.fetch_add(1, Ordering::Relaxed);
         self.events.fetch_add(events as u64, Ordering::Relaxed);
@@ -262,7 +265,7 @@ impl Stats {
             retries: read(&self.retries),
             run_micros: read(&self.run_ns) / 1_000,
             fuel: read(&self.fuel),
-            calls: read(&self.batches),
+            calls: read(&self.units),
             log_lines: read(&self.lines),
             ..PluginFigures::default()
         }

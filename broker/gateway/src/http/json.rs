@@ -146,7 +146,15 @@ pub(crate) fn idempotency_key(call: &Call, body: &[u8]) -> Option<IdempotencyKey
 
 /// Reads a body that may hold free JSON, and charges the request for its parsed values.
 async fn read_document(call: &mut Call) -> Result<Bytes, Failure> {
-    let body = read(call).await?;
+    read_document_up_to(call, limit::CONFIG_BYTES_MAX).await
+}
+
+/// Reads a body of at most `limit` bytes, and charges the memory that parsing it can take.
+///
+/// # Errors
+/// Those of [`read`], and 429 `overloaded`.
+pub async fn read_document_up_to(call: &mut Call, limit: usize) -> Result<Bytes, Failure> {
+    let body = read_up_to(call, limit).await?;
     if body.len() > UNCHARGED_BYTES_MAX {
         let tree = Census::of(&body).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
         call.permit.grow_to(body.len() + tree)?;

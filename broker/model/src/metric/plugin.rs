@@ -19,8 +19,8 @@ numbers! {
         run_micros,
         /// Instructions that it took.
         fuel,
-        /// Its calls. Each may take [`crate::limit::PLUGIN_CALL_FUEL_MAX`] instructions: the sum of
-        /// these would overflow within weeks.
+        /// Its calls, each counted once for each [`crate::limit::PLUGIN_CALL_FUEL_MAX`] instructions
+        /// that it was granted. The sum of the instructions would overflow within weeks.
         calls,
         /// Lines that it wrote to its log.
         log_lines,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::event::Event;
-use millrace_model::limit::{PIPELINE_FUEL_MAX, PIPELINE_MS_MAX};
+use millrace_model::limit::{self, PIPELINE_FUEL_MAX, PIPELINE_MS_MAX};
 use millrace_model::router::PlanError;
 
 use super::Run;
@@ -20,12 +20,20 @@ const SLICE_INPUTS: usize = 16;
 pub(super) struct Cost {
     fuel: u64,
     ran: Duration,
+    fuel_max: u64,
+    ms_max: u64,
 }
 
 impl Cost {
-    pub(super) fn of(verdict: &Verdict) -> Self {
+    pub(super) fn of(original: &Event, verdict: &Verdict) -> Self {
         let Verdict { fuel, ran, .. } = *verdict;
-        Self { fuel, ran }
+        let two_calls = 2 * u64::from(limit::plugin_call_units(original.data.bytes().len()));
+        Self {
+            fuel,
+            ran,
+            fuel_max: PIPELINE_FUEL_MAX.max(two_calls * limit::PLUGIN_CALL_FUEL_MAX),
+            ms_max: PIPELINE_MS_MAX.max(two_calls * limit::PLUGIN_CALL_MS_MAX),
+        }
     }
 
     fn add(&mut self, verdict: &Verdict) {
@@ -34,7 +42,7 @@ impl Cost {
     }
 
     fn is_spent(self) -> bool {
-        self.fuel > PIPELINE_FUEL_MAX || self.ran > Duration::from_millis(PIPELINE_MS_MAX)
+        self.fuel > self.fuel_max || self.ran > Duration::from_millis(self.ms_max)
     }
 }
 
@@ -68,7 +76,7 @@ pub(super) async fn run_within(
             has_failed = results.iter().any(|it| it.said.is_err());
             verdicts.extend(results);
         }
-        verdicts.resize_with(end, || Verdict::of(Err(spent())));
+        verdicts.resize_with(end, || Verdict::of(Err(spent(cost))));
         // The state of later events must not depend on writes that are dropped.
         if is_stateful && has_failed {
             verdicts.resize_with(inputs.len(), Verdict::no_room);
@@ -78,9 +86,13 @@ pub(super) async fn run_within(
     Ok(verdicts)
 }
 
-fn spent() -> Failure {
+fn spent(
+    Cost {
+        fuel_max, ms_max, ..
+    }: Cost,
+) -> Failure {
     let detail = format!(
-        "the event has used the pipeline's budget of {PIPELINE_MS_MAX} ms or {PIPELINE_FUEL_MAX} \
+        "the event has used the pipeline's budget of {ms_max} ms or {fuel_max} \
          instructions over all stages"
     );
     Failure::new("plugin_timeout", detail)

@@ -76,7 +76,7 @@ impl<'e> Flow<'e> {
     /// What each event has cost so far, and how many of [`Self::inputs`] are its own.
     pub(super) fn costs(&self) -> impl Iterator<Item = (Cost, usize)> {
         let passages = self.passages.iter();
-        passages.map(|it| (Cost::of(&it.verdict), it.pieces.len()))
+        passages.map(|it| (Cost::of(it.original, &it.verdict), it.pieces.len()))
     }
 
     /// Applies the verdicts of a stage for [`Self::inputs`]. The results count in `room`.

@@ -3,6 +3,7 @@
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
+use millrace_model::limit;
 use millrace_model::trial::{PluginAnswer, Trial};
 use millrace_service::TrialResult;
 use serde::Serialize;
@@ -60,7 +61,8 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
 
 /// Tries a plugin version.
 pub(crate) async fn run(mut call: Call) -> Reply {
-    let trial: Trial = json::body(&mut call).await?;
+    let body = json::read_document_up_to(&mut call, limit::TRIAL_BYTES_MAX).await?;
+    let trial: Trial = json::parse(&body)?;
     let plugin = (&call.name("plugin")?, call.param("version"));
     let service = call.service();
     let rollout = service.rollout();
