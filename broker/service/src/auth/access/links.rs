@@ -10,6 +10,7 @@ use millrace_model::cursor::Obstacle;
 use millrace_model::{Account, link};
 
 use super::{Principal, Who};
+use crate::base::lookup;
 use crate::{Auth, ServiceError};
 
 impl Auth<'_> {
@@ -72,8 +73,8 @@ impl Auth<'_> {
         Ok(())
     }
 
-    /// Authorizes a redrive of parked events. A link's need no `link:put`, since it sends only its
-    /// own events through its own plugins.
+    /// Authorizes a redrive of parked events. For a link this needs no `link:put`, because the
+    /// redrive sends only the link's own events through its own plugins.
     pub(crate) async fn authorize_parked_redrive(
         self,
         principal: Principal,
@@ -91,8 +92,16 @@ impl Auth<'_> {
 
     /// Whether `principal`, who may get a subscription, may also read what its plugins log.
     pub(crate) fn may_read_link_log(self, principal: Principal, topic: &str, name: &str) -> bool {
-        !name.starts_with(link::PREFIX)
+        !self.is_of_link(topic, name)
             || self.may_do(principal, Deed::new(Action::Peek, Resource::Topic(topic)))
+    }
+
+    /// A subscription that this node does not know yet counts by its name.
+    fn is_of_link(self, topic: &str, name: &str) -> bool {
+        let catalog = self.context.log().catalog();
+        let is_known = lookup::subscription(&catalog, topic, name).is_ok();
+        name.starts_with(link::PREFIX)
+            && (!is_known || catalog.subscription_owner(topic, name).is_some())
     }
 
     /// Removes the text of a plugin's failure, which can quote an event, unless `principal` may see
@@ -106,7 +115,7 @@ impl Auth<'_> {
         let may_peek = |resource| self.may_do(principal, Deed::new(Action::Peek, resource));
         if let Some(obstacle) = obstacle.as_mut().filter(|it| it.plugin.is_some())
             && !may_peek(Resource::Topic(topic))
-            && (name.starts_with(link::PREFIX) || !may_peek(Resource::Subscription(topic, name)))
+            && (self.is_of_link(topic, name) || !may_peek(Resource::Subscription(topic, name)))
         {
             "the plugin fails on an event; the details need `topic:peek`"
                 .clone_into(&mut obstacle.detail);

@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::shares::{Holder, Share, Shares};
 use crate::ServiceError;
 
-/// Most bytes of components in memory that are being uploaded.
+/// The memory for all uploads of components that are in progress, in bytes.
 const COMPONENTS_BYTES_MAX: usize = 2 * limit::COMPONENT_BYTES_MAX;
 
 /// The account that a request is charged to.
@@ -43,7 +43,7 @@ struct Claim {
     share: Option<Share>,
 }
 
-/// What one request takes of the node's budgets, released on drop.
+/// The share of the node's budgets that one request holds. It is released on drop.
 #[derive(Debug, Default)]
 pub struct Permit {
     /// For its bytes and for itself; `None` for requests that are never refused.
