@@ -1,5 +1,8 @@
 //! Each command in each state of a deployment. Compiling `jq` is slow, so the cases share a broker.
 
+mod destinations;
+mod halted;
+
 use std::time::Duration;
 
 use millrace_tests::{Broker, Client};
@@ -129,7 +132,7 @@ fn is_exported(mode: &str) -> bool {
 }
 
 fn jq(expression: &str) -> Value {
-    json!({"name": "jq", "version": "1.0.0", "config": {"expression": expression}})
+    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
 }
 
 fn version(number: u64) -> Value {
@@ -192,7 +195,7 @@ fn check_redo(client: &Client, name: &str, runs: Option<u64>) {
     let response = client.post(&path, &json!({"from": {"sequence": 1}}));
     let Some(runs) = runs else {
         response.refused(409, "deployment_open");
-        let either = json!({"from": {"sequence": 1}, "with": {"name": "jq", "version": "1.0.0"}});
+        let either = json!({"from": {"sequence": 1}, "with": {"name": "jq", "version": "1.1.0"}});
         client.post(&path, &either).refused(409, "deployment_open");
         return;
     };
@@ -228,7 +231,7 @@ fn a_continued_trial_keeps_what_is_not_named(client: &Client) {
     let path = set_up(client, "continued", "{v: 1}", &json!({}));
     deploy(client, &path, &trial(&version(2), "shadow"));
     let mut expected = get(client, &path)["canary"].take();
-    let plugin = json!({"name": "jq", "version": "1.0.0"});
+    let plugin = json!({"name": "jq", "version": "1.1.0"});
     for share in [30, 50] {
         let request = json!({"plugin": plugin, "mode": "canary", "share_percent": share});
         deploy(client, &path, &request);
@@ -276,6 +279,39 @@ fn a_long_delay_fails_only_its_subscription(client: &Client) {
     assert_eq!(drain(client, "audit"), [json!(1)]);
     let parked = get(client, &format!("{path}/parked"));
     assert_eq!(parked["items"][0]["code"], "out_of_range", "{parked}");
+
+    // The subscriptions of a later topic fail on an inherited delay, each by its own setting.
+    topic(client, "earlier");
+    let onward = json!({"plugin": jq("delay(7200)"), "to": {"topic": "plain"}});
+    let plain = set_up(
+        client,
+        "plain",
+        ".",
+        &json!({"plugin": null, "to": {"queue": "late"}}),
+    );
+    subscribe(client, "earlier", "s", &onward);
+    subscribe(
+        client,
+        "earlier",
+        "audit",
+        &json!({"to": {"queue": "audit"}}),
+    );
+    let skips = json!({"run": "from_events", "on_failure": "skip", "to": {"queue": "late"}});
+    let skipping = set_up(client, "skipping", "delay(.)", &skips);
+    publish(client, "earlier", &json!(2));
+    assert_eq!(drain(client, "audit"), [json!(2)]);
+    assert_eq!(
+        get(client, &format!("{plain}/parked"))["items"][0]["code"],
+        "out_of_range"
+    );
+    for seconds in [7200, 0] {
+        publish(client, "skipping", &json!(seconds));
+    }
+    assert_eq!(delivered(client, "late", 1), [json!(0)]);
+    assert_eq!(
+        get(client, &format!("{skipping}/parked"))["items"],
+        json!([])
+    );
 }
 
 fn a_trial_run_fails_where_a_subscription_does(client: &Client) {
@@ -285,7 +321,7 @@ fn a_trial_run_fails_where_a_subscription_does(client: &Client) {
         publish(client, name, &json!(1));
         let parked = get(client, &format!("{path}/parked"))["items"][0].take();
         let request = json!({"config": {"expression": expression}, "cases": [{"event": {}}]});
-        let tried = client.post("/v1/plugins/jq/versions/1.0.0/try", &request);
+        let tried = client.post("/v1/plugins/jq/versions/1.1.0/try", &request);
         let reject = tried.with(200).json()["results"][0]["answer"]["reject"].take();
         assert_eq!(parked["code"], "plugin_contract");
         assert_eq!(reject["code"], parked["code"]);

@@ -110,7 +110,7 @@ impl Client {
                 config: JsonDocument(serde_json::json!({})),
             }
             .into(),
-            is_dry: false,
+            mode: millrace_model::redo::RedoMode::Correct,
             from,
             to,
         };

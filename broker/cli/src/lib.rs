@@ -16,6 +16,7 @@ mod cluster;
 mod collaborator;
 mod config;
 mod credentials;
+mod destination;
 mod doctor;
 mod event;
 mod explain;

@@ -4,15 +4,15 @@ mod cursor;
 #[cfg(test)]
 mod tests;
 
-use std::str::FromStr;
-
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::choice::{JsonArg, Pair, labels, topic};
 
+pub(crate) use crate::destination::Destination;
+use crate::destination::{self, destination};
 use crate::failure::{self, Usage};
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
 use crate::stages::PluginOptions;
@@ -139,42 +139,6 @@ impl FilterArgs {
 const FILTER: &str = "Filter";
 const PLUGIN: &str = "Plugin";
 
-/// Where events go: `QUEUE` or `queue:QUEUE`, or `topic:TOPIC`. Names have no colon.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Destination {
-    Queue(String),
-    Topic(String),
-}
-
-impl FromStr for Destination {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (kind, name) = text.split_once(':').unwrap_or(("queue", text));
-        match kind {
-            _ if name.is_empty() || name.contains('=') => Err(
-                "expected QUEUE or topic:TOPIC; for named destinations use --destination \
-                 NAME=QUEUE"
-                    .to_owned(),
-            ),
-            "queue" => Ok(Self::Queue(name.to_owned())),
-            // A queue of another account.
-            _ if kind.len() == 12 && kind.bytes().all(|it| it.is_ascii_digit()) => {
-                Ok(Self::Queue(text.to_owned()))
-            }
-            "topic" => Ok(Self::Topic(name.to_owned())),
-            other => Err(format!("`{other}` is neither queue nor topic")),
-        }
-    }
-}
-
-/// A named destination, `NAME=QUEUE` or `NAME=topic:TOPIC`.
-fn destination(text: &str) -> Result<(String, Destination), String> {
-    let pair: Pair = text.parse()?;
-    Ok((pair.name, pair.value.parse()?))
-}
-
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Scope {
@@ -279,20 +243,10 @@ impl SubscriptionConfig {
     fn to(&self) -> Result<Option<Value>, Usage> {
         let queue = self.queue.clone().map(Destination::Queue);
         let topic = self.to_topic.clone().map(Destination::Topic);
-        if let Some(to) = self.to.clone().or(queue).or(topic) {
-            return Ok(Some(json!(to)));
-        }
-        if self.destination.is_empty() {
-            return Ok(None);
-        }
-        let mut destinations = Map::new();
-        for (name, to) in &self.destination {
-            if destinations.insert(name.clone(), json!(to)).is_some() {
-                let sentence = format!("--destination {name}: the name is given twice");
-                return Err(Usage::new(sentence));
-            }
-        }
-        Ok(Some(json!({ "destinations": destinations })))
+        destination::field(
+            self.to.clone().or(queue).or(topic).as_ref(),
+            &self.destination,
+        )
     }
 }
 

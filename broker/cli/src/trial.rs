@@ -45,6 +45,9 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
         fields.insert("admission".to_owned(), json!(admission));
         return;
     }
+    if let Some(to) = canary.get("to") {
+        fields.insert("to".to_owned(), to.clone());
+    }
     fields.remove("plugins");
     fields.insert("plugin".to_owned(), Value::Null);
     match stages {

@@ -12,6 +12,7 @@ use crate::decimal::Decimal;
 use crate::deployment::{Candidate, Candidates};
 use crate::digest::{self, Digest};
 use crate::score::Both;
+use crate::subscription::Destinations;
 
 pub use forecast::{QueueForecast, RedoForecast};
 pub use task::{BacktestTask, BacktestsWanted, LocalBacktests};
@@ -29,6 +30,11 @@ pub struct Backtest {
     #[serde(default)]
     #[schema(nullable = false, max_items = 8)]
     pub plugins: Option<Vec<Candidate>>,
+    /// The destinations of the version, as in a subscription. Default: those that it has on trial,
+    /// or else the current ones.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    pub to: Option<Destinations>,
     /// Number of recent events to compare.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1)]

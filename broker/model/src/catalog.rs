@@ -111,6 +111,8 @@ impl Topic {
             score: None,
             old_state: OldState::Keep,
             follows_no_plugin: false,
+            to: None,
+            previous_to: None,
         }])
     }
 

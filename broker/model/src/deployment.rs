@@ -10,7 +10,7 @@ use crate::pipeline::{Pipeline, PluginBinding};
 use crate::plugin::{Description, PluginLimits, Wishes, World};
 use crate::problem::Problem;
 use crate::score::{DeploymentId, Figures, Guard};
-use crate::subscription::Canary;
+use crate::subscription::{Canary, Destinations};
 use crate::time::Timestamp;
 use crate::trail::Actor;
 
@@ -40,6 +40,13 @@ pub struct Deployment {
     /// Whether it is the first one of a subscription that ran without a plugin until then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_no_plugin: bool,
+    /// The destinations that it set, if it changed them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<Destinations>,
+    /// The destinations before it, if it changed them or an update has changed their names since.
+    /// A rollback restores them. An update that only replaces a queue outlasts a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_to: Option<Destinations>,
 }
 
 /// What is remembered of a change of plugins.
@@ -51,6 +58,9 @@ pub struct Cause {
     pub score: Option<Figures>,
     /// What happens to the state of the plugin before.
     pub old_state: OldState,
+    /// Whether other destinations make a deployment even with the same plugins.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deploys_destinations: bool,
 }
 
 impl Cause {
@@ -98,6 +108,20 @@ impl Deployment {
         }
     }
 
+    /// The destinations of [`Self::previous`], unless they are the current ones.
+    #[must_use]
+    pub fn previous_destinations(all: &[Self], place: usize) -> Option<&Destinations> {
+        // The previous version runs on during a trial, and its destinations can change.
+        let since = place + usize::from(all[place].canary.is_some());
+        all[since..].iter().find_map(|it| it.previous_to.as_ref())
+    }
+
+    /// The destinations of [`Self::deployed`], if they differ from the previous ones.
+    #[must_use]
+    pub fn deployed_destinations(&self) -> Option<&Destinations> {
+        self.canary.as_ref().map_or(&self.to, |it| &it.to).as_ref()
+    }
+
     /// The version that is deployed: the canary, if there is one.
     #[must_use]
     pub fn deployed(&self) -> &[PluginBinding] {
@@ -109,11 +133,16 @@ impl Deployment {
     pub fn fate(all: &[Self], place: usize) -> (State, Option<&Self>) {
         let (own, later) = (&all[place], &all[place + 1..]);
         let Some(canary) = &own.canary else {
-            let end = later.iter().find(|later| later.pipeline != own.pipeline);
+            let end = later
+                .iter()
+                .find(|it| it.pipeline != own.pipeline || it.to.is_some());
+            let restores = |end: &Self| end.to.is_none() || end.to == own.previous_to;
             let before = Self::previous(all, place);
             let state = match end {
                 None => State::Promoted,
-                Some(end) if Some(&end.pipeline[..]) == before => State::RolledBack,
+                Some(end) if Some(&end.pipeline[..]) == before && restores(end) => {
+                    State::RolledBack
+                }
                 Some(_) => State::Replaced,
             };
             return (state, end);
@@ -127,7 +156,9 @@ impl Deployment {
             now if canary.migrates && *now == own.pipeline && end.old_state.is_kept() => {
                 State::RolledBack
             }
-            now if now[..] == *canary.stages() => State::Promoted,
+            now if now[..] == *canary.stages() && (canary.to.is_none() || end.to == canary.to) => {
+                State::Promoted
+            }
             now if *now == own.pipeline => State::RolledBack,
             _ => State::Replaced,
         };
@@ -195,6 +226,11 @@ pub struct Deploy {
     #[serde(default)]
     #[schema(nullable = false, max_items = 8)]
     pub plugins: Option<Vec<Candidate>>,
+    /// The destinations of the version, as in a subscription. Default: those that it has on trial,
+    /// or else the current ones.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    pub to: Option<Destinations>,
     /// How it replaces the current version. Default: immediately.
     #[serde(default)]
     pub mode: Mode,
@@ -428,6 +464,8 @@ mod tests {
             score: None,
             old_state: OldState::Keep,
             follows_no_plugin: false,
+            to: None,
+            previous_to: None,
         };
         numbered.map(deployment).collect()
     }

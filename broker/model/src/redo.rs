@@ -26,8 +26,8 @@ pub struct RedoTask {
     /// The plugins that decide now, under their full names.
     #[serde(with = "json_text")]
     pub pipeline: Pipeline,
-    /// Whether it only counts what it would change.
-    pub is_dry: bool,
+    /// What it does with what it finds.
+    pub mode: RedoMode,
     /// The first event.
     pub from: u64,
     /// The last event.
@@ -44,6 +44,44 @@ pub struct RedoTask {
     pub ended_at: Option<Timestamp>,
     /// How it stands.
     pub state: JobState,
+}
+
+/// What a redo does. The first two are encoded as `false` and `true`, as format 2 has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RedoMode {
+    /// Corrects the messages.
+    Correct,
+    /// Only counts what it would change.
+    Dry,
+    /// As `Correct`, and each message that it sends has a new id.
+    CorrectWithNewIds,
+    /// As `Dry`, for a redo with new ids.
+    DryWithNewIds,
+}
+
+impl RedoMode {
+    /// The mode with these properties.
+    #[must_use]
+    pub fn new(is_dry: bool, has_new_ids: bool) -> Self {
+        match (is_dry, has_new_ids) {
+            (false, false) => Self::Correct,
+            (true, false) => Self::Dry,
+            (false, true) => Self::CorrectWithNewIds,
+            (true, true) => Self::DryWithNewIds,
+        }
+    }
+
+    /// Whether nothing is changed.
+    #[must_use]
+    pub fn is_dry(self) -> bool {
+        matches!(self, Self::Dry | Self::DryWithNewIds)
+    }
+
+    /// Whether the messages get new ids ([`crate::Feature::RedoIds`]).
+    #[must_use]
+    pub fn has_new_ids(self) -> bool {
+        matches!(self, Self::CorrectWithNewIds | Self::DryWithNewIds)
+    }
 }
 
 /// What a redo has found and done; of a dry one, what it would have done.

@@ -89,6 +89,10 @@ pub struct Canary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_items = 8)]
     pub plugins: Option<Vec<PluginBinding>>,
+    /// The destinations of the version. Default: those of the subscription.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub to: Option<Destinations>,
     /// The share of the events that it handles, 0 to 100 percent. Events with the same
     /// `partitionkey` are handled by the same version; those without one are assigned by `source`
     /// and `id`. With 0 it is a *shadow*: it runs on every event in the background, and its
@@ -115,6 +119,7 @@ impl Canary {
         Self {
             plugin,
             plugins,
+            to: None,
             share_percent,
             guard,
             migrates: false,
@@ -172,6 +177,7 @@ impl Canary {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = problem::below("/canary/guard", self.guard.problems());
         problems.extend(self.fields().problem(true));
+        problems.extend(self.to.as_ref().and_then(|to| to.problem("/canary")));
         if self.share_percent > 100 {
             let detail = format!("must be 0 to 100, got {}", self.share_percent);
             problems.push(Problem::new(
@@ -260,12 +266,7 @@ impl SubscriptionConfig {
             .as_ref()
             .map(FilterConfig::problems)
             .unwrap_or_default();
-        if let Destinations::Destinations(map) = &self.to
-            && !(1..=limit::DESTINATIONS_MAX).contains(&map.len())
-        {
-            let detail = format!("must name 1 to {} destinations", limit::DESTINATIONS_MAX);
-            problems.push(Problem::new("/to/destinations", "out_of_range", detail));
-        }
+        problems.extend(self.to.problem(""));
         problems.extend(self.fields().problem(false));
         let plugins = self.located_plugins();
         problems.extend(plugins.filter_map(|(pointer, plugin)| plugin.problem(&pointer)));
@@ -352,7 +353,22 @@ impl SubscriptionConfig {
         self.set_pipeline(self.stages().into());
         if let Some(canary) = &mut self.canary {
             (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
+            canary.to.take_if(|to| *to == self.to);
         }
+    }
+
+    /// The destinations of the version on trial, or else of the current one.
+    #[must_use]
+    pub fn canary_to(&self) -> &Destinations {
+        let own = self.canary.as_ref().and_then(|it| it.to.as_ref());
+        own.unwrap_or(&self.to)
+    }
+
+    /// Each place that either version leads to. One can occur several times.
+    pub fn all_destinations(&self) -> impl Iterator<Item = DestinationRef<'_>> {
+        let canary = self.canary.iter().filter_map(|it| it.to.as_ref());
+        let both = std::iter::once(&self.to).chain(canary);
+        both.flat_map(Destinations::iter).map(|(_, to)| to)
     }
 
     /// The plugins of the current version and of the canary.
@@ -395,6 +411,16 @@ impl SubscriptionConfig {
 pub const DESTINATION_DEFAULT: &str = "default";
 
 impl Destinations {
+    /// What is wrong with the field `to` of the object at the JSON Pointer `parent`.
+    #[must_use]
+    pub fn problem(&self, parent: &str) -> Option<Problem> {
+        let most = limit::DESTINATIONS_MAX;
+        (!(1..=most).contains(&self.iter().count())).then(|| {
+            let detail = format!("must name 1 to {most} destinations");
+            Problem::new(format!("{parent}/to/destinations"), "out_of_range", detail)
+        })
+    }
+
     /// The names by which a plugin knows the destinations.
     #[must_use]
     pub fn names(&self) -> Vec<String> {

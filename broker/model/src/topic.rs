@@ -192,6 +192,10 @@ impl TopicConfig {
             let code = "conflicting_settings";
             problems.push(Problem::new("/canary/migrates", code, detail));
         }
+        if canary.to.is_some() {
+            let detail = "an admission plugin has no destinations";
+            problems.push(Problem::new("/canary/to", "conflicting_settings", detail));
+        }
         problems.extend(canary.problems());
         if self.all_plugins().next().is_none() {
             let detail = "neither the topic nor its canary has an admission plugin";

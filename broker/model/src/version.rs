@@ -132,6 +132,10 @@ pub enum Feature {
     /// Links keep the state of pulled messages, give their dead letters a reason, and store what
     /// they have transferred and lost. A topic or queue has a limited number of streams.
     AccountableLinks,
+    /// A trial can have its own destinations, and the history of deployments records them.
+    VersionedDestinations,
+    /// A redo can give its messages new ids.
+    RedoIds,
 }
 
 impl Feature {
@@ -144,7 +148,9 @@ impl Feature {
             | Self::TwoPassMoves
             | Self::MoveQueries
             | Self::Recovery
-            | Self::AccountableLinks => FormatVersion(3),
+            | Self::AccountableLinks
+            | Self::VersionedDestinations
+            | Self::RedoIds => FormatVersion(3),
             // Release 0.2.0 closed this list.
             Self::CheckedTransactions
             | Self::BoundedOverflow

@@ -32,7 +32,7 @@ struct Versions<'v> {
     routes: [&'v ReadyRoute; 2],
     /// The acceptance time of each event.
     times: &'v [Timestamp],
-    check: OutputCheck,
+    checks: [OutputCheck; 2],
     planner: Planner<'v>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(
         shared,
         routes: [&own, &other],
         times: &asked.accepted_at,
-        check: output_check(&request, &own, &own.subscriptions[0]),
+        checks: [&*own, &other].map(|it| output_check(&request, it, &it.subscriptions[0])),
         planner,
     };
     let taken = taken(&own, &asked.events).await?;
@@ -86,10 +86,12 @@ impl Versions<'_> {
     fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
         let mut compared = costs(&one, &two);
         let event = &self.planner.request.events[at];
-        self.check.accepted_at = self.times[at];
-        compared.outputs = outputs(&self.check, event, &two);
+        for check in &mut self.checks {
+            check.accepted_at = self.times[at];
+        }
+        compared.outputs = outputs(&self.checks[1], event, &two);
         if !is_alike(
-            (&self.check, event),
+            (&self.checks, event),
             &one,
             (&two, compared.outputs.as_deref()),
         ) {
@@ -150,7 +152,9 @@ impl Versions<'_> {
             let mut check = output_check(request, route, ready);
             check.accepted_at = accepted_at;
             match &verdict.said {
-                Ok(said @ Decision::Handled(_, writes)) if check.outputs(event, said).is_some() => {
+                Ok(said @ Decision::Handled(_, writes))
+                    if check.outputs(event, said, false).is_some() =>
+                {
                     *written += writes_bytes(writes);
                 }
                 // As in a deployment, an event that fails at any stage changes nothing.
@@ -212,13 +216,13 @@ async fn said(
 
 /// The outputs of a version; `None` if it failed.
 fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
-    check.outputs(event, verdict.said.as_ref().ok()?)
+    check.outputs(event, verdict.said.as_ref().ok()?, false)
 }
 
 /// Whether two versions do the same with an event, given the outputs of the second one. Two
 /// failures count as the same.
 fn is_alike(
-    (check, event): (&OutputCheck, &Event),
+    ([check, other_check], event): (&[OutputCheck; 2], &Event),
     one: &Verdict,
     (other, others): (&Verdict, Option<&[Output]>),
 ) -> bool {
@@ -226,7 +230,7 @@ fn is_alike(
         // An answer that was too large to keep is known only after the event is planned again in a
         // smaller batch.
         (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
-        (Ok(one), Ok(other)) if one == other => true,
+        (Ok(one), Ok(other)) if one == other && check.targets == other_check.targets => true,
         _ => match (outputs(check, event, one), others) {
             (Some(one), Some(other)) => Original::new(event).is_same(&one, other),
             (one, other) => one.is_none() && other.is_none(),

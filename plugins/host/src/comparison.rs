@@ -195,8 +195,8 @@ impl Judge {
         (present, new): (&Verdict, &Verdict),
         check: &OutputCheck,
     ) {
-        let from = tally(&mut score.from, event, present, check);
-        let to = tally(&mut score.to, event, new, check);
+        let from = tally(&mut score.from, event, (present, false), check);
+        let to = tally(&mut score.to, event, (new, true), check);
         score.newly_failed += u64::from(from.is_some() && to.is_none());
         let has_room = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
         let both = from.zip(to).filter(|_| has_room(present) && has_room(new));
@@ -210,11 +210,11 @@ impl Judge {
 fn tally(
     tally: &mut Tally,
     event: &Event,
-    verdict: &Verdict,
+    (verdict, is_new): (&Verdict, bool),
     check: &OutputCheck,
 ) -> Option<Vec<Output>> {
     let decision = verdict.said.as_ref().ok();
-    let outputs = decision.and_then(|decision| check.outputs(event, decision));
+    let outputs = decision.and_then(|decision| check.outputs(event, decision, is_new));
     tally.failed += u64::from(outputs.is_none());
     // No plugin uses no fuel, which the smallest bucket would overstate.
     if verdict.fuel > 0 {

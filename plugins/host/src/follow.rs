@@ -1,15 +1,18 @@
 //! Turns the decisions of subscriptions into deliveries, hops, parks and refusals.
 
+mod note;
+
 use std::sync::Arc;
 
 use millrace_model::command::{Delivery, Park};
 use millrace_model::decision::{self, Detail, Verdict as Word};
 use millrace_model::event::Event;
 use millrace_model::limit::ROW_BYTES;
-use millrace_model::router::{Explained, PlanError, Rejection, Scope};
+use millrace_model::router::{PlanError, Rejection, Scope};
 use millrace_model::subscription::OnFailure;
 use millrace_model::{Feature, Name, config_digest};
 
+use self::note::{Note, bytes};
 use crate::binding::{Binding, Verdict};
 use crate::chain::Chain;
 use crate::contract::Output;
@@ -17,7 +20,7 @@ use crate::draft::Traveller;
 use crate::edit;
 use crate::failure::{Failure, QUEUE_GONE};
 use crate::instance::Decision;
-use crate::outputs::{Hashes, Prepared};
+use crate::outputs::{Hashes, Prepared, check_due};
 use crate::piece_id::piece_id;
 use crate::planner::{Here, Planner};
 use crate::sight::Sight;
@@ -87,7 +90,11 @@ impl Planner<'_> {
         {
             return self.send_outputs(here, vec![Output::same(names)]);
         }
-        let targets = match here.ready.targets.chosen(&names) {
+        // A plugin of an earlier topic can have delayed the event.
+        let delay = (here.traveller.delay_ms, here.traveller.due);
+        let targets = here.ready.targets_for(event).chosen(&names);
+        let targets = match targets.and_then(|it| check_due(&it, delay, self.request).map(|()| it))
+        {
             Ok(targets) => targets,
             Err(failure) => return self.fail_output(here, failure),
         };
@@ -176,13 +183,19 @@ impl Planner<'_> {
         let request = self.request;
         let event = here.traveller.event(&request.events);
         let (hashes, draft) = (self.hashes(), &mut self.drafts[here.traveller.index]);
-        let is_split = outputs.len() > 1;
+        let (is_split, targets) = (outputs.len() > 1, here.ready.targets_for(event));
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
             let id = is_split.then(|| piece_id(event, here.names(), place));
-            let prepared = Prepared::new(&here.ready.targets, event, output, (place, id));
+            let prepared = Prepared::new(targets, event, output, (place, id));
             let notification = here.ready.notification();
-            let prepared = prepared.and_then(|it| it.check_due(request));
+            let prepared = prepared.and_then(|it| {
+                let delay = (
+                    it.delay_ms.or(here.traveller.delay_ms),
+                    it.due.or(here.traveller.due),
+                );
+                check_due(&it.targets, delay, request).map(|()| it)
+            });
             let prepared = prepared.map(|it| it.hashed(hashes));
             let notified = |it: Prepared<'h>| it.notified(notification, event, request.accepted_at);
             let prepared = match prepared.and_then(notified) {
@@ -382,86 +395,6 @@ impl Planner<'_> {
     }
 }
 
-/// What a subscription did with an event.
-#[derive(Clone, Copy)]
-struct Note<'n> {
-    outcome: Word,
-    to: &'n [&'n Target],
-    /// Payload and delay for each of them. Empty when all get the event as it came.
-    forms: &'n [(u32, Option<u64>)],
-    /// The form of each delivery into a queue, as the topic keeps it. Empty in the same case.
-    kept: &'n [u64],
-    /// As [`decision::Edited::details`].
-    details: &'n [Detail],
-    reason: Option<&'n str>,
-    /// Bytes of the changed forms.
-    edited_bytes: usize,
-}
-
-impl<'n> Note<'n> {
-    fn of(outcome: Word, reason: Option<&'n str>) -> Self {
-        Self {
-            outcome,
-            to: &[],
-            forms: &[],
-            kept: &[],
-            details: &[],
-            reason,
-            edited_bytes: 0,
-        }
-    }
-
-    /// The note as a decision for the topic to keep.
-    fn decision(self, here: Here<'_>, has_details: bool) -> decision::Decision {
-        let topic = |target: &&Target| match target {
-            Target::Topic(id, _) => Some(*id),
-            _ => None,
-        };
-        let topics: Vec<_> = self.to.iter().filter_map(topic).collect();
-        let number = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
-        let is_edited = self.edited_bytes > 0 || self.kept.iter().any(|form| *form > 0);
-        // Empty details show that a plugin asked for no delay.
-        let is_detailed = has_details && here.fuel > 0 && !self.to.is_empty();
-        let is_edited = is_edited || is_detailed || !self.details.is_empty();
-        decision::Decision {
-            subscription: here.ready.subscription.id,
-            outcome: self.outcome,
-            deliveries: number((self.to.len() - topics.len()) as u64),
-            topics,
-            fuel: number(here.fuel.div_ceil(decision::Decision::FUEL_UNIT)),
-            edited: is_edited.then(|| decision::Edited {
-                bytes: number(self.edited_bytes as u64),
-                forms: self.kept.to_vec(),
-                details: has_details.then(|| self.details.to_vec()),
-            }),
-            reason: self.reason.map(decision::Decision::reason),
-        }
-    }
-
-    /// The note as an explanation for the publisher to the topic `asked`.
-    fn explained(self, here: Here<'_>, asked: &Name, plugin: Option<String>) -> Explained {
-        let topic = here.route.topic();
-        Explained {
-            topic: (topic != asked).then(|| topic.to_string()),
-            name: here.ready.subscription.name.to_string(),
-            outcome: self.outcome,
-            to: self
-                .to
-                .iter()
-                .map(|target| target.name().to_string())
-                .collect(),
-            forms: match self.forms {
-                [] => vec![here.traveller.form(); self.to.len()],
-                forms => forms.to_vec(),
-            },
-            fuel: here.fuel,
-            plugin: plugin.filter(|_| self.outcome != Word::Filtered),
-            config_digest: None,
-            reason: self.reason.or(self.outcome.reason()).map(str::to_owned),
-        }
-    }
-}
-
 impl<'h> Here<'h> {
     /// The topic and the subscription.
     fn names(self) -> (&'h Name, &'h Name) {
@@ -488,13 +421,4 @@ impl<'h> Here<'h> {
             chain.count(self.stage, outcome);
         }
     }
-}
-
-/// About how much memory a note takes.
-fn bytes(explained: &Explained) -> usize {
-    let texts = [&explained.topic, &explained.plugin, &explained.reason];
-    let texts = texts.into_iter().flatten().chain(&explained.to);
-    let texts: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
-    let forms = size_of_val(&explained.forms[..]);
-    size_of::<Explained>() + explained.name.len() + texts + forms
 }

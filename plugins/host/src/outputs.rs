@@ -15,7 +15,7 @@ use crate::edit;
 use crate::failure::Failure;
 use crate::instance::Decision;
 use crate::piece_id::piece_id;
-use crate::targets::{Target, Targets};
+use crate::targets::{BothTargets, Target, Targets};
 
 /// An output that is known to be good.
 pub(crate) struct Prepared<'r> {
@@ -64,33 +64,6 @@ impl<'r> Prepared<'r> {
             content: UNTOUCHED,
             byte_hash: UNTOUCHED,
         })
-    }
-
-    /// Fails if a queue would drop the output before the delay that the plugin has set is over.
-    /// Stored events are checked later, against the time at which they are sent.
-    pub(crate) fn check_due(self, request: &PlanRequest) -> Result<Self, Failure> {
-        let (catalog, now) = (&request.catalog, request.accepted_at);
-        let until_due = self.due.and_then(|due| due.0).map(|due| due.since(now));
-        let is_publish = matches!(request.scope, Scope::Topic);
-        let late = self.delay_ms.or(until_due).filter(|_| is_publish);
-        let Some(queue) = late.and_then(|ms| self.queue_that_drops(catalog, ms)) else {
-            return Ok(self);
-        };
-        let detail = format!(
-            "the plugin's delay outlasts the retention of queue {}: shorten it, or raise the \
-             queue's `retention_seconds`",
-            queue.name
-        );
-        Err(Failure::new("out_of_range", detail))
-    }
-
-    /// A queue of the output that would drop a message before this delay is over.
-    fn queue_that_drops<'c>(&self, catalog: &'c Catalog, delay_ms: u64) -> Option<&'c Queue> {
-        let mut queues = self.targets.iter().filter_map(|target| match target {
-            Target::Queue { id, .. } => catalog.queue(*id).map(|it| &**it),
-            _ => None,
-        });
-        queues.find(|queue| queue.drops_before(delay_ms))
     }
 
     /// Hashes the plugin's output. This comes before `notified`, because the envelope is not part
@@ -159,6 +132,42 @@ pub(crate) fn changed(
     Ok(Some((event, stored)))
 }
 
+/// Fails if a queue would drop a message before the delay or the time that a plugin has set. For a
+/// stored event the time is checked later, since it counts from the moment of sending.
+pub(crate) fn check_due(
+    targets: &[&Target],
+    (delay_ms, due): (Option<u64>, Option<Due>),
+    request: &PlanRequest,
+) -> Result<(), Failure> {
+    let due = due.filter(|_| matches!(request.scope, Scope::Topic));
+    let until_due = due
+        .and_then(|due| due.0)
+        .map(|due| due.since(request.accepted_at));
+    let late = delay_ms.or(until_due);
+    let Some(queue) = late.and_then(|ms| queue_that_drops(targets, &request.catalog, ms)) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "the plugin's delay outlasts the retention of queue {}: shorten it, or raise the queue's \
+         `retention_seconds`",
+        queue.name
+    );
+    Err(Failure::new("out_of_range", detail))
+}
+
+/// A queue that would drop a message before this delay is over.
+fn queue_that_drops<'c>(
+    targets: &[&Target],
+    catalog: &'c Catalog,
+    delay_ms: u64,
+) -> Option<&'c Queue> {
+    let mut queues = targets.iter().filter_map(|target| match target {
+        Target::Queue { id, .. } => catalog.queue(*id).map(|it| &**it),
+        _ => None,
+    });
+    queues.find(|queue| queue.drops_before(delay_ms))
+}
+
 /// Refuses a delay that no queue can have.
 pub(crate) fn check_delay(delay_ms: Option<u64>) -> Result<(), Failure> {
     if delay_ms.is_some_and(|ms| ms > DURATION_SECONDS_MAX * 1000) {
@@ -174,7 +183,7 @@ pub(crate) struct OutputCheck {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) topic: Name,
     pub(crate) subscription: Arc<Subscription>,
-    pub(crate) targets: Targets,
+    pub(crate) targets: BothTargets,
     pub(crate) accepted_at: Timestamp,
 }
 
@@ -184,14 +193,16 @@ impl OutputCheck {
         &self,
         event: &Event,
         decision: &Decision,
+        is_canary: bool,
     ) -> Option<Vec<output::Output>> {
+        let to = self.targets.of(|| is_canary);
         match decision {
-            Decision::Keep(true) => self.checked(event, &[Output::same(Vec::new())]),
+            Decision::Keep(true) => self.checked(to, event, &[Output::same(Vec::new())]),
             Decision::To(names) if !names.is_empty() => {
-                self.checked(event, &[Output::same(names.clone())])
+                self.checked(to, event, &[Output::same(names.clone())])
             }
             Decision::Outputs(outputs) | Decision::Handled(outputs, _) => {
-                self.checked(event, outputs)
+                self.checked(to, event, outputs)
             }
             Decision::Keep(false) | Decision::To(_) | Decision::Refuse(_) | Decision::NoRoom => {
                 Some(Vec::new())
@@ -199,7 +210,12 @@ impl OutputCheck {
         }
     }
 
-    fn checked(&self, event: &Event, outputs: &[Output]) -> Option<Vec<output::Output>> {
+    fn checked(
+        &self,
+        to: &Targets,
+        event: &Event,
+        outputs: &[Output],
+    ) -> Option<Vec<output::Output>> {
         let hashes = Hashes {
             content: true,
             bytes: true,
@@ -209,7 +225,7 @@ impl OutputCheck {
         let (mut bytes, mut all) = (0, Vec::new());
         let passes = (1..).zip(outputs).all(|(place, output)| {
             let id = (outputs.len() > 1).then(|| piece_id(event, names, place));
-            let prepared = Prepared::new(&self.targets, event, output.clone(), (place, id));
+            let prepared = Prepared::new(to, event, output.clone(), (place, id));
             let prepared = prepared.and_then(|it| {
                 it.hashed(hashes)
                     .notified(notification, event, self.accepted_at)
@@ -220,7 +236,8 @@ impl OutputCheck {
                 let due = prepared.due.map_or_else(|| event.deliver_at(), |due| due.0);
                 let until_due = due.map(|due| due.since(self.accepted_at));
                 let delay_ms = prepared.delay_ms.or(until_due);
-                let late = delay_ms.and_then(|ms| prepared.queue_that_drops(&self.catalog, ms));
+                let late =
+                    delay_ms.and_then(|ms| queue_that_drops(&prepared.targets, &self.catalog, ms));
                 let is_late = late.is_some();
                 bytes <= EVENT_FORMS_BYTES_MAX && all.len() <= EVENT_DELIVERIES_MAX && !is_late
             })

@@ -18,7 +18,7 @@ use crate::owner::Owner;
 use crate::ready_admission::ReadyAdmission;
 use crate::shared::Shared;
 use crate::tally::{Arrivals, Seen, Tally};
-use crate::targets::Targets;
+use crate::targets::{BothTargets, Targets};
 
 /// A topic with more subscriptions is made ready in [`LANE`]: all of its filters are indexed again.
 const INLINE_SUBSCRIPTIONS_MAX: usize = 16;
@@ -29,7 +29,7 @@ static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
 pub(crate) struct Ready {
     pub(crate) subscription: Arc<Subscription>,
     pub(crate) filter: Option<Arc<Filter>>,
-    pub(crate) targets: Targets,
+    pub(crate) targets: BothTargets,
     /// The current version; `None` if neither it nor a canary has a plugin.
     pub(crate) chain: Option<Arc<Chain>>,
     /// The version that handles a share of the events, or none as a shadow.
@@ -320,7 +320,7 @@ impl Ready {
         before: Option<&Self>,
     ) -> Result<Self, PlanError> {
         let config = &subscription.settings.config;
-        let targets = Targets::new(config, topic, catalog);
+        let targets = Targets::of(config, topic, catalog);
         if let Some(before) = before {
             return Ok(Self {
                 subscription: Arc::clone(subscription),
@@ -336,7 +336,7 @@ impl Ready {
         let mut account = Account::new(config.fuel_per_second);
         account.has_cursor = subscription.is_follower();
         let account = Arc::new(account);
-        let bind = |stages, account: &Arc<Account>| {
+        let bind = |stages, is_canary, account: &Arc<Account>| {
             let owner = route.map(|route| Owner {
                 topic: route.topic.name.to_string(),
                 subscription: subscription.name.to_string(),
@@ -345,16 +345,16 @@ impl Ready {
             let site = Site {
                 topic: topic.clone(),
                 subscription: subscription.name.clone(),
-                destinations: targets.names(),
+                destinations: targets.of(|| is_canary).names(),
             };
             Chain::new(shared, catalog, stages, site, owner.as_ref()).map(Arc::new)
         };
         let has_plugins = config.all_plugins().next().is_some();
-        let chain = has_plugins.then(|| bind(config.stages(), &account));
+        let chain = has_plugins.then(|| bind(config.stages(), false, &account));
         let canary = config.canary.as_ref().map(|canary| {
             // A shadow has its own account, so that its fuel does not throttle publishes.
             let own = (canary.share_percent == 0).then(|| Arc::new(Account::new(None)));
-            bind(canary.stages(), own.as_ref().unwrap_or(&account))
+            bind(canary.stages(), true, own.as_ref().unwrap_or(&account))
         });
         let (chain, canary) = (chain.transpose()?, canary.transpose()?);
         Ok(Self {
@@ -373,6 +373,11 @@ impl Ready {
     pub(crate) fn is_for_canary(&self, event: &Event) -> bool {
         let canary = self.subscription.settings.config.canary.as_ref();
         canary.is_some_and(|canary| canary.takes(event))
+    }
+
+    /// The destinations of the version that handles an event.
+    pub(crate) fn targets_for(&self, event: &Event) -> &Targets {
+        self.targets.of(|| self.is_for_canary(event))
     }
 
     /// The plugin version that handles an event.

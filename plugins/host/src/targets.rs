@@ -3,7 +3,7 @@
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::id::{QueueId, TopicId};
 use millrace_model::name::Name;
-use millrace_model::subscription::{DESTINATION_DEFAULT, DestinationRef};
+use millrace_model::subscription::{DESTINATION_DEFAULT, DestinationRef, Destinations};
 use millrace_model::{QueueKind, SubscriptionConfig, limit};
 
 use crate::failure::{Failure, QUEUE_GONE};
@@ -35,9 +35,39 @@ pub(crate) enum Target {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Targets(Vec<(String, Target)>);
 
+/// The destinations of the stored version, and of the canary if it has its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BothTargets {
+    stored: Targets,
+    canary: Option<Targets>,
+}
+
+impl BothTargets {
+    /// Those of one version. `is_canary` is called only if the versions differ.
+    pub(crate) fn of(&self, is_canary: impl FnOnce() -> bool) -> &Targets {
+        self.canary
+            .as_ref()
+            .filter(|_| is_canary())
+            .unwrap_or(&self.stored)
+    }
+}
+
 impl Targets {
-    /// Resolves the destinations of a subscription of `topic` in `catalog`.
-    pub(crate) fn new(config: &SubscriptionConfig, topic: &Name, catalog: &Catalog) -> Self {
+    /// Resolves the destinations of both versions of a subscription of `topic` in `catalog`.
+    pub(crate) fn of(config: &SubscriptionConfig, topic: &Name, catalog: &Catalog) -> BothTargets {
+        let resolve = |to| Self::new((config, to), topic, catalog);
+        let canary = config.canary.as_ref().and_then(|it| it.to.as_ref());
+        BothTargets {
+            stored: resolve(&config.to),
+            canary: canary.map(resolve),
+        }
+    }
+
+    fn new(
+        (config, to): (&SubscriptionConfig, &Destinations),
+        topic: &Name,
+        catalog: &Catalog,
+    ) -> Self {
         let instead = config.dead_letter();
         let instead = instead.and_then(|name| catalog.queues.get(name));
         let instead = instead.filter(|queue| queue.takes_from(topic));
@@ -58,7 +88,7 @@ impl Targets {
                 _ => Target::Closed(name.clone()),
             },
         };
-        let named = config.to.iter().map(|(name, destination)| {
+        let named = to.iter().map(|(name, destination)| {
             (
                 name.map_or_else(|| DESTINATION_DEFAULT.to_owned(), ToString::to_string),
                 resolve(destination),
@@ -156,7 +186,7 @@ mod tests {
     fn of(config: serde_json::Value) -> Targets {
         let config: SubscriptionConfig = serde_json::from_value(config).unwrap();
         let topic = Name::new("t").unwrap();
-        Targets::new(&config, &topic, &Catalog::default())
+        Targets::new((&config, &config.to), &topic, &Catalog::default())
     }
 
     fn targets() -> Targets {

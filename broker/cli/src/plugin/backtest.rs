@@ -15,6 +15,7 @@ pub(super) use report::show;
 
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
+use crate::destination::{self, Destination};
 use crate::failure::{self, Judged};
 use crate::job::{Task, TaskState, Wait, wait_for_task};
 use crate::output::{self, Output};
@@ -80,6 +81,12 @@ pub(super) struct Candidate {
     /// Subscription, such as orders/route, or a topic's admission plugin: orders/@admission
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION", value_parser = Subscription::or_admission)]
     pub(super) on: Subscription,
+    /// Destination of the version: QUEUE or topic:TOPIC [default: the current destinations]
+    #[arg(long, value_name = "QUEUE", conflicts_with = "destination")]
+    to: Option<Destination>,
+    /// Named destination of the version, such as eu=orders-eu; repeat it for each of them
+    #[arg(long, value_name = "NAME=QUEUE", value_parser = destination::destination)]
+    destination: Vec<(String, Destination)>,
 }
 
 /// On which events versions are compared, and what is too much of a change.
@@ -173,9 +180,18 @@ impl Condition {
 }
 
 impl Candidate {
+    /// Adds the plugins and the destinations to a request.
+    pub(super) fn add_to(&self, request: &mut Value) -> Result<()> {
+        self.version.add_to(request, "plugin");
+        if let Some(to) = destination::field(self.to.as_ref(), &self.destination)? {
+            request["to"] = to;
+        }
+        Ok(())
+    }
+
     /// Compares the plugin with that of its subscription on a range of events.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
-        self.version.add_to(&mut range, "plugin");
+        self.add_to(&mut range)?;
         let started = client.post_json(self.on.endpoint("backtests"), &range);
         let started = started.await?.verbatim()?.view();
         let Task { id, .. } = decode(&started)?;

@@ -12,6 +12,7 @@ use super::progress::{self, Status};
 use super::sheet;
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
+use crate::destination;
 use crate::output::Output;
 use crate::response::decode;
 
@@ -26,15 +27,17 @@ Examples:
   millrace plugin deploy order-router@1.1.0 --on orders/route --mode canary --share 5 \\
     --guard failures=1%,drift=2% --follow
   millrace plugin deploy --jq 'del(.card)' order-router@1.1.0 --on orders/route
+  millrace plugin deploy order-router@1.2.0 --on orders/route --mode canary \\
+    --destination eu=orders-eu --destination us=orders-us
   millrace plugin deploy --no-plugin --on orders/route --guard drift=0%
 
 With --fail-if, the version is first backtested against the current one, and is deployed only if no
 condition is met.
 
 A guard rolls the version back automatically. Its fields are failures (allowed share of events that
-newly fail), drift (allowed share of events handled differently), fuel (allowed ratio of instructions),
-events (number of events to compare before deciding; default 20), and seconds (time until automatic
-promotion).")]
+newly fail), drift (allowed share of events handled differently), fuel (allowed ratio of
+instructions), events (number of events to compare before deciding; default 20), and seconds (time
+until automatic promotion).")]
 pub(crate) struct DeployArgs {
     #[command(flatten)]
     candidate: Candidate,
@@ -193,7 +196,7 @@ impl DeployArgs {
             "state": self.state.unwrap_or_default(),
             "accept": self.accept,
         });
-        self.candidate.version.add_to(&mut asked, "plugin");
+        self.candidate.add_to(&mut asked)?;
         let endpoint = self.candidate.on.endpoint("deployments");
         let deployment = client.post(endpoint.clone(), &asked).await?;
         let Status { id, state, .. } = decode(&deployment)?;
@@ -245,7 +248,7 @@ pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription)
             }
         }
     }
-    let columns = [
+    let mut columns = vec![
         "id",
         "at",
         "by",
@@ -255,6 +258,17 @@ pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription)
         "state",
         "reason",
     ];
+    let items = history["items"].as_array_mut().filter(|_| !out.is_json());
+    for to in items
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.get_mut("destinations"))
+    {
+        *to = json!(destination::text(to));
+        if !columns.contains(&"destinations") {
+            columns.insert(5, "destinations");
+        }
+    }
     out.items(&history, &columns, "there are no deployments")
 }
 
@@ -288,6 +302,7 @@ struct Deployment {
     plugins: Vec<Binding>,
     #[serde(default)]
     unchanged: bool,
+    destinations: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -311,6 +326,9 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
         said += " as a shadow";
     } else if deployment.share_percent != 100 {
         said += &format!(" for {} % of the events", deployment.share_percent);
+    }
+    if let Some(to) = &deployment.destinations {
+        said += &format!(", and sends to {}", destination::text(to));
     }
     said += &format!(" (deployment {})", deployment.id);
     if deployment.unchanged {

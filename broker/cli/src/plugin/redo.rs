@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::choice::{Start, Subscription};
 use crate::client::Client;
+use crate::failure;
 use crate::job::{Obstacle, Task, TaskState, Wait, wait_for_task};
 use crate::output::Output;
 use crate::resource::Fields;
@@ -37,6 +38,9 @@ pub(crate) struct RedoArgs {
     /// Show what would change without changing it
     #[arg(long)]
     dry_run: bool,
+    /// Give the corrections new IDs, so that consumers do not treat them as duplicates
+    #[arg(long, conflicts_with = "cancel")]
+    new_ids: bool,
     /// Accept a permission that the version has beyond the deployed one; repeatable
     #[arg(long, value_name = "PERMISSION", conflicts_with = "cancel")]
     accept: Vec<String>,
@@ -57,6 +61,8 @@ struct Redo {
     passed_over: u64,
     gone: u64,
     queues: Vec<RedoQueue>,
+    #[serde(default)]
+    may_reuse_ids: bool,
 }
 
 #[derive(Deserialize)]
@@ -90,6 +96,7 @@ impl RedoArgs {
             .with("from", self.from.as_ref())
             .with("to", self.to)
             .with("accept", Some(&self.accept).filter(|it| !it.is_empty()))
+            .with("ids", self.new_ids.then_some("new"))
             .with("dry_run", self.dry_run.then_some(true));
         let mut body = Value::Object(fields.0);
         self.version.add_to(&mut body, "with");
@@ -106,6 +113,16 @@ fn show(out: Output, json: &Value) -> Result<()> {
     }));
     let columns = ["queue", "retracted", "consumed", "sent"];
     out.headed_rows(&summary(&task, &redo), &rows, &columns, json)?;
+    if redo.may_reuse_ids {
+        let advice = match redo.dry_run {
+            true => "Add --new-ids to give them their own.",
+            false => "`millrace subscription replay --new-ids` sends the events again.",
+        };
+        failure::note(&format!(
+            "corrections can have the ids of consumed messages, so a consumer that deduplicates \
+             drops them. {advice}"
+        ));
+    }
     let why = task.failure();
     ensure!(task.state != TaskState::Failed, "the redo failed: {why}");
     Ok(())

@@ -5,11 +5,22 @@ import type { Subscription, Topic } from './figures'
 
 export type Stage = Schemas['PluginBinding']
 
-/** The shipped plugin whose configuration is an expression. */
-export const JQ = 'jq@1.0.0'
+/** Whether `NAME@VERSION` is the shipped plugin whose configuration is an expression. */
+export const isJq = (version: string) => ['jq@1.0.0', 'jq@1.1.0'].includes(version)
 
 export const stages = (of?: { plugin?: Stage | null; plugins?: Stage[] | null } | null): Stage[] =>
   of?.plugin ? [of.plugin] : (of?.plugins ?? [])
+
+type Versions = { canary?: Schemas['Canary'] | null } & NonNullable<Parameters<typeof stages>[0]>
+
+/** The new version of a guarded switch. It handles all events, but is stored as the canary. */
+const switched = (of?: Versions | null) => (of?.canary?.share_percent === 100 ? of.canary : null)
+
+/** The plugins that handle a subscription's events, apart from the share of a canary. */
+export const inForce = (of: Versions) => stages(switched(of) ?? of)
+
+/** The destinations of that version. */
+export const toInForce = (of: Subscription) => switched(of)?.to ?? of.to
 
 export const label = (all: Stage[]) => all.map((one) => `${one.name}@${one.version}`).join(' | ')
 
@@ -22,13 +33,13 @@ export interface Draft {
 export function draftOf(stage: Stage): Draft {
   const version = label([stage])
   const { expression } = (stage.config ?? {}) as { expression?: string }
-  return { version, text: (version === JQ && expression) || JSON.stringify(stage.config, null, 2) }
+  return { version, text: (isJq(version) && expression) || JSON.stringify(stage.config, null, 2) }
 }
 
 /** The stage for a request. The configuration is sent as typed, so that large numbers stay exact. */
 export function stageOf(draft: Draft) {
   const [name = '', version = ''] = draft.version.split('@')
-  const config = draft.version === JQ ? { expression: draft.text } : new RawJson(draft.text || '{}')
+  const config = isJq(draft.version) ? { expression: draft.text } : new RawJson(draft.text || '{}')
   return { name, version, config }
 }
 

@@ -135,8 +135,8 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
                 }
                 DestinationRef::Topic(_) => false,
             };
-            let mut to = config.to.iter();
-            let reached = to.all(|(_, to)| is_elsewhere(to) || is_there(catalog, to));
+            let mut to = config.all_destinations();
+            let reached = to.all(|to| is_elsewhere(to) || is_there(catalog, to));
             let mut plugins = config.all_plugins();
             let bound = plugins.all(is_bound);
             let name = || within(topic, &subscription.name);

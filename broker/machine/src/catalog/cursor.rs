@@ -19,7 +19,7 @@ impl Changing<'_> {
         config: &SubscriptionConfig,
     ) -> Result<(), Refusal> {
         let topic = &route.topic.name;
-        for (_, to) in config.to.iter() {
+        for to in config.all_destinations() {
             if let DestinationRef::Topic(to) = to
                 && self.catalog.topics[to].followers().next().is_some()
             {

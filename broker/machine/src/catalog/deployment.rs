@@ -1,7 +1,7 @@
 //! The deployment history of a subscription, or of a topic's admission.
 
 use millrace_model::deployment::{Cause, Deployment};
-use millrace_model::subscription::{Canary, PluginBinding};
+use millrace_model::subscription::{Canary, Destinations, PluginBinding};
 use millrace_model::trail::Actor;
 use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
@@ -22,19 +22,27 @@ impl Versions for TopicConfig {
     }
 }
 
+/// The destinations before and after a change of them.
+type Moved<'a> = (&'a Destinations, &'a Destinations);
+
 /// The history of a subscription or topic that gets these settings. Another plugin or canary than
 /// the last one is added to `before`.
 ///
 /// The oldest deployments go when there are more than [`limit::DEPLOYMENTS_KEPT_MAX`], or when the
-/// configurations of their plugins take more than [`limit::CONFIG_BYTES_MAX`]; the last two stay.
+/// plugin configurations and destinations take more than [`limit::CONFIG_BYTES_MAX`]; the last two stay.
 pub(super) fn record(
     before: &[Deployment],
-    settings: &Versioned<impl Versions>,
+    (settings, moved): (&Versioned<impl Versions>, Option<Moved<'_>>),
     by: Option<Actor>,
     cause: Cause,
 ) -> Vec<Deployment> {
     let (mut all, config) = (before.to_vec(), &settings.config);
-    if is_last(before, config) {
+    if is_last(before, config) && !(cause.deploys_destinations && moved.is_some()) {
+        if let Some((last, (from, to))) = all.last_mut().zip(moved)
+            && from.names() != to.names()
+        {
+            last.previous_to.get_or_insert_with(|| from.clone());
+        }
         return all;
     }
     if let Some(ended) = all.last_mut().filter(|last| last.canary.is_some()) {
@@ -52,6 +60,8 @@ pub(super) fn record(
         score: None,
         old_state: cause.old_state,
         follows_no_plugin: false,
+        to: moved.map(|it| it.1.clone()),
+        previous_to: moved.map(|it| it.0.clone()),
     });
     let is_full = |all: &[Deployment]| {
         let bytes: usize = all.iter().map(config_bytes).sum();
@@ -73,9 +83,15 @@ pub(super) fn is_last(all: &[Deployment], config: &impl Versions) -> bool {
 fn config_bytes(deployment: &Deployment) -> usize {
     let canary = deployment.canary.iter().flat_map(Canary::stages);
     let plugins = deployment.pipeline.iter().chain(canary);
-    plugins
-        .map(|plugin| plugin.config.0.to_string().len())
-        .sum()
+    let configs = plugins.map(|plugin| plugin.config.0.to_string().len());
+    let tried = deployment.canary.iter().flat_map(|it| &it.to);
+    let destinations = deployment
+        .to
+        .iter()
+        .chain(&deployment.previous_to)
+        .chain(tried);
+    let destinations = destinations.map(|it| it.iter().count() * 2 * limit::NAME_BYTES_MAX);
+    configs.chain(destinations).sum()
 }
 
 #[cfg(test)]
@@ -103,7 +119,7 @@ mod tests {
                 updated_at: Timestamp(7),
                 config: serde_json::from_value(to).expect("a configuration"),
             };
-            record(&all, &settings, None, Cause::default())
+            record(&all, (&settings, None), None, Cause::default())
         };
         plugins.iter().fold(Vec::new(), add)
     }

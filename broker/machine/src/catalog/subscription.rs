@@ -57,7 +57,13 @@ impl Changing<'_> {
         self.tell_run(&route, (id, before.as_deref()), run);
         let history = before.as_ref().map(|before| &before.deployments[..]);
         let history = history.unwrap_or_default();
-        let mut deployments = deployment::record(history, &settings, self.actor.take(), cause);
+        let is_versioned = self.catalog.has(Feature::VersionedDestinations);
+        let moved = before
+            .as_ref()
+            .map(|it| (&it.settings.config.to, &settings.config.to));
+        let moved = moved.filter(|(from, to)| is_versioned && from != to);
+        let by = self.actor.take();
+        let mut deployments = deployment::record(history, (&settings, moved), by, cause);
         if let ([], [first]) = (history, &mut deployments[..]) {
             first.follows_no_plugin = before.is_some() && self.catalog.has(Feature::EmptyPipelines);
         }
@@ -196,7 +202,7 @@ impl Changing<'_> {
             most,
         )?;
         let mut topics = Vec::new();
-        for (_, to) in config.to.iter() {
+        for to in config.all_destinations() {
             match to {
                 DestinationRef::Queue(_) if config.is_loose() => {}
                 DestinationRef::Queue(name) => {
@@ -270,8 +276,8 @@ pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
 fn next<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
     let route = catalog.topics.get(topic).into_iter();
     let subscriptions = route.flat_map(|route| route.subscriptions.values());
-    let destinations = subscriptions.flat_map(|one| one.settings.config.to.iter());
-    let topics = destinations.filter_map(|(_, to)| match to {
+    let destinations = subscriptions.flat_map(|one| one.settings.config.all_destinations());
+    let topics = destinations.filter_map(|to| match to {
         DestinationRef::Topic(to) => Some(to),
         DestinationRef::Queue(_) => None,
     });

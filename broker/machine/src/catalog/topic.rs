@@ -112,7 +112,7 @@ impl Changing<'_> {
             return Vec::new();
         }
         let history = before.map(|topic| topic.history()).unwrap_or_default();
-        let mut all = deployment::record(&history, settings, self.actor.take(), cause);
+        let mut all = deployment::record(&history, (settings, None), self.actor.take(), cause);
         if let ([], [first]) = (&history[..], &mut all[..]) {
             first.follows_no_plugin = before.is_some();
         }
@@ -197,7 +197,7 @@ impl Changing<'_> {
         let user = subscriptions.find(|subscription| {
             let config = &subscription.settings.config;
             let keeps = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
-            keeps && config.to.iter().any(|(_, it)| it == to)
+            keeps && config.all_destinations().any(|it| it == to)
         });
         let user = user.expect("the index of uses says what the topics say");
         within(topic, &user.name)

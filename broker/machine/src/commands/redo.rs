@@ -74,7 +74,7 @@ impl Machine<dyn Tables> {
             id: last.map_or(1, |last| last.id + 1),
             topic: start.topic,
             pipeline: start.pipeline,
-            is_dry: start.is_dry,
+            mode: start.mode,
             from: start.from.max(1),
             to: start.to.max(start.from),
             next: start.from.max(1),
@@ -172,7 +172,7 @@ impl Machine<dyn Tables> {
             }
         }
         task.next = left.unwrap_or(task.next);
-        if task.is_dry && left.is_some() {
+        if task.mode.is_dry() && left.is_some() {
             // Nothing has changed: all that was counted is counted when the step comes again.
             (task.next, task.found) = before;
         }
@@ -205,7 +205,7 @@ impl Machine<dyn Tables> {
             }
         };
         let is_left = corrected.is_left();
-        if task.is_dry {
+        if task.mode.is_dry() {
             if !is_left {
                 corrected.count(&mut task.found);
             }
@@ -265,7 +265,7 @@ impl Machine<dyn Tables> {
         let (record, wanted) = (made.messages(), now.planned(&event.deliveries));
         let difference = Difference::between(&record, &wanted);
         let wrong = difference.wrong.iter().map(|at| &record[*at]);
-        let fates = match self.fates(wrong, located(redo, event.sequence), task.is_dry)? {
+        let fates = match self.fates(wrong, located(redo, event.sequence), task.mode.is_dry())? {
             Ok(fates) => fates,
             Err(refusal) => return Ok(Judged::Waits(refusal)),
         };
@@ -280,7 +280,7 @@ impl Machine<dyn Tables> {
             difference,
             fates,
             keeps_record: self.format.has(Feature::DeliveryRecord),
-            is_dry: task.is_dry,
+            is_dry: task.mode.is_dry(),
         };
         Ok(if correction.is_needed() {
             Judged::Wrong(Box::new(correction))

@@ -38,7 +38,7 @@ pub(crate) fn command(
                 config: JsonDocument(serde_json::json!({})),
             }
             .into(),
-            is_dry: line.words.contains(&"dry"),
+            mode: millrace_model::redo::RedoMode::new(line.words.contains(&"dry"), false),
             from: line.number("from").unwrap(),
             to: line.number("to").unwrap(),
         })),

@@ -279,6 +279,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
             cause: Cause {
                 reason: line.option("reason").map(str::to_owned),
                 score: None,
+                deploys_destinations: false,
                 old_state: match line.option("state") {
                     Some("reset") => OldState::Reset,
                     Some("migrate") => OldState::Migrate,

@@ -44,7 +44,7 @@ impl Catalog {
         let mut next: Vec<_> = self.topics.get(topic).into_iter().collect();
         while let Some(route) = next.pop() {
             let subscriptions = route.subscriptions.values();
-            for (_, to) in subscriptions.flat_map(|it| it.settings.config.to.iter()) {
+            for to in subscriptions.flat_map(|it| it.settings.config.all_destinations()) {
                 match to {
                     DestinationRef::Queue(name) => queues.extend(self.queues.get(name)),
                     DestinationRef::Topic(name) if seen.insert(name) => {

@@ -94,7 +94,7 @@ impl Uses {
         if let Some(queue) = config.dead_letter() {
             change(&mut self.visitors, queue);
         }
-        for (_, to) in config.to.iter() {
+        for to in config.all_destinations() {
             match to {
                 DestinationRef::Queue(queue) if visits(topic, config, queue) => {
                     change(&mut self.visitors, queue);

@@ -8,6 +8,7 @@ use crate::encoding::{self, json_text};
 use crate::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::pipeline::Pipeline;
 use crate::redo::Corrected;
+use crate::redo::RedoMode;
 
 /// Begins a redo. One of a subscription runs at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +20,8 @@ pub struct StartRedo {
     /// The plugins that are to decide, under their full names.
     #[serde(with = "json_text")]
     pub pipeline: Pipeline,
-    /// Whether nothing is to be changed.
-    pub is_dry: bool,
+    /// What it does with what it finds.
+    pub mode: RedoMode,
     /// The first event.
     pub from: u64,
     /// The last event.

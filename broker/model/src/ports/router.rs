@@ -215,7 +215,7 @@ pub struct BacktestRequest {
     pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
-    /// The subscription with its own plugin, and with the other one. Nothing else differs.
+    /// The subscription with its own plugin, and with the other one. Their destinations can differ too.
     pub versions: [Arc<Subscription>; 2],
     /// The events.
     pub events: Arc<[Event]>,

@@ -206,6 +206,8 @@ impl Names for SubscriptionConfig {
         dead_letter.for_each(|name| change(Role::Own, name));
         // Written out, since `Destinations` has a method `names` of its own.
         Names::names(&mut self.to, change);
+        let canary = self.canary.iter_mut().flat_map(|it| &mut it.to);
+        canary.for_each(|to| Names::names(to, change));
     }
 }
 
@@ -216,6 +218,13 @@ impl Names for Deployment {
         let canary = self.canary.iter_mut().flat_map(Canary::stages_mut);
         let plugins = self.pipeline.iter_mut().chain(canary);
         plugins.for_each(|plugin| plugin.names(change));
+        let canary = self.canary.iter_mut().flat_map(|it| &mut it.to);
+        let destinations = self
+            .to
+            .iter_mut()
+            .chain(&mut self.previous_to)
+            .chain(canary);
+        destinations.for_each(|to| Names::names(to, change));
     }
 }
 

@@ -108,10 +108,11 @@ impl CatalogApi<'_> {
         principal: Principal,
         target: PluginTarget<'_>,
         wanted: Candidates<'_>,
+        to: Option<&Destinations>,
     ) -> Result<Permissions, ServiceError> {
         self.authorize_candidates(principal, &wanted).await?;
         let present = self.deployable(principal, target).await?;
-        let wanted = present.propose(&wanted)?;
+        let wanted = present.propose(&wanted, to)?;
         let present = (present.stages(), present.destinations());
         let permissions = self.compare_permissions(present, &wanted);
         permissions.await?.ok_or_else(|| {
@@ -188,7 +189,13 @@ impl CatalogApi<'_> {
         let wanted = config.located_plugins();
         let new: Vec<_> = wanted.filter(|(_, it)| !own.contains(it)).collect();
         for (pointer, binding) in new {
-            let checked = self.check_purity(principal, topic, Some(&config.to), binding);
+            let is_canary = pointer.starts_with("/canary");
+            let to = if is_canary {
+                config.canary_to()
+            } else {
+                &config.to
+            };
+            let checked = self.check_purity(principal, topic, Some(to), binding);
             checked.await.map_err(|error| error.at_plugin(&pointer))?;
         }
         Ok(())
@@ -202,6 +209,7 @@ impl CatalogApi<'_> {
         to: Option<&Destinations>,
         version: &Proposed,
     ) -> Result<(), ServiceError> {
+        let to = version.to.as_ref().or(to);
         for (pointer, stage) in version.located() {
             let checked = self.check_purity(principal, topic, to, stage);
             checked.await.map_err(|error| error.at_plugin(pointer))?;

@@ -124,42 +124,63 @@ impl Deployable {
         Deployment::on_trial(self.id(), &self.history())
     }
 
-    /// Resolves the version that a request asks for.
-    pub(crate) fn propose(&self, wanted: &Candidates<'_>) -> Result<Proposed, ServiceError> {
-        self.propose_from(wanted, self.phase().inherited(self.stages(), wanted))
+    /// Resolves the version that a request asks for. `to` are the destinations that it names.
+    pub(crate) fn propose(
+        &self,
+        wanted: &Candidates<'_>,
+        to: Option<&Destinations>,
+    ) -> Result<Proposed, ServiceError> {
+        self.propose_from((wanted, to), self.phase().inherited(self.stages(), wanted))
     }
 
     fn propose_from(
         &self,
-        wanted: &Candidates<'_>,
+        (wanted, to): (&Candidates<'_>, Option<&Destinations>),
         inherited: &[PluginBinding],
     ) -> Result<Proposed, ServiceError> {
-        if self.subscription.is_none() {
+        let Some(subscription) = &self.subscription else {
             ServiceError::check(Admission::problem(wanted).into_iter().collect())?;
-        }
-        Proposed::new(wanted, inherited)
+            if to.is_some() {
+                let detail = "an admission plugin has no destinations";
+                return Err(ServiceError::problem("/to", "conflicting_settings", detail));
+            }
+            return Proposed::new(wanted, inherited);
+        };
+        ServiceError::check(to.and_then(|to| to.problem("")).into_iter().collect())?;
+        let mut proposed = Proposed::new(wanted, inherited)?;
+        let config = &subscription.settings.config;
+        let to = to.unwrap_or_else(|| phase::destinations_of(config, &proposed.pipeline));
+        proposed.to = Some(to.clone());
+        Ok(proposed)
     }
 
     /// As [`Self::propose`], for a deployment. A request that names the plugin versions of the open
-    /// trial inherits their configurations.
+    /// trial inherits their configurations and destinations.
     pub(crate) fn propose_deployment(
         &self,
         wanted: &Candidates<'_>,
+        to: Option<&Destinations>,
     ) -> Result<Proposed, ServiceError> {
-        let tried = self.canary().map(Canary::stages);
-        match tried.filter(|it| phase::names(wanted, it)) {
-            Some(tried) => self.propose_from(wanted, tried),
-            None => self.propose(wanted),
+        match self.canary().filter(|it| phase::names(wanted, it.stages())) {
+            Some(tried) => self.propose_from((wanted, to.or(tried.to.as_ref())), tried.stages()),
+            None => self.propose(wanted, to),
         }
     }
 
     /// A copy with other versions, which is not stored yet. An admission takes at most one stage.
-    pub(crate) fn with(&self, pipeline: Pipeline, canary: Option<Canary>) -> Self {
+    /// Without `to`, the destinations stay.
+    pub(crate) fn with(
+        &self,
+        (pipeline, to): (Pipeline, Option<&Destinations>),
+        canary: Option<Canary>,
+    ) -> Self {
         let mut next = self.clone();
         if let Some(subscription) = &mut next.subscription {
             let config = &mut Arc::make_mut(subscription).settings.config;
             config.set_pipeline(pipeline);
+            config.to = to.unwrap_or(&config.to).clone();
             config.canary = canary;
+            config.normalize();
         } else {
             let config = &mut Arc::make_mut(&mut next.topic).settings.config;
             config.admission = pipeline.into_fields().0.map(|plugin| Admission { plugin });

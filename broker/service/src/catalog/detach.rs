@@ -157,9 +157,8 @@ pub(crate) fn leading_only_to(
     for route in catalog.topics.values().filter(is_own) {
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
-            let to = &config.to;
-            if !config.is_loose() && to.iter().any(|(_, to)| is_it(to)) {
-                if !to.iter().all(|(_, to)| is_it(to)) {
+            if !config.is_loose() && config.all_destinations().any(is_it) {
+                if !config.all_destinations().all(is_it) {
                     return None;
                 }
                 let (topic, version) = (route.topic.name.clone(), subscription.settings.version);

@@ -180,7 +180,7 @@ impl CatalogApi<'_> {
         catalog: &millrace_model::Catalog,
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
-        for (_, to) in subscription.settings.config.to.iter() {
+        for to in subscription.settings.config.all_destinations() {
             // A redo takes nothing out of queues of other accounts.
             if let DestinationRef::Queue(queue) = to
                 && queue.account().is_none()
@@ -248,5 +248,7 @@ fn redirects_token(before: &SubscriptionConfig, after: &SubscriptionConfig) -> b
         return false;
     };
     let link = old.link_without_token();
-    link.is_some() && link == new.unsubscribe_url.as_deref() && before.to != after.to
+    let is_known = |to| to == &before.to || to == before.canary_to();
+    let is_redirected = !is_known(&after.to) || !is_known(after.canary_to());
+    link.is_some() && link == new.unsubscribe_url.as_deref() && is_redirected
 }

@@ -3,9 +3,10 @@
 //! A configuration stores the version from before a trial as `plugin`, and the new one as `canary`,
 //! even if the new one handles all events. Ask [`Phase`] instead of reading those fields.
 
+use millrace_model::SubscriptionConfig;
 use millrace_model::deployment::Candidates;
 use millrace_model::pipeline::label;
-use millrace_model::subscription::{Canary, PluginBinding};
+use millrace_model::subscription::{Canary, Destinations, PluginBinding};
 
 use crate::ServiceError;
 
@@ -133,6 +134,40 @@ pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<
             "{version} is migrating the state: wait until it has taken over"
         ))),
         _ => Ok(()),
+    }
+}
+
+/// Refuses a change of destinations that a promotion would overwrite.
+pub(super) fn check_destinations(
+    before: &SubscriptionConfig,
+    after: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    let has_own = before.canary_to() != &before.to;
+    if has_own && before.to != after.to && after.canary.is_some() {
+        let detail = "the open trial has its own destinations, which would overwrite this change: \
+                      promote it or roll it back first";
+        return Err(open(detail.to_owned()));
+    }
+    Ok(())
+}
+
+/// The destinations that a backtest or redo of `version` uses: those of the trial if it is that
+/// version and not the stored one, or else those in force.
+pub(crate) fn destinations_of<'c>(
+    config: &'c SubscriptionConfig,
+    version: &[PluginBinding],
+) -> &'c Destinations {
+    let phase = Phase::of(config.canary.as_ref());
+    let is_tried = phase.trial().is_some_and(|it| it.stages() == version);
+    let is_stored = config.stages() == version;
+    let has_new = match phase {
+        Phase::GuardedSwitch(_) => is_tried || !is_stored,
+        _ => is_tried && !is_stored,
+    };
+    if has_new {
+        config.canary_to()
+    } else {
+        &config.to
     }
 }
 

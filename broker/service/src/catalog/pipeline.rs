@@ -13,6 +13,8 @@ use crate::{CatalogApi, Principal, ServiceError};
 #[derive(Debug)]
 pub(crate) struct Proposed {
     pub(crate) pipeline: Pipeline,
+    /// Its destinations, if they can differ from those of the stored version.
+    pub(crate) to: Option<Destinations>,
     pointers: Vec<String>,
 }
 
@@ -25,13 +27,18 @@ impl Proposed {
         let pipeline = wanted.resolve(present);
         let pipeline = pipeline.map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let pointers = (0..pipeline.len()).map(|at| wanted.pointer(at)).collect();
-        Ok(Self { pipeline, pointers })
+        Ok(Self {
+            pipeline,
+            to: None,
+            pointers,
+        })
     }
 
     /// A version whose stages are complete.
     pub(crate) fn of(fields: Fields<'_, PluginBinding>) -> Self {
         Self {
             pipeline: fields.stages().into(),
+            to: None,
             pointers: fields.located().map(|(pointer, _)| pointer).collect(),
         }
     }
@@ -78,6 +85,7 @@ impl CatalogApi<'_> {
         to: Option<&Destinations>,
     ) -> Result<Vec<Permissions>, ServiceError> {
         check_config_bytes(&version.pipeline)?;
+        let to = version.to.as_ref().or(to);
         let mut all: Vec<Permissions> = Vec::new();
         for (pointer, stage) in version.located() {
             let own = self.check_plugin(catalog, stage, to).await;
@@ -117,6 +125,9 @@ pub(crate) fn check_format(
 ) -> Result<(), ServiceError> {
     match &config.canary {
         Some(canary) => {
+            if config.canary_to() != &config.to {
+                check_destinations_format(catalog)?;
+            }
             check_version_format(catalog, config.stages())?;
             check_version_format(catalog, canary.stages())
         }
@@ -145,6 +156,12 @@ pub(crate) fn check_version_format(
 pub(crate) fn check_admission_format(catalog: &Catalog) -> Result<(), ServiceError> {
     let what = "a deployment or canary of an admission plugin";
     check_feature(catalog, Feature::AdmissionDeployments, what)
+}
+
+/// Refuses a version with its own destinations if the format of the cluster cannot record them.
+pub(crate) fn check_destinations_format(catalog: &Catalog) -> Result<(), ServiceError> {
+    let what = "a deployment with other destinations";
+    check_feature(catalog, Feature::VersionedDestinations, what)
 }
 
 pub(crate) fn check_feature(

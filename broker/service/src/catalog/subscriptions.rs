@@ -7,7 +7,7 @@ use millrace_model::command::{CatalogCommand, Expect};
 use millrace_model::deployment::{Cause, Deployment, OldState, Permissions};
 use millrace_model::filter::FilterConfig;
 use millrace_model::plugin::World;
-use millrace_model::subscription::{Canary, DestinationRef, Destinations, PluginBinding};
+use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
 use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
@@ -151,10 +151,14 @@ impl CatalogApi<'_> {
         let expect = precondition.expect(version(&catalog, topic, name))?;
         check_effective(stored.map(|it| &it.settings.config), config)?;
         pipeline::check_format(&catalog, config)?;
-        let canary = config.canary.as_ref().map(Canary::fields);
-        let versions = [Some(config.fields()), canary].map(|it| it.map(Proposed::of));
-        for version in versions.iter().flatten() {
-            self.check_stages(&catalog, version, Some(&config.to))
+        let canary = config
+            .canary
+            .iter()
+            .map(|it| (it.fields(), config.canary_to()));
+        for (fields, to) in
+            Vec::from_iter([(config.fields(), &config.to)].into_iter().chain(canary))
+        {
+            self.check_stages(&catalog, &Proposed::of(fields), Some(to))
                 .await?;
         }
         check_memory(&catalog, config)?;
@@ -168,7 +172,7 @@ impl CatalogApi<'_> {
         topic: &str,
         config: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
-        let destinations = config.to.iter().map(|(_, to)| to);
+        let destinations = config.all_destinations();
         let dead_letter = config.dead_letter().map(DestinationRef::Queue);
         let destinations: Vec<_> = destinations.chain(dead_letter).collect();
         for destination in destinations {
@@ -288,6 +292,7 @@ fn skip_finished_migration(present: &Subscription, config: &mut SubscriptionConf
         && config.stages() == &begun.pipeline[..]
     {
         config.set_pipeline(ended.pipeline.clone());
+        config.to = config.canary_to().clone();
         config.canary = None;
     }
 }
@@ -300,6 +305,7 @@ fn check_effective(
     if let Some(before) = before {
         let versions = [before, config].map(|it| (it.stages(), it.canary.as_ref()));
         phase::check_change(versions[0], versions[1])?;
+        phase::check_destinations(before, config)?;
     }
     match &config.canary {
         Some(canary) if before.is_none_or(|before| before.canary != config.canary) => {

@@ -117,8 +117,8 @@ impl Context {
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
         self.await_earlier(topic, |catalog| {
-            let destinations = subscription.settings.config.to.iter();
-            let queues = destinations.flat_map(|(_, to)| match to {
+            let destinations = subscription.settings.config.all_destinations();
+            let queues = destinations.flat_map(|to| match to {
                 DestinationRef::Queue(name) => Vec::from_iter(catalog.queues.get(name)),
                 DestinationRef::Topic(name) => catalog.reachable(name),
             });

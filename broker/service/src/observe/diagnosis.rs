@@ -172,8 +172,8 @@ impl Observe<'_> {
         let mut feeds = Vec::new();
         for (topic, route) in &catalog.topics {
             let own = route.subscriptions.values().filter(|subscription| {
-                let mut to = subscription.settings.config.to.iter();
-                to.any(|(_, to)| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
+                let mut to = subscription.settings.config.all_destinations();
+                to.any(|to| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
             });
             let own: Vec<_> = own.collect();
             let may_see =

@@ -453,8 +453,8 @@ fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Made> {
 
 /// The topic `id` that a subscription leads to.
 fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> VisitedTopic {
-    let to = subscription.settings.config.to.iter();
-    let mut names = to.filter_map(|(_, to)| match to {
+    let to = subscription.settings.config.all_destinations();
+    let mut names = to.filter_map(|to| match to {
         DestinationRef::Topic(name) => Some(name),
         DestinationRef::Queue(_) => None,
     });
@@ -471,8 +471,8 @@ fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> Visite
 /// The name of the queue `id` that a subscription leads to. One that was deleted since is known if
 /// the subscription had no other.
 fn queue(catalog: &Catalog, subscription: &Subscription, id: QueueId) -> Option<Name> {
-    let to = subscription.settings.config.to.iter();
-    let names = to.filter_map(|(_, to)| match to {
+    let to = subscription.settings.config.all_destinations();
+    let names = to.filter_map(|to| match to {
         DestinationRef::Queue(name) => Some(name),
         DestinationRef::Topic(_) => None,
     });

@@ -20,13 +20,15 @@ use millrace_model::backtest::{
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::decimal::Decimal;
 use millrace_model::pipeline::{PluginBinding, SEPARATOR, label};
-use millrace_model::subscription::OnFailure;
+use millrace_model::subscription::{DestinationRef, Destinations, OnFailure};
 use millrace_model::{Catalog, Feature, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::deployable::Deployable;
+use crate::catalog::phase::destinations_of;
+use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
@@ -48,12 +50,15 @@ enum Versions {
 }
 
 impl Versions {
-    fn new(present: &Deployable, candidate: Pipeline) -> Result<Self, ServiceError> {
-        let pipelines = [present.in_force().into(), candidate];
+    fn new(present: &Deployable, candidate: &Proposed) -> Result<Self, ServiceError> {
+        let pipelines = [present.in_force().into(), candidate.pipeline.clone()];
         let Some(subscription) = &present.subscription else {
             return Ok(Self::Admission(pipelines));
         };
-        let versions = pipelines.map(|pipeline| with_pipeline(subscription, pipeline));
+        let mut versions = pipelines.map(|pipeline| with_pipeline(subscription, pipeline));
+        if let Some(to) = &candidate.to {
+            Arc::make_mut(&mut versions[1]).settings.config.to = to.clone();
+        }
         // A configuration that cannot be deployed need not be compared.
         ServiceError::check(versions[1].settings.config.problems())?;
         Ok(Self::Subscription(versions))
@@ -83,12 +88,19 @@ impl Rollout<'_> {
         let catalog = self.context.fresh_with_shipped().await?;
         let route = lookup::topic(&catalog, target.topic)?;
         let present = Deployable::find(&catalog, target)?;
-        let proposed = present.propose(&candidates)?;
+        let proposed = present.propose(&candidates, wanted.to.as_ref())?;
         self.catalog()
             .check_stages(&catalog, &proposed, present.destinations())
             .await?;
         let stages = &proposed.pipeline;
-        let versions = Versions::new(&present, stages.clone())?;
+        let versions = Versions::new(&present, &proposed)?;
+        if let (Versions::Subscription([_, new]), Some(_)) = (&versions, &wanted.to) {
+            let config = &new.settings.config;
+            self.catalog()
+                .authorize_destinations(principal, target.topic, config)
+                .await?;
+            check_exist(&catalog, &config.to)?;
+        }
         let scratch = scratch_states(&catalog, [present.in_force(), stages], &wanted)?;
         let has_redo = present.subscription.is_some()
             && scratch.is_none()
@@ -294,14 +306,29 @@ fn one(
     Err(ServiceError::problem("", "backtest_not_found", detail))
 }
 
-/// The subscription with a plugin version. It parks on failure, so that failures show in the plan.
+/// The subscription with a plugin version and its destinations. It parks on failure, so that
+/// failures show in the plan.
 pub(crate) fn with_pipeline(present: &Subscription, pipeline: Pipeline) -> Arc<Subscription> {
     let mut one = present.clone();
     let config = &mut one.settings.config;
+    config.to = destinations_of(config, &pipeline).clone();
     config.set_pipeline(pipeline);
     config.canary = None;
     (config.paused, config.on_failure) = (false, OnFailure::Park);
     Arc::new(one)
+}
+
+/// Refuses missing destinations of the account, whose messages a backtest would not count.
+fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), ServiceError> {
+    to.iter().try_for_each(|(_, to)| match to {
+        DestinationRef::Queue(name) if name.account().is_none() => {
+            lookup::queue(catalog, name.as_str()).map(drop)
+        }
+        DestinationRef::Topic(name) if name.account().is_none() => {
+            lookup::topic(catalog, name.as_str()).map(drop)
+        }
+        _ => Ok(()),
+    })
 }
 
 /// The temporary states of a backtest, if a version is stateful.

@@ -8,13 +8,13 @@ use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Perm
 use millrace_model::pipeline::label;
 use millrace_model::plugin::World;
 use millrace_model::score::Guard;
-use millrace_model::subscription::{Canary, PluginBinding};
+use millrace_model::subscription::{Canary, Destinations, PluginBinding};
 use millrace_model::{Pipeline, Revision, limit, problem};
 
 use crate::auth::access::Action;
 use crate::catalog::deployable::{Deployable, check_guard};
 use crate::catalog::phase::Phase;
-use crate::catalog::pipeline::check_admission_format;
+use crate::catalog::pipeline::{check_admission_format, check_destinations_format};
 use crate::messaging::plugin_state::check_not_migrating;
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
@@ -74,7 +74,11 @@ impl Rollout<'_> {
             .map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let guard = guard(&wanted)?;
         let present = self.changeable(principal, target).await?;
-        let proposed = present.propose_deployment(&candidates)?;
+        let proposed = present.propose_deployment(&candidates, wanted.to.as_ref())?;
+        let is_moved = proposed.to.as_ref() != present.destinations();
+        if is_moved {
+            check_destinations_format(&self.context.log().catalog())?;
+        }
         check_can_replace(&present, &proposed.pipeline)?;
         let (share, guard) = continued(&wanted, present.phase(), (share, guard));
         let to = present.destinations();
@@ -96,17 +100,26 @@ impl Rollout<'_> {
         let is_repeat = present.history().last().is_some_and(has_migrated);
         let migrates = wanted.state == OldState::Migrate && !is_repeat;
         let next = match share.or(migrates.then_some(0)) {
-            None => present.with(pipeline, None),
+            None => present.with((pipeline, proposed.to.as_ref()), None),
             Some(share_percent) => {
                 let canary = Canary::new(pipeline, share_percent, guard);
                 check_guard(&before, &canary, "")?;
-                present.with(before, Some(Canary { migrates, ..canary }))
+                let to = proposed.to;
+                present.with(
+                    (before, None),
+                    Some(Canary {
+                        to,
+                        migrates,
+                        ..canary
+                    }),
+                )
             }
         };
         let cause = Cause {
             reason: wanted.reason,
             old_state: wanted.state,
             score: None,
+            deploys_destinations: is_moved,
         };
         let deployed = self.change_plugins(principal, &next, cause, precondition);
         Ok(Deployed {
@@ -137,12 +150,12 @@ impl Rollout<'_> {
             let detail = format!("deployment {} is no longer active", all[place].number);
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
-        let next = present.with(canary.stages().into(), None);
+        let next = present.with((canary.stages().into(), canary.to.as_ref()), None);
         self.change_plugins(principal, &next, because(reason), precondition)
             .await
     }
 
-    /// Restores the version from before a deployment. A canary ends.
+    /// Restores the version from before a deployment, with its destinations. A canary ends.
     ///
     /// # Errors
     /// As [`Self::deploy`], and `deployment_not_found`.
@@ -154,8 +167,12 @@ impl Rollout<'_> {
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         let present = self.changeable(principal, target).await?;
-        let next = present.with(before(&present.history(), which)?, None);
-        let cause = because(reason.or_else(|| Some("rollback".to_owned())));
+        let all = present.history();
+        let next = present.with(before(&all, which)?, None);
+        let cause = Cause {
+            deploys_destinations: next.destinations() != present.destinations(),
+            ..because(reason.or_else(|| Some("rollback".to_owned())))
+        };
         self.change_plugins(principal, &next, cause, precondition)
             .await
     }
@@ -310,9 +327,13 @@ fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result
 
 /// The version from before a deployment. A subscription that was created with a plugin never ran
 /// without one, so its first deployment has none: removing the plugin could leak what it redacts.
-fn before(all: &[Deployment], which: DeploymentRef) -> Result<Pipeline, ServiceError> {
+fn before(
+    all: &[Deployment],
+    which: DeploymentRef,
+) -> Result<(Pipeline, Option<&Destinations>), ServiceError> {
     let place = history::place(all, which)?;
     let before = Deployment::previous(all, place).map(Pipeline::from);
+    let before = before.map(|it| (it, Deployment::previous_destinations(all, place)));
     before.ok_or_else(|| {
         let number = all[place].number;
         let detail = format!(

@@ -69,7 +69,7 @@ impl<'a> From<&'a Obstacle> for ObstacleView<'a> {
     }
 }
 
-/// Which ids the messages of a replay get.
+/// Which ids the messages of a replay or redo get.
 #[derive(Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Ids {

@@ -9,8 +9,9 @@ use millrace_model::Name;
 use millrace_model::deployment::{
     Candidate, Candidates, Deploy, Mode, OldState, Permissions, State,
 };
+use millrace_model::document::JsonDocument;
 use millrace_model::score::{Figures, Guard};
-use millrace_model::subscription::PluginBinding;
+use millrace_model::subscription::{Destinations, PluginBinding};
 use millrace_model::trail::Actor;
 use millrace_service::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, PluginTarget, Principal, Service,
@@ -29,6 +30,24 @@ use crate::api::reply::{Reply, ok, single_page};
 pub(crate) struct ReasonBody {
     /// The reason, recorded in the history. At most 1,024 bytes.
     reason: Option<String>,
+}
+
+/// A plugin version, and the destinations that it would have.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PermissionsBody {
+    /// Name of the plugin.
+    #[schema(value_type = String)]
+    name: Name,
+    /// Version of the plugin.
+    version: String,
+    /// Default: the configuration of the same plugin in the current version.
+    #[serde(default)]
+    config: Option<JsonDocument>,
+    /// Default: the current destinations.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    to: Option<Destinations>,
 }
 
 /// A change of the plugin of a subscription or admission, and its outcome.
@@ -69,6 +88,10 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     plugins: Option<&'a [PluginBinding]>,
+    /// The destinations of the deployed version, if it changes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    destinations: Option<&'a Destinations>,
     /// Eight hex digits that identify the deployed configuration, as in explanations.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -146,6 +169,7 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             follows_no_plugin: deployment.follows_no_plugin,
             to,
             plugins,
+            destinations: deployment.deployed_destinations(),
             config_digest: millrace_model::config_digest::of(deployment.deployed()),
             mode: Mode::of(canary),
             share_percent: canary.map_or(100, |canary| canary.share_percent),
@@ -239,11 +263,21 @@ pub(crate) async fn deploy(mut call: Call) -> Reply {
 
 /// What a plugin version may do.
 pub(crate) async fn permissions(mut call: Call) -> Reply {
-    let wanted: Candidate = json::body(&mut call).await?;
+    let PermissionsBody {
+        name,
+        version,
+        config,
+        to,
+    } = json::body(&mut call).await?;
+    let wanted = Candidate {
+        name,
+        version,
+        config,
+    };
     let target = target::of(&call);
     let catalog = call.service().catalog();
     let wanted = Candidates::of(Some(&wanted), None);
-    let permissions = catalog.permissions(call.principal, target, wanted);
+    let permissions = catalog.permissions(call.principal, target, wanted, to.as_ref());
     Ok(ok(&permissions.await?))
 }
 

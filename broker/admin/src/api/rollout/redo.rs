@@ -12,7 +12,7 @@ use millrace_service::{RedoOrder, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::api::jobs::cursor::ObstacleView;
+use crate::api::jobs::cursor::{Ids, ObstacleView};
 use crate::api::reply::{Reply, accepted, ok};
 
 /// Options of a redo.
@@ -36,6 +36,11 @@ pub(crate) struct RedoBody {
     #[serde(default)]
     #[schema(required = false)]
     dry_run: bool,
+    /// The ids of the messages that it sends. With `same`, a consumer that deduplicates drops the
+    /// correction of a message that it has had.
+    #[serde(default)]
+    #[schema(required = false)]
+    ids: Ids,
     /// Consent to permissions that the deployed version lacks, as in a deployment.
     #[serde(default)]
     #[schema(required = false)]
@@ -53,6 +58,12 @@ pub(crate) struct RedoView<'a> {
     state: JobState,
     /// Whether to only report what would change.
     dry_run: bool,
+    /// The ids of the messages that it sends.
+    ids: Ids,
+    /// Set if corrections can have the ids of wrong messages that were consumed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    may_reuse_ids: bool,
     /// The version that runs: `name@version`, `a@1 | b@2` for a pipeline, or `none`.
     plugin: String,
     /// The sequence of the first event.
@@ -128,7 +139,13 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
             id: task.id,
             kind: "redo",
             state: task.state,
-            dry_run: task.is_dry,
+            dry_run: task.mode.is_dry(),
+            ids: if task.mode.has_new_ids() {
+                Ids::New
+            } else {
+                Ids::Same
+            },
+            may_reuse_ids: redone.may_reuse_ids(),
             plugin: task.pipeline.to_string(),
             from: task.from,
             to: task.to,
@@ -158,6 +175,7 @@ pub(crate) async fn start(mut call: Call) -> Reply {
         with: body.with,
         plugins: body.plugins,
         is_dry: body.dry_run,
+        has_new_ids: matches!(body.ids, Ids::New),
         accept: body.accept,
     };
     let place = call.subscription();

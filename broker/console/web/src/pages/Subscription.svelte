@@ -7,7 +7,7 @@
   import { language, pace, short } from '../language.svelte'
   import { live } from '../live.svelte'
   import { minuteRate } from '../past.svelte'
-  import { ofSubscription, stages } from '../pipeline'
+  import { inForce, ofSubscription, toInForce } from '../pipeline'
   import { link, open } from '../route.svelte'
   import Facts from '../ui/Facts.svelte'
   import Figure from '../ui/Figure.svelte'
@@ -94,14 +94,14 @@
               [text.runs, isFollower ? text.inBackground : text.runsWhen.at_publish],
               [
                 text.onFailure,
-                stages(subscription)[0] && text.failures[subscription.on_failure ?? 'park'],
+                inForce(subscription)[0] && text.failures[subscription.on_failure ?? 'park'],
               ],
             ]}
           />
         </section>
         <section>
           <h2>{text.bringsTo}</h2>
-          {#each destinations(subscription.to) as to, at (at)}
+          {#each destinations(toInForce(subscription)) as to, at (at)}
             <div class="row small">
               <span class="tag">{to.queue ? text.queue : text.topic}</span>
               <a

@@ -313,8 +313,8 @@ fn is_past(here: Here<'_>, events: &[(KeptEvent, Bytes)]) -> bool {
 /// Whether it matters to the subscription, or to those of a topic behind it, when an event was
 /// accepted.
 fn heeds_time(config: &SubscriptionConfig) -> bool {
-    let mut to = config.to.iter();
-    let leads_on = to.any(|(_, to)| matches!(to, DestinationRef::Topic(_)));
+    let mut to = config.all_destinations();
+    let leads_on = to.any(|to| matches!(to, DestinationRef::Topic(_)));
     config.all_plugins().next().is_some() || config.notification.is_some() || leads_on
 }
 

@@ -31,7 +31,7 @@ impl Messaging<'_> {
                 if config.canary.is_some() {
                     return true;
                 }
-                for (_, to) in config.to.iter() {
+                for to in config.all_destinations() {
                     match to {
                         DestinationRef::Topic(name) if seen.insert(name) => {
                             next.extend(catalog.topics.get(name));

@@ -76,8 +76,12 @@ impl Rollout<'_> {
                 Some(canary) if canary.migrates => OldState::Migrate,
                 _ => OldState::Keep,
             },
+            deploys_destinations: false,
         };
-        let next = open.with(stages.into(), None);
+        let next = open.with(
+            (stages.into(), promoted.and_then(|it| it.to.as_ref())),
+            None,
+        );
         self.catalog()
             .store_deployable(Principal::BROKER, &next, cause)
             .await?;

@@ -4,6 +4,7 @@ use millrace_model::decision::Made;
 use millrace_model::delivered::{self, Difference, Message};
 use millrace_model::output::{Destination, Original, Output};
 use millrace_model::query::KeptEvent;
+use millrace_model::redo::RedoMode;
 use millrace_model::{Event, Plan, limit};
 
 use crate::rollout::wrong_messages::Comparison;
@@ -17,7 +18,7 @@ pub(super) fn compare<'c>(
     (kept, made): &'c (KeptEvent, Made),
     event: &'c Event,
     plan: &mut Plan,
-    suffix: Option<&str>,
+    (suffix, mode): (Option<&str>, RedoMode),
 ) -> Option<Comparison<'c>> {
     let decision = plan.decisions.first()?;
     let is_planned = plan.parked.is_empty() && plan.rejection.is_none();
@@ -39,7 +40,7 @@ pub(super) fn compare<'c>(
         wanted,
     };
     if let Some(suffix) = suffix {
-        rename_collisions(&mut compared, plan, suffix);
+        rename(&mut compared, plan, suffix, mode);
         plan.decisions[0].set_messages(&compared.wanted);
     }
     Some(compared)
@@ -57,7 +58,8 @@ fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
 
 /// The id of an output depends on its place among the outputs. So a missing message can have the id
 /// of one that stays in the same queue, and a consumer would drop it as a duplicate.
-fn rename_collisions(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str) {
+/// With new ids, every missing message is renamed.
+fn rename(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str, mode: RedoMode) {
     for at in &compared.difference.missing {
         let (wanted, delivery) = (&mut compared.wanted[*at], &mut plan.deliveries[*at]);
         let right = compared.difference.right.iter();
@@ -66,7 +68,7 @@ fn rename_collisions(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &st
             !it.detail.is_format_1
                 && (it.queue, it.detail.piece) == (wanted.queue, wanted.detail.piece)
         });
-        if !collides {
+        if !collides && !mode.has_new_ids() {
             continue;
         }
         let message = match delivery.payload.checked_sub(1) {

@@ -8,14 +8,14 @@ use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::command::{StartRedo, StopRedo};
 use millrace_model::cursor::Start;
 use millrace_model::deployment::{Candidate, Candidates};
-use millrace_model::redo::{Corrected, RedoTask};
+use millrace_model::redo::{Corrected, RedoMode, RedoTask};
 use millrace_model::subscription::Canary;
-use millrace_model::{Catalog, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
+use millrace_model::{Catalog, Feature, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::phase::Phase;
-use crate::catalog::pipeline::{Proposed, check_version_format};
+use crate::catalog::phase::{Phase, destinations_of};
+use crate::catalog::pipeline::{Proposed, check_feature, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
@@ -33,6 +33,8 @@ pub struct RedoOrder {
     pub plugins: Option<Vec<Candidate>>,
     /// Whether it only counts what it would change.
     pub is_dry: bool,
+    /// Whether the messages that it sends get new ids.
+    pub has_new_ids: bool,
     /// The permissions that the plugin may have beyond those of the deployed version.
     pub accept: Vec<String>,
 }
@@ -52,6 +54,15 @@ pub struct RedoStatus {
     pub task: RedoTask,
     /// Messages by queue. One that was deleted, or is of another account, has no name.
     pub queues: Vec<(Option<Name>, Corrected)>,
+}
+
+impl RedoStatus {
+    /// Whether a queue gets messages that can have the ids of wrong ones that were consumed.
+    #[must_use]
+    pub fn may_reuse_ids(&self) -> bool {
+        let mut queues = self.queues.iter();
+        !self.task.mode.has_new_ids() && queues.any(|(_, it)| it.consumed > 0 && it.sent > 0)
+    }
 }
 
 impl Rollout<'_> {
@@ -88,6 +99,9 @@ impl Rollout<'_> {
         self.context.fresh_for_topic(topic).await?;
         let catalog = self.context.fresh_with_shipped().await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
+        if order.has_new_ids {
+            check_feature(&catalog, Feature::RedoIds, "a redo with new ids")?;
+        }
         if with.is_some() {
             self.catalog()
                 .authorize_destinations(principal, topic, &found.settings.config)
@@ -112,7 +126,7 @@ impl Rollout<'_> {
             subscription: found.id,
             topic: route.topic.id,
             pipeline,
-            is_dry: order.is_dry,
+            mode: RedoMode::new(order.is_dry, order.has_new_ids),
             from,
             to,
         };
@@ -191,7 +205,7 @@ impl Rollout<'_> {
     ) -> Result<Pipeline, ServiceError> {
         let config = &found.settings.config;
         let phase = Phase::of(config.canary.as_ref());
-        let version = match order.candidates() {
+        let mut version = match order.candidates() {
             Some(with) => Proposed::new(&with, phase.inherited_by_sole(config.stages(), &with)?)?,
             None if found.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
@@ -199,6 +213,7 @@ impl Rollout<'_> {
             }
             None => Proposed::of_stages(phase.sole(config.stages())?),
         };
+        version.to = Some(destinations_of(config, &version.pipeline).clone());
         check_version_format(catalog, &version.pipeline)?;
         self.catalog()
             .check_stages(catalog, &version, Some(&config.to))

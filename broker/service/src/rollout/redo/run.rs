@@ -126,7 +126,7 @@ impl Rollout<'_> {
         let (settled, away) = (step.settled.clone(), recalled.with(away));
         let redo = step.finish(here, away.clone());
         let committed = self.context.commit(group, redo).await;
-        if !task.is_dry {
+        if !task.mode.is_dry() {
             let is_refused = matches!(committed, Ok(Err(_)));
             recalled.note(settled, away, is_refused);
         }
@@ -154,7 +154,7 @@ impl Rollout<'_> {
             let found = found.map(|it| (it.message.queue, it.waits_at.map(|(_, at)| at)));
             step.retracted.extend(found);
         }
-        self.recall_away(here.catalog, &step.retracted, here.task.is_dry)
+        self.recall_away(here.catalog, &step.retracted, here.task.mode.is_dry())
             .await
     }
 
@@ -181,7 +181,7 @@ impl Rollout<'_> {
         let is_full = self
             .messaging()
             .storage_obstacle(&here.route.topic.name, true);
-        if let Some(obstacle) = is_full.filter(|_| !task.is_dry) {
+        if let Some(obstacle) = is_full.filter(|_| !task.mode.is_dry()) {
             step.obstacle = Some(obstacle);
             return Ok(step);
         }
@@ -278,7 +278,12 @@ impl Rollout<'_> {
             let mut records = taken.iter().map(|(record, _)| record);
             let record = records.find(|(kept, _)| kept.sequence == sequence);
             let record = record.expect("only events that were taken are planned");
-            let compared = compare(record, event, &mut plan, suffix.as_deref());
+            let compared = compare(
+                record,
+                event,
+                &mut plan,
+                (suffix.as_deref(), here.task.mode),
+            );
             let (event, bodies) = match replanned(sequence, plan, id) {
                 Some(planned) => planned,
                 None if at > 0 => return Ok(Some(sequence)),
@@ -297,7 +302,7 @@ impl Rollout<'_> {
                 check_account(here, compared)?;
                 step.note_wrong(here, compared);
             }
-            step.add(event, bodies, here.task.is_dry);
+            step.add(event, bodies, here.task.mode.is_dry());
         }
         Ok(None)
     }
@@ -334,7 +339,8 @@ impl Step {
         if !here.catalog.has(Feature::DeliveryRecord) {
             return self.note_wrong_at_format_1(here, compared);
         }
-        let is_marked = |it: &Message| it.detail.status == Status::Retracting && !here.task.is_dry;
+        let is_marked =
+            |it: &Message| it.detail.status == Status::Retracting && !here.task.mode.is_dry();
         let name = &here.subscription.name;
         self.wrong.add(name, compared, |it| !is_marked(it));
         let marked = compared.wrong().filter(|it| is_marked(it));
@@ -355,7 +361,7 @@ impl Step {
         let is_known =
             compared.difference.missing.is_empty() && compared.made.redone_by == Some(plugin);
         let is_away = |it: &Message| is_away(here, (it.queue, it.sequence));
-        if !(is_known || here.task.is_dry) || !compared.wrong().any(is_away) {
+        if !(is_known || here.task.mode.is_dry()) || !compared.wrong().any(is_away) {
             return;
         }
         let event = compared.kept.sequence;

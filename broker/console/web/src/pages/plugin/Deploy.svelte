@@ -14,6 +14,7 @@
   import Refusal from '../../ui/Refusal.svelte'
   import { COMPILING, permissions } from './catalog'
   import Consent from './Consent.svelte'
+  import Places, { placesOf, toOf } from './Places.svelte'
   import Report from './Report.svelte'
   import Stages, { isValid } from './Stages.svelte'
 
@@ -31,10 +32,12 @@
   const text = $derived(language.text.plugins)
   const { base, path } = $derived(routes(target))
   const deed = new Deed()
-  const test = new Preview<Schemas['BacktestReport']>(() => drafts)
+  const test = new Preview<Schemas['BacktestReport']>(() => [drafts, places])
 
   // svelte-ignore state_referenced_locally
   let drafts = $state(proposed)
+  // svelte-ignore state_referenced_locally
+  let places = $state(target.subscription ? placesOf(target.subscription.to) : [])
   let share = $state<number | 'guarded'>(10)
   let oldState = $state<Schemas['OldState']>('keep')
   let reason = $state('')
@@ -42,19 +45,21 @@
   let isOpen = true
   onDestroy(() => (isOpen = false))
 
-  const rights = live((signal) => permissions(target, drafts, signal), ONCE)
+  const hasPlaces = $derived(places.every((place) => place.name))
+  const to = $derived(target.subscription && hasPlaces ? toOf(places) : undefined)
+  const rights = live((signal) => permissions(target, drafts, signal, to), ONCE)
   const added = $derived(rights.data?.added ?? [])
   const remembers = $derived(!!rights.data?.stateful)
   const rollout = $derived(remembers && oldState !== 'keep' ? 100 : share)
   const part = $derived(rollout === 'guarded' ? 100 : rollout)
   const mode = $derived(part === 100 ? 'switch' : part ? 'canary' : 'shadow')
-  const isGood = $derived(drafts.every(isValid))
+  const isGood = $derived(hasPlaces && drafts.every(isValid))
   const report = $derived(test.value)
 
   async function backtest() {
     await test.run(async (show) => {
       const address = `${base}/backtests` as const
-      const body = { plugins: drafts.map(stageOf) }
+      const body = { plugins: drafts.map(stageOf), to }
       let task = await call('post', address, { path, body, isQuestion: true, patience: COMPILING })
       const one = { path: { ...path, sequence: task.id } }
       while (task.state === 'running' && isOpen) {
@@ -74,6 +79,7 @@
   async function deploy() {
     const body = {
       plugins: drafts.map(stageOf),
+      to,
       mode,
       share_percent: part % 100 || undefined,
       guard: rollout === 'guarded' ? {} : undefined,
@@ -106,10 +112,11 @@
   <Stages
     bind:drafts
     topic={target.topic}
-    destinations={target.subscription ? aliases(target.subscription.to) : []}
+    destinations={to ? aliases(to) : []}
     most={target.subscription ? undefined : 1}
   />
 
+  {#if target.subscription}<Places bind:places hasPlugin={drafts.length > 0} />{/if}
   {#if remembers}
     <Field label={text.oldState} help={text.oldStates[oldState]}>
       <select bind:value={oldState}>

@@ -3,7 +3,7 @@
   import { call, compact, RawJson, type Schemas } from '../../api/client'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
-  import { JQ, stageOf, type Draft } from '../../pipeline'
+  import { stageOf, type Draft } from '../../pipeline'
   import { isJson } from '../../ui/Compose.svelte'
   import Excerpt from '../../ui/Excerpt.svelte'
   import Field from '../../ui/Field.svelte'
@@ -14,13 +14,14 @@
 
   interface Props {
     expression: string
+    version: string
     /** The earlier stages, whose outputs the expression receives. */
     before: Draft[]
     topic: string
     destinations: string[]
   }
 
-  let { expression = $bindable(), before, topic, destinations }: Props = $props()
+  let { expression = $bindable(), version, before, topic, destinations }: Props = $props()
 
   const EVENTS_MAX = 5
   const OUTPUTS_MAX = 5
@@ -41,7 +42,9 @@
   const usesSample = $derived(stored.data?.length === 0 || !!stored.problem)
 
   /** Names the input of a preview, so that an outdated one is recognized. */
-  const input = $derived(JSON.stringify([before, expression, destinations, usesSample && sample]))
+  const input = $derived(
+    JSON.stringify([before, version, expression, destinations, usesSample && sample]),
+  )
 
   const preview = live(async (signal) => {
     const data = new RawJson(isJson(sample) ? sample : JSON.stringify(sample))
@@ -53,7 +56,7 @@
       const results = await run(stage, events, signal)
       events = events.flatMap((event, at) => outputs(event, results[at]!)).slice(0, EVENTS_MAX)
     }
-    const results = await run(stageOf({ version: JQ, text: expression }), events, signal)
+    const results = await run(stageOf({ version, text: expression }), events, signal)
     return { asked, rows: events.map((event, at) => ({ event, result: results[at]! })) }
   }, ONCE)
 

@@ -32,7 +32,7 @@
   const text = $derived(language.text.plugins)
   const { path } = $derived(routes(target))
   const deed = new Deed()
-  const test = new Preview<Schemas['RedoTask']>(() => [drafts, from, to])
+  const test = new Preview<Schemas['RedoTask']>(() => [drafts, from, to, hasNewIds])
   const end = new Deed()
 
   // svelte-ignore state_referenced_locally
@@ -40,6 +40,7 @@
   let accepted = $state<string[]>([])
   let from = $state<number>()
   let to = $state<number>()
+  let hasNewIds = $state(false)
   let latest = $state.raw<Schemas['RedoTask']>()
   let isOpen = true
 
@@ -57,7 +58,8 @@
   /** Begins a redo and looks at it until its end. The broker goes on when the page is closed. */
   async function redo(dry_run: boolean, show?: (task: Schemas['RedoTask']) => void) {
     const version = { plugins: drafts.map(stageOf), accept: added }
-    const body = { from: { sequence: from }, to: to ?? undefined, ...version, dry_run }
+    const ids = hasNewIds ? ('new' as const) : undefined
+    const body = { from: { sequence: from }, to: to ?? undefined, ...version, ids, dry_run }
     latest = await call('post', address, { path, body, isQuestion: dry_run, patience: COMPILING })
     while (isOpen && latest.state === 'running') {
       show?.(latest)
@@ -88,6 +90,9 @@
       <input type="number" min="1" bind:value={to} placeholder={text.newest} />
     </Field>
   </div>
+  <label class="row">
+    <input type="checkbox" bind:checked={hasNewIds} />{language.text.topics.newIds}
+  </label>
   <div class="row">
     <button
       type="button"
@@ -121,6 +126,7 @@
           {text.passedOver(whole(task.passed_over))}
         </span>{/if}
     </p>
+    {#if task.may_reuse_ids}<p class="warn small">{text.mayReuseIds}</p>{/if}
     {#if task.obstacle}<p class="warn small">{task.obstacle.detail}</p>{/if}
     {#if task.queues.length > 0}
       <table class="list">

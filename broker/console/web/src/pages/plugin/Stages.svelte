@@ -1,9 +1,9 @@
 <script lang="ts" module>
-  import { JQ, type Draft } from '../../pipeline'
+  import { isJq, type Draft } from '../../pipeline'
   import { isJson } from '../../ui/Compose.svelte'
 
   export const isValid = ({ version, text }: Draft) =>
-    version === JQ ? text.trim() !== '' : !text || isJson(text)
+    isJq(version) ? text.trim() !== '' : !text || isJson(text)
 </script>
 
 <script lang="ts">
@@ -37,8 +37,8 @@
   function choose(at: number, version: string) {
     const before = drafts[at]
     const isSame = before?.version.split('@')[0] === version.split('@')[0]
-    const keeps = before && isSame && before.version !== JQ && version !== JQ
-    drafts[at] = { version, text: keeps ? before.text : version === JQ ? '.' : '' }
+    const keeps = before && isSame && isJq(before.version) === isJq(version)
+    drafts[at] = { version, text: keeps ? before.text : isJq(version) ? '.' : '' }
   }
 
   function add(select: HTMLSelectElement) {
@@ -77,9 +77,10 @@
         <Icon name="close" />
       </button>
     </div>
-    {#if draft.version === JQ}
+    {#if isJq(draft.version)}
       <Expression
         bind:expression={draft.text}
+        version={draft.version}
         before={drafts.slice(0, at)}
         {topic}
         {destinations}

@@ -1,6 +1,6 @@
 // The plugins that can be used, and where they are used.
 import { call } from '../../api/client'
-import { SHOWN_MAX, subscriptions } from '../../figures'
+import { SHOWN_MAX, subscriptions, type Subscription } from '../../figures'
 import {
   ofAdmission,
   ofSubscription,
@@ -45,9 +45,14 @@ export async function targets(signal: AbortSignal): Promise<Target[]> {
 }
 
 /** What the stages of a version may do in a target, and which of that needs consent. */
-export async function permissions(target: Target, drafts: Draft[], signal: AbortSignal) {
+export async function permissions(
+  target: Target,
+  drafts: Draft[],
+  signal: AbortSignal,
+  to?: Subscription['to'],
+) {
   const { base, path } = routes(target)
-  const bodies = drafts.map(stageOf)
+  const bodies = drafts.map((draft) => ({ ...stageOf(draft), to }))
   await pause(signal)
   const options = { path, signal, isQuestion: true, patience: COMPILING }
   const each = await Promise.all(

@@ -3,7 +3,7 @@
   import { destinations, type Queue, type Found, type Subscription } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, SELDOM, type Live } from '../../live.svelte'
-  import { label, stages } from '../../pipeline'
+  import { inForce, label, toInForce } from '../../pipeline'
   import { link } from '../../route.svelte'
   import State from '../../ui/State.svelte'
   import { isAt, listLinks } from '../link/links'
@@ -25,7 +25,7 @@
     ) ?? [],
   )
   const feeds = (all: Subscription[]) =>
-    all.filter((one) => destinations(one.to).some((place) => place.queue === queue.name))
+    all.filter((one) => destinations(toInForce(one)).some((place) => place.queue === queue.name))
 </script>
 
 <div class="columns">
@@ -40,7 +40,7 @@
               <a class="link" href={link(['topics', one.topic!, one.name])}>
                 {one.topic} / {one.name}
               </a>
-              {#each stages(one) as stage, at (at)}<span class="tag">{label([stage])}</span>{/each}
+              {#each inForce(one) as stage, at (at)}<span class="tag">{label([stage])}</span>{/each}
             </li>
           {/each}
           {#each links as one (one.name)}

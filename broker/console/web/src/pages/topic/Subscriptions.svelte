@@ -4,7 +4,7 @@
   import { subscriptionTrouble } from '../../health'
   import { language, short } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
-  import { label, stages } from '../../pipeline'
+  import { inForce, label, stages, toInForce } from '../../pipeline'
   import { link, router } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { isAt, isOutbound, listLinks } from '../link/links'
@@ -74,19 +74,19 @@
           {#if taken.value}<code>{brief(taken)}</code>{/if}
         </span>
         <span class="row wrap plugin">
-          {#each stages(one) as stage, at (at)}<a
+          {#each inForce(one) as stage, at (at)}<a
               class="tag accent"
               href={link(['plugins', stage.name])}
             >
               {label([stage])}
             </a>{/each}
-          {#if one.canary}<span class="tag">
+          {#if one.canary && one.canary.share_percent < 100}<span class="tag">
               {one.canary.share_percent} % {label(stages(one.canary)) ||
                 language.text.plugins.noPlugin}
             </span>{/if}
         </span>
         <span class="row wrap to">
-          {#each destinations(one.to) as place, at (at)}
+          {#each destinations(toInForce(one)) as place, at (at)}
             <a
               class="link small"
               href={link(place.queue ? ['queues', place.queue] : ['topics', place.topic!])}

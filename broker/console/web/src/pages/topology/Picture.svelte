@@ -4,7 +4,7 @@
   import { queueTrouble, subscriptionTrouble, topicTrouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
   import { minuteRate } from '../../past.svelte'
-  import { label, stages } from '../../pipeline'
+  import { inForce, label } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { brief, wayOf } from '../../filter'
@@ -175,9 +175,9 @@
           {:else if one}
             {@const taken = wayOf(one)}
             <span class="row small muted">
-              {#if stages(one).length > 0}
+              {#if inForce(one).length > 0}
                 <span class="sign"><Icon name="plugins" size={12} /></span><span class="cut">
-                  {label(stages(one))}
+                  {label(inForce(one))}
                 </span>
               {:else}
                 <span class="cut" title={taken.value}>

@@ -5,7 +5,7 @@
   import { queueTrouble, subscriptionTrouble, topicTrouble, type Trouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
   import { speed } from '../../past.svelte'
-  import { label, stages } from '../../pipeline'
+  import { inForce, label, toInForce } from '../../pipeline'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import LinkSection from '../link/Section.svelte'
@@ -43,12 +43,12 @@
             <a class="cut" href={link(['topics', topic.name, one.name])}>{one.name}</a>
             {@render problem(subscriptionTrouble(one))}
             <span class="small muted cut">
-              {brief(taken) || language.text.topics.ways[taken.way]}{stages(one).length > 0
-                ? ` · ${label(stages(one))}`
+              {brief(taken) || language.text.topics.ways[taken.way]}{inForce(one).length > 0
+                ? ` · ${label(inForce(one))}`
                 : ''}
             </span>
             <ul>
-              {#each destinations(one.to) as place, at (at)}
+              {#each destinations(toInForce(one)) as place, at (at)}
                 {@const queue = place.queue ? queues.get(place.queue) : undefined}
                 <li class="row spread">
                   <a

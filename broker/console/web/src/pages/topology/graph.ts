@@ -1,5 +1,6 @@
 // The parts of the picture, and the lines between them.
 import { destinations, type Queue, type Subscription, type Topic } from '../../figures'
+import { toInForce } from '../../pipeline'
 import { isOutbound, localEnd, remoteEnd, type Link } from '../link/links'
 import { place, type Point } from './columns'
 import { placeLabels, type Segment } from './labels'
@@ -107,7 +108,7 @@ function collect({ topics, subscriptions, queues, links }: Things) {
     })
     const of = { topic, subscription: subscription.name }
     edges.push({ from: `topic ${topic}`, to: id, kind: 'flow', of })
-    for (const to of destinations(subscription.to)) {
+    for (const to of destinations(toInForce(subscription))) {
       edges.push({
         from: id,
         to: target(to),

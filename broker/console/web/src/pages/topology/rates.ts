@@ -1,7 +1,7 @@
 // The rates on the edges of the topology, from the broker's totals wherever they exist.
 import { destinations, look, remember, type Subscription, type Topic } from '../../figures'
 import { minuteRate } from '../../past.svelte'
-import { stages } from '../../pipeline'
+import { inForce, toInForce } from '../../pipeline'
 import type { Link } from '../link/links'
 import { share, type Passage } from './sample.svelte'
 
@@ -16,8 +16,8 @@ let routers = new Map<string, string[]>()
 const objectOf = (one: Subscription) => `subscription:${one.topic}/${one.name}`
 /** Whether a plugin chooses between several destinations. */
 const isRouter = (one: Subscription) =>
-  destinations(one.to).length > 1 && (stages(one).length > 0 || !!one.canary)
-const queuesOf = (one: Subscription) => destinations(one.to).flatMap((to) => to.queue ?? [])
+  destinations(toInForce(one)).length > 1 && (inForce(one).length > 0 || !!one.canary)
+const queuesOf = (one: Subscription) => destinations(toInForce(one)).flatMap((to) => to.queue ?? [])
 
 /** Samples the totals for the edges of `topics`. Rates that cannot be read stay unknown. */
 export async function measure(topics: Topic[], all: Subscription[], signal: AbortSignal) {

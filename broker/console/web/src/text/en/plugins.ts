@@ -63,6 +63,8 @@ export const plugins = {
   undo: 'Roll back',
   redo: 'Redo events',
   redoTitle: (name: string) => `Redo events of ${name}`,
+  mayReuseIds:
+    'Corrections can have the IDs of consumed messages. A consumer that deduplicates drops them.',
   redoWhat:
     'Reprocesses retained events with this version. Incorrect messages that are still queued are retracted, and missing ones are sent.',
   firstEvent: 'First event',

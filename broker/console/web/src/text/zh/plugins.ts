@@ -61,6 +61,7 @@ export const plugins = {
   undo: '撤销',
   redo: '纠正事件',
   redoTitle: (name: string) => `纠正 ${name} 的事件`,
+  mayReuseIds: '更正消息可能与已消费的消息 ID 相同，去重的消费者会丢弃它们。',
   redoWhat: '由该版本重新决定旧事件。仍在等待的错误消息会被收回，缺少的消息会被发送。',
   firstEvent: '第一个事件',
   lastEvent: '最后一个事件',

@@ -86,6 +86,7 @@ export const topics = {
   replayHelp: '较早的事件会重新带来过去；较晚的事件会跳过之前的事件。',
   newIds: '使用新的 id，让消费者重新处理这些事件',
   replaying: '订阅将在两秒内到达那里。',
+  trialOpen: '新版本正在试运行。此表单显示的是上一个版本：更改插件前，请先推广或回滚。',
   bringsTo: '把事件送到',
   as: '别名',
   kind: '种类',

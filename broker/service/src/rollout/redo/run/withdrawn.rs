@@ -21,13 +21,13 @@ pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obsta
 /// on replacing good messages with the output of that version.
 pub(super) fn rolled_back(subscription: &Subscription, task: &RedoTask) -> Option<Obstacle> {
     let all = &subscription.deployments;
-    let place = all
-        .iter()
-        .rposition(|it| *it.deployed() == *task.pipeline)?;
-    let (state, end) = Deployment::fate(all, place);
-    if task.is_dry || state != State::RolledBack || end?.at <= task.started_at {
-        return None;
-    }
+    let is_withdrawn = |place: &usize| {
+        let (state, end) = Deployment::fate(all, *place);
+        state == State::RolledBack && end.is_some_and(|it| it.at > task.started_at)
+    };
+    let places = (0..all.len()).filter(|_| !task.mode.is_dry());
+    let mut own = places.filter(|place| *all[*place].deployed() == *task.pipeline);
+    let place = own.rfind(is_withdrawn)?;
     let detail = format!(
         "deployment {} of this version was rolled back: redo the events again to restore their \
          messages",

@@ -1,0 +1,137 @@
+//! A version includes its destinations.
+
+use super::*;
+use crate::scene::{receive, settle};
+
+const BY_SIZE: &str = r#"to(if . > 100 then "large" else "small" end)"#;
+
+/// Publishes a large order, and returns how many messages each queue got.
+fn route(client: &Client, name: &str) -> [usize; 2] {
+    publish(client, name, &json!(500));
+    [name, &format!("{name}-large")].map(|queue| drain(client, queue).len())
+}
+
+fn both(name: &str) -> Value {
+    json!({"destinations": {"small": {"queue": name}, "large": {"queue": format!("{name}-large")}}})
+}
+
+fn end(client: &Client, path: &str, verb: &str) {
+    let path = format!("{path}/deployments/latest/{verb}");
+    client.post(&path, &json!({})).expect(200);
+}
+
+#[test]
+fn a_new_queue_is_tried_and_rolled_back() {
+    let broker = Broker::start();
+    let client = Client::patient(broker.url(), Duration::from_secs(600));
+    for (name, on_trial) in [("shadow", [1, 0]), ("switch", [0, 1])] {
+        let path = set_up(&client, name, ".", &json!({}));
+        let (on, small, large) = (
+            format!("{name}/s"),
+            format!("small={name}"),
+            format!("large={name}-large"),
+        );
+        let version = [
+            "--jq",
+            BY_SIZE,
+            "--on",
+            &on,
+            "--destination",
+            &small,
+            "--destination",
+            &large,
+        ];
+        let backtest = [&["plugin", "backtest"], &version[..]].concat();
+        publish(&client, name, &json!(500));
+        assert!(refused(&broker, &backtest).contains("queue_not_found"));
+        queue(&client, &format!("{name}-large"));
+        assert!(said(&broker, &backtest).contains(&format!("from {name} to {name}-large")));
+        assert_eq!(route(&client, name), [2, 0]);
+
+        let guard = ["--mode", name, "--guard", "events=1000000"];
+        said(
+            &broker,
+            &[&["plugin", "deploy"], &version[..], &guard].concat(),
+        );
+        assert_eq!(route(&client, name), on_trial);
+        assert_eq!(
+            client.delete(&format!("/v1/queues/{name}-large")).status,
+            409
+        );
+        let update = ["subscription", "update", name, "s", "--to", "shadow-large"];
+        assert!(refused(&broker, &update).contains("deployment_open"));
+        let exported = export(&broker)["subscriptions"][&on].take();
+        assert_eq!(exported["to"] == both(name), name == "switch");
+        end(&client, &path, "promote");
+        assert_eq!(route(&client, name), [0, 1]);
+        for (to, routed) in [(json!({"queue": name}), [1, 0]), (both(name), [0, 1])] {
+            end(&client, &path, "rollback");
+            assert_eq!(get(&client, &path)["to"], to);
+            assert_eq!(route(&client, name), routed);
+        }
+    }
+    a_guard_compares_the_destinations(&client);
+    a_rollback_keeps_a_replaced_queue_but_no_added_one(&client);
+    a_correction_can_have_a_new_id(&client);
+}
+
+fn a_guard_compares_the_destinations(client: &Client) {
+    let path = set_up(client, "moved", ".", &json!({}));
+    queue(client, "moved-large");
+    for (drift, state, routed) in [(0, "rolled_back", [1, 0]), (100, "promoted", [0, 1])] {
+        let guard = json!({"drift_percent": drift, "min_events": 1, "seconds": 1});
+        let request = json!({"plugin": jq("."), "to": {"queue": "moved-large"}, "guard": guard});
+        let id = client
+            .post(&format!("{path}/deployments"), &request)
+            .with(201)
+            .json()["id"]
+            .take();
+        assert_eq!(route(client, "moved"), [0, 1]);
+        assert_eq!(
+            finished(client, &format!("{path}/deployments/{id}"))["state"],
+            state
+        );
+        assert_eq!(route(client, "moved"), routed);
+    }
+}
+
+fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
+    for (name, routed) in [("replaced", [0, 1]), ("added", [1, 0])] {
+        let path = set_up(client, name, "{v: 1}", &json!({}));
+        queue(client, &format!("{name}-large"));
+        deploy(client, &path, &json!({"plugin": version(2)}));
+        let to = if name == "added" {
+            both(name)
+        } else {
+            json!({"queue": "replaced-large"})
+        };
+        client
+            .put(&path, &json!({"plugin": version(2), "to": to}))
+            .expect(200);
+        end(client, &path, "rollback");
+        assert_eq!(get(client, &path)["plugin"], version(1));
+        assert_eq!(route(client, name), routed, "{name}");
+    }
+}
+
+fn a_correction_can_have_a_new_id(client: &Client) {
+    for ids in ["same", "new"] {
+        let redo = set_up(client, ids, "{v: 1}", &json!({})) + "/redo";
+        publish(client, ids, &json!({}));
+        let wrong = receive(client, ids, 1);
+        settle(client, ids, "ack", &wrong, json!({})).expect(200);
+        let request = json!({"from": {"sequence": 1}, "with": version(2), "ids": ids});
+        client.post(&redo, &request).expect(202);
+        assert_eq!(
+            finished(client, &redo)["may_reuse_ids"] == true,
+            ids == "same"
+        );
+        let right = receive(client, ids, 9);
+        assert_eq!(
+            right[0]["event"]["id"] == wrong[0]["event"]["id"],
+            ids == "same"
+        );
+        client.post(&redo, &request).expect(202);
+        assert_eq!(finished(client, &redo)["changed"], 0);
+    }
+}
