@@ -1,4 +1,4 @@
-//! Names the subscriptions that run a shipped plugin version with known faults.
+//! Names the subscriptions and links that run a shipped plugin version with known faults.
 
 use anyhow::Result;
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::finding::{Finding, Severity};
 use crate::client::{Client, Endpoint};
 use crate::response::Pages;
-use crate::trial::{self, Trial};
+use crate::trial::Trial;
 use crate::{shipped, stages};
 
 /// Most subscriptions that get a finding of their own.
@@ -29,19 +29,32 @@ const FAULTY: [Faulty; 1] = [Faulty {
 }];
 
 pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
-    let mut findings = Vec::new();
+    let mut all = Vec::new();
     for faulty in &FAULTY {
         // An older broker, or a user who may not see plugins, still gets the other findings.
-        let users = faulty.users(client).await.unwrap_or_default();
-        findings.extend(users.iter().take(NAMED_MAX).map(|it| faulty.finding(it)));
-        if users.len() > NAMED_MAX {
-            let Faulty { name, version, .. } = faulty;
-            let text = format!("{} subscriptions in all run {name}@{version}", users.len());
+        if !faulty.is_stored(client).await.unwrap_or(false) {
+            continue;
+        }
+        let mut findings = Vec::new();
+        for kind in ["subscriptions", "links"] {
+            let mut pages = Pages::new(Endpoint::of(["v1", kind]));
+            while let Ok(Some(page)) = pages.next(client).await {
+                findings.extend(page.iter().filter_map(|it| faulty.finding(kind, it)));
+            }
+        }
+        let Faulty { name, version, .. } = faulty;
+        let text = format!(
+            "{} subscriptions and links in all run {name}@{version}",
+            findings.len()
+        );
+        if findings.len() > NAMED_MAX {
+            findings.truncate(NAMED_MAX);
             let fix = "`millrace subscription list` shows their plugins.";
             findings.push(Finding::new(Severity::Info, "plugin_outdated", text, fix));
         }
+        all.append(&mut findings);
     }
-    findings
+    all
 }
 
 impl Faulty {
@@ -49,8 +62,8 @@ impl Faulty {
         plugin["name"] == self.name && plugin["version"] == version
     }
 
-    /// The subscriptions whose version in force has this plugin, without their trials.
-    async fn users(&self, client: &mut Client) -> Result<Vec<Value>> {
+    /// Whether the account has this version, and the broker ships the corrected one.
+    async fn is_stored(&self, client: &mut Client) -> Result<bool> {
         let plugins = Endpoint::of(["v1", "plugins"]).query("prefix", Some(self.name));
         let plugins = client.get(plugins).await?;
         // The list leaves out a version that the account has replaced with its own.
@@ -59,54 +72,48 @@ impl Faulty {
                 .iter()
                 .find(|it| self.is(it, version))
         };
-        let is_used = shipped(self.version).is_some_and(|it| it["is_stored"] == true);
-        let mut users = Vec::new();
-        if !is_used || shipped(self.corrected_in).is_none() {
-            return Ok(users);
-        }
-        let mut pages = Pages::new(Endpoint::of(["v1", "subscriptions"]));
-        while let Some(page) = pages.next(client).await? {
-            for mut subscription in page {
-                let is_switched = Trial::of(&subscription) == Some(Trial::GuardedSwitch);
-                trial::end(&mut subscription, is_switched);
-                if stages::of(&subscription)
-                    .iter()
-                    .any(|it| self.is(it, self.version))
-                {
-                    users.push(subscription);
-                }
-            }
-        }
-        Ok(users)
+        let is_stored = shipped(self.version).is_some_and(|it| it["is_stored"] == true);
+        Ok(is_stored && shipped(self.corrected_in).is_some())
     }
 
-    fn finding(&self, subscription: &Value) -> Finding {
+    /// The finding for a subscription or link on whose events this version decides.
+    fn finding(&self, kind: &str, config: &Value) -> Option<Finding> {
         let field =
             |holder: &Value, name: &str| holder[name].as_str().unwrap_or_default().to_owned();
-        let place = format!(
-            "{}/{}",
-            field(subscription, "topic"),
-            field(subscription, "name")
-        );
-        let stages =
-            stages::of(subscription)
-                .iter()
-                .map(|stage| match self.is(stage, self.version) {
-                    true => format!("{}@{}", self.name, self.corrected_in),
-                    false => format!("{}@{}", field(stage, "name"), field(stage, "version")),
-                });
-        let stages = stages.collect::<Vec<_>>().join(" ");
+        let trial = Trial::of(config);
+        let stored = (trial != Some(Trial::GuardedSwitch)).then(|| stages::of(config));
+        let mut versions = stored.into_iter().chain([stages::of(&config["canary"])]);
+        let stages = versions.find(|all| all.iter().any(|it| self.is(it, self.version)))?;
+        let stages = stages
+            .iter()
+            .map(|stage| match self.is(stage, self.version) {
+                true => format!("{}@{}", self.name, self.corrected_in),
+                false => format!("{}@{}", field(stage, "name"), field(stage, "version")),
+            });
+        let (stages, name) = (Vec::from_iter(stages), field(config, "name"));
+        let (subject, fix) = if kind == "links" {
+            let flags = stages.join(" --plugin ");
+            let fix = format!("Upgrade it with `millrace link update {name} --plugin {flags}`.");
+            (format!("link {name}"), fix)
+        } else {
+            let place = format!("{}/{name}", field(config, "topic"));
+            let command = format!(
+                "`millrace plugin backtest {} --on {place}`",
+                stages.join(" ")
+            );
+            let fix = match trial {
+                Some(_) => "End its trial, and run the doctor again.".to_owned(),
+                None => format!("Compare with {command}, then deploy that version."),
+            };
+            (format!("subscription {place}"), fix)
+        };
         let Self {
             name,
             version,
             faults,
             ..
         } = self;
-        let text =
-            format!("subscription {place} runs {name}@{version}, which has known faults: {faults}");
-        let fix = format!(
-            "Compare with `millrace plugin backtest {stages} --on {place}`, then deploy that version."
-        );
-        Finding::new(Severity::Info, "plugin_outdated", text, fix)
+        let text = format!("{subject} runs {name}@{version}, which has known faults: {faults}");
+        Some(Finding::new(Severity::Info, "plugin_outdated", text, fix))
     }
 }

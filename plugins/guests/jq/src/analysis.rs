@@ -18,7 +18,7 @@ const ATTRIBUTES_MAX: usize = 64;
 pub(crate) fn check<'a>(
     term: &mut Term<&'a str>,
     destinations: &[String],
-    regexes: &Regexes,
+    regexes: &mut Regexes,
 ) -> Result<Vec<String>, Mistake<'a>> {
     let mut analysis = Analysis {
         destinations,
@@ -35,7 +35,7 @@ type Directs<'a> = Option<&'a str>;
 
 struct Analysis<'a, 'd> {
     destinations: &'d [String],
-    regexes: &'d Regexes,
+    regexes: &'d mut Regexes,
     attributes: Vec<String>,
     /// The expression's own functions: name, arity, and whether they direct outputs.
     scope: Vec<(&'a str, usize, bool)>,
@@ -116,7 +116,7 @@ impl<'a> Analysis<'a, '_> {
     }
 
     /// Refuses a literal pattern or date format that would fail on every event.
-    fn check_literals(&self, name: &str, arguments: &[Term<&'a str>]) -> Result<(), String> {
+    fn check_literals(&mut self, name: &str, arguments: &[Term<&'a str>]) -> Result<(), String> {
         let flags = match (name, arguments) {
             ("test" | "match" | "capture" | "scan" | "splits", [_]) | ("sub" | "gsub", [_, _]) => {
                 Some(Value::Null)
@@ -149,7 +149,7 @@ impl<'a> Analysis<'a, '_> {
             "capture" | "sub" | "gsub" => Reads::NamedGroups,
             _ => Reads::Nothing,
         };
-        self.regexes.get(texts[0], texts[1], reads).map(drop)
+        self.regexes.add_literal(texts[0], texts[1], reads)
     }
 
     fn read(&mut self, call: &'a str, attribute: &Term<&'a str>) -> Result<(), Mistake<'a>> {

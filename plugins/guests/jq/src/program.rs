@@ -31,11 +31,11 @@ impl Program {
     /// Compiles `code`. An error begins with `line L, column C: `, which editors parse.
     pub(crate) fn compile(code: &str, destinations: &[String]) -> Result<Self, String> {
         let arena = Arena::default();
-        let (source, regexes) = (Source::new(code, &arena), Regexes::default());
+        let (source, mut regexes) = (Source::new(code, &arena), Regexes::default());
         let compiled = source.parse().and_then(|mut term| {
             let (names, values): (Vec<_>, Vec<_>) =
                 constants::extract(&mut term, &arena).into_iter().unzip();
-            let attributes = analysis::check(&mut term, destinations, &regexes)?;
+            let attributes = analysis::check(&mut term, destinations, &mut regexes)?;
             let (projection, mut rest) = Projection::split(term);
             rest.iter_mut().for_each(|rest| rewrite(rest, &arena));
             Ok(Self {

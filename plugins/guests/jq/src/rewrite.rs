@@ -60,6 +60,10 @@ impl<'a> Rewriter<'a> {
                     false => Outputs::Any,
                 }
             }
+            Term::Call("del" | "path" | "pick", arguments) => {
+                arguments.iter_mut().for_each(variables_as_paths);
+                self.children(term).max(Outputs::Any)
+            }
             Term::BinOp(..) => self.operator(term),
             Term::Path(..) => self.path(term),
             Term::Str(..) => self.string(term),
@@ -108,6 +112,10 @@ impl<'a> Rewriter<'a> {
             Term::BinOp(left, operator, right) => (&mut **left, operator.clone(), &mut **right),
             _ => return Outputs::Any,
         };
+        let assigns = matches!(operator, Assign | Update | UpdateAlt | UpdateMath(_));
+        if assigns {
+            variables_as_paths(left);
+        }
         let (of_left, of_right) = (self.term(left), self.term(right));
         let both = of_left.max(of_right).max(Outputs::One);
         let (left, right, value) = (take(left), take(right), Term::Var("$#value"));
@@ -116,6 +124,8 @@ impl<'a> Rewriter<'a> {
             bind(right, "$#value", call("!update", [left, update]))
         };
         let (rewritten, outputs) = match operator {
+            // For a single path, jaq's own operators give the same result, and are faster.
+            _ if assigns && both == Outputs::One => (binary(left, operator, right), both),
             // jq collects the paths first. jaq updates while it looks for them.
             Assign => {
                 let assigned = bind(right, "$#value", call("!update", [left, value]));
@@ -150,7 +160,7 @@ impl<'a> Rewriter<'a> {
         let Term::Path(base, path) = term else {
             return Outputs::Any;
         };
-        let (mut outputs, mut bindings) = (self.term(base).max(Outputs::One), Vec::new());
+        let (mut outputs, mut computed) = (self.term(base).max(Outputs::One), Vec::new());
         for (part, opt) in &mut path.0 {
             if matches!(part, Part::Range(None, None)) || matches!(opt, Opt::Optional) {
                 outputs = Outputs::Any;
@@ -159,9 +169,13 @@ impl<'a> Rewriter<'a> {
                 let of_index = self.term(index);
                 outputs = outputs.max(of_index);
                 if of_index > Outputs::Certain {
-                    self.hoist(index, &mut bindings);
+                    computed.push(index);
                 }
             }
+        }
+        let mut bindings = Vec::new();
+        for index in computed.into_iter().filter(|_| outputs == Outputs::Any) {
+            self.hoist(index, &mut bindings);
         }
         *term = bind_all(bindings, take(term));
         outputs
@@ -264,6 +278,23 @@ impl<'a> Rewriter<'a> {
     fn hoist(&self, term: &mut Node<'a>, bindings: &mut Vec<(Node<'a>, &'a str)>) {
         let name = self.arena.alloc(format!("$#{}", bindings.len()));
         bindings.push((std::mem::replace(term, Term::Var(name)), name));
+    }
+}
+
+/// In jq, a variable is a path if it holds the value at the current path.
+fn variables_as_paths(term: &mut Node<'_>) {
+    match term {
+        Term::Var(_) => *term = call("!variable", [take(term)]),
+        Term::Call("first" | "last" | "limit" | "skip" | "nth", arguments) => {
+            arguments
+                .last_mut()
+                .into_iter()
+                .for_each(variables_as_paths);
+        }
+        _ => children(term)
+            .streams
+            .into_iter()
+            .for_each(variables_as_paths),
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// The functions that also work on paths.
-pub(super) fn transparent() -> [Fun<Types>; 2] {
+pub(super) fn transparent() -> [Fun<Types>; 3] {
     let until_error = Native::<Types>::new(|mut call| {
         let (body, scope) = call.0.pop_fun();
         until_error(body.run((scope, call.1)))
@@ -57,8 +57,19 @@ pub(super) fn transparent() -> [Fun<Types>; 2] {
             .try_fold(None, |_, next| next.map(Some));
         Box::new(last.transpose().into_iter())
     });
-    [("!until_error", until_error), ("!last", last)]
-        .map(|(name, native)| (name, [Bind::Fun(())].into(), native))
+    let variable = Native::<Types>::new(|mut call| box_once(Ok(call.0.pop_var())));
+    let variable = variable.with_paths(|mut call| {
+        let value = call.0.pop_var();
+        box_once(match value.is_identical(&call.1.0) {
+            true => Ok(call.1),
+            false => Err(value.unexpected("a path").into()),
+        })
+    });
+    [
+        ("!until_error", [Bind::Fun(())].into(), until_error),
+        ("!last", [Bind::Fun(())].into(), last),
+        ("!variable", [Bind::Var(())].into(), variable),
+    ]
 }
 
 fn state_index(call: &mut Call<'_>) -> usize {

@@ -1,7 +1,6 @@
 //! Functions that search with regular expressions. The prelude defines the others with them.
 
 use std::ops::Range;
-use std::rc::Rc;
 
 use jaq_core::ValX;
 use jaq_core::box_iter::then;
@@ -44,12 +43,7 @@ pub(super) const FILTERS: &[Function] = &[("_substitute", 3, |mut call| {
     })
 })];
 
-fn compile(
-    call: &Call<'_>,
-    pattern: &Value,
-    flags: &Value,
-    reads: Reads,
-) -> ValueResult<Rc<Regex>> {
+fn compile(call: &Call<'_>, pattern: &Value, flags: &Value, reads: Reads) -> ValueResult<Regex> {
     let flags = match flags {
         Value::Null => "",
         flags => flags.text()?,

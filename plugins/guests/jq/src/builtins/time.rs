@@ -6,6 +6,9 @@ use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, Timelike, Utc};
 use super::native::{Function, nullary, unary};
 use crate::value::{Error, Value, ValueResult};
 
+/// What jq reports as the day of the week and of the year for a time without a date.
+const UNKNOWN_DAYS: [u32; 2] = [8, 367];
+
 pub(super) const FUNCTIONS: &[Function] = &[
     ("gmtime", 0, |call| nullary(call, gmtime)),
     ("mktime", 0, |call| nullary(call, mktime)),
@@ -96,33 +99,62 @@ fn strftime(time: Value, format: Value) -> ValueResult {
 }
 
 fn strptime(text: Value, format: Value) -> ValueResult {
-    let time = parse(text.text()?, format.text()?);
-    let time = time.map(|it| fields(it, f64::from(it.nanosecond()) / 1e9));
-    time.map_err(|error| Error::str(format!("cannot parse {text} as {format}: {error}")))
+    let parsed = parse(text.text()?, format.text()?);
+    let parsed =
+        parsed.map_err(|error| Error::str(format!("cannot parse {text} as {format}: {error}")))?;
+    parsed_fields(&parsed).ok_or_else(|| text.unexpected("a date"))
 }
 
-fn parse(text: &str, format: &str) -> format::ParseResult<DateTime<Utc>> {
+fn parse(text: &str, format: &str) -> format::ParseResult<Parsed> {
     let mut parsed = Parsed::new();
-    // The long forms also accept abbreviations.
+    // These items also accept abbreviations, and `Z`.
     let items = StrftimeItems::new(format).map(|item| match item {
         Item::Fixed(Fixed::ShortMonthName) => Item::Fixed(Fixed::LongMonthName),
         Item::Fixed(Fixed::ShortWeekdayName) => Item::Fixed(Fixed::LongWeekdayName),
+        Item::Fixed(Fixed::TimezoneOffset) => StrftimeItems::new("%#z").next().unwrap_or(item),
         other => other,
     });
-    format::parse(&mut parsed, text, items)?;
-    // The first year of POSIX is 1969, and that of chrono 1970.
-    if parsed.year_mod_100() == Some(69) && parsed.year().is_none() {
-        _ = parsed.set_year_div_100(19);
+    format::parse(&mut parsed, text, items).map(|()| parsed)
+}
+
+/// The result of `strptime`. As in jq, the fields need not form a whole or valid date.
+fn parsed_fields(parsed: &Parsed) -> Option<Value> {
+    let fraction = f64::from(parsed.nanosecond().unwrap_or(0)) / 1e9;
+    if let Some(seconds) = parsed.timestamp() {
+        return Some(fields(DateTime::from_timestamp(seconds, 0)?, fraction));
     }
-    // These defaults fail, harmlessly, for a field that the text has set.
-    if parsed.timestamp().is_none() {
-        if parsed.hour_mod_12().is_none() {
-            _ = parsed.set_hour(0);
-        }
-        _ = parsed.set_minute(0);
+    let short_year = parsed
+        .year_mod_100()
+        .map(|it| it + if it < 69 { 2000 } else { 1900 });
+    // A day of the year or of a week names the month and the day too.
+    let derived = parsed.to_naive_date().ok();
+    let year = parsed.year().or(short_year).or(derived.map(|it| it.year()));
+    let month = parsed.month().or(derived.map(|it| it.month()));
+    let day = parsed.day().or(derived.map(|it| it.day()));
+    let hour = parsed.hour_div_12().unwrap_or(0) * 12 + parsed.hour_mod_12().unwrap_or(0);
+    let (minute, second) = (parsed.minute().unwrap_or(0), parsed.second().unwrap_or(0));
+    let rest = [
+        month.map_or(0, |it| it - 1),
+        day.unwrap_or(0),
+        hour,
+        minute,
+        second,
+    ];
+    let mut given = vec![Value::from(f64::from(year.unwrap_or(1900)))];
+    given.extend(rest.map(|it| f64::from(it).into()));
+    let offset = parsed.offset().unwrap_or(0);
+    let time = DateTime::from_timestamp(seconds(&given)? as i64 - i64::from(offset), 0)?;
+    if offset != 0 {
+        return Some(fields(time, fraction));
     }
-    _ = parsed.set_offset(0);
-    Ok(parsed.to_datetime()?.to_utc())
+    let weekday = parsed.weekday().unwrap_or(time.weekday());
+    let days = match year.is_some() || month.is_some() || day.is_some() {
+        true => [weekday.num_days_from_sunday(), time.ordinal0()],
+        false => UNKNOWN_DAYS,
+    };
+    given[5] = (f64::from(second) + fraction).into();
+    given.extend(days.map(|it| f64::from(it).into()));
+    Some(given.into())
 }
 
 fn to_rfc3339(time: Value) -> ValueResult {
@@ -131,6 +163,7 @@ fn to_rfc3339(time: Value) -> ValueResult {
 
 /// Unlike jq, this accepts fractions and offsets, which the attribute `time` often has.
 fn from_rfc3339(time: Value) -> ValueResult {
-    let parsed = parse(time.text()?, "%+").map_err(|_| time.unexpected("an RFC 3339 time"))?;
+    let parsed = parse(time.text()?, "%+").and_then(|it| it.to_datetime());
+    let parsed = parsed.map_err(|_| time.unexpected("an RFC 3339 time"))?;
     Ok((parsed.timestamp_micros() as f64 / 1e6).into())
 }

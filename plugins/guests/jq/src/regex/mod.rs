@@ -5,19 +5,24 @@ mod cursor;
 mod translate;
 
 use std::cell::RefCell;
-use std::iter::from_fn;
 use std::ops::Range;
 use std::rc::Rc;
 
 use translate::{Group, Modes};
 
-/// Most compiled patterns that are kept for later events.
-const CACHED_MAX: usize = 32;
+/// Most computed patterns that are kept for later events. Literal ones are all kept.
+const COMPUTED_MAX: usize = 128;
 
-/// A compiled pattern with its flags.
+/// A pattern with its flags.
 pub(crate) struct Regex {
+    compiled: Rc<Compiled>,
+    is_global: bool,
+    skips_empty: bool,
+}
+
+struct Compiled {
     pattern: String,
-    flags: String,
+    modes: Modes,
     engine: regress::Regex,
     groups: Vec<Group>,
 }
@@ -38,46 +43,50 @@ pub(crate) enum Reads {
 
 /// The patterns that have been compiled.
 #[derive(Default)]
-pub(crate) struct Regexes(RefCell<Vec<Rc<Regex>>>);
+pub(crate) struct Regexes {
+    all: RefCell<Vec<Rc<Compiled>>>,
+    /// How many of the first ones are literal.
+    literals: usize,
+}
 
 impl Regexes {
-    /// Compiles a pattern, unless it is cached. The error is a message.
-    pub(crate) fn get(
-        &self,
+    /// Compiles a pattern of the expression, and keeps it.
+    pub(crate) fn add_literal(
+        &mut self,
         pattern: &str,
         flags: &str,
         reads: Reads,
-    ) -> Result<Rc<Regex>, String> {
-        let regex = self
-            .cached(pattern, flags)
-            .map_err(|it| format!("invalid regex: {it}"))?;
-        let mut forgotten = regex.groups.iter().filter(|it| it.is_forgotten);
+    ) -> Result<(), String> {
+        self.get(pattern, flags, reads)?;
+        self.literals = self.all.get_mut().len();
+        Ok(())
+    }
+
+    /// Compiles a pattern, unless it is cached. The error is a message.
+    pub(crate) fn get(&self, pattern: &str, flags: &str, reads: Reads) -> Result<Regex, String> {
+        let compiled = self.compiled(pattern, flags);
+        let compiled = compiled.map_err(|it| format!("invalid regex: {it}"))?;
         let is_read = |group: &Group| match reads {
             Reads::Nothing => false,
             Reads::NamedGroups => group.name.is_some(),
             Reads::AllGroups => true,
         };
-        match forgotten.any(is_read) {
-            true => Err("invalid regex: an optional group inside a repetition cannot capture; write it as (?:…)".to_owned()),
-            false => Ok(regex),
+        if compiled
+            .groups
+            .iter()
+            .any(|it| it.is_forgotten && is_read(it))
+        {
+            let reason = "an optional group inside a repetition cannot capture; write it as (?:…)";
+            return Err(format!("invalid regex: {reason}"));
         }
+        Ok(Regex {
+            compiled,
+            is_global: flags.contains('g'),
+            skips_empty: flags.contains('n'),
+        })
     }
 
-    fn cached(&self, pattern: &str, flags: &str) -> Result<Rc<Regex>, String> {
-        let mut cache = self.0.borrow_mut();
-        let is_same = |it: &&Rc<Regex>| it.pattern == pattern && it.flags == flags;
-        if let Some(regex) = cache.iter().find(is_same) {
-            return Ok(Rc::clone(regex));
-        }
-        let regex = Rc::new(Regex::new(pattern, flags)?);
-        cache.truncate(CACHED_MAX - 1);
-        cache.push(Rc::clone(&regex));
-        Ok(regex)
-    }
-}
-
-impl Regex {
-    fn new(pattern: &str, flags: &str) -> Result<Self, String> {
+    fn compiled(&self, pattern: &str, flags: &str) -> Result<Rc<Compiled>, String> {
         if let Some(flag) = flags.chars().find(|it| !"gimnpsx".contains(*it)) {
             return Err(format!("the flag {flag} is not supported"));
         }
@@ -87,25 +96,34 @@ impl Regex {
             dot_matches_all: flags.contains(['m', 'p']),
             anchors_lines: false,
         };
+        let mut all = self.all.borrow_mut();
+        if let Some(known) = all
+            .iter()
+            .find(|it| it.pattern == pattern && it.modes == modes)
+        {
+            return Ok(Rc::clone(known));
+        }
         let (source, groups) = translate::translate(pattern, modes)?;
-        Ok(Self {
+        let compiled = Rc::new(Compiled {
             pattern: pattern.to_owned(),
-            flags: flags.to_owned(),
+            modes,
             engine: compile(&source)?,
             groups,
-        })
+        });
+        all.truncate(self.literals + COMPUTED_MAX - 1);
+        all.push(Rc::clone(&compiled));
+        Ok(compiled)
     }
+}
 
+impl Regex {
     /// The first match, or with the flag `g` all of them.
     pub(crate) fn matches<'r>(&'r self, text: &'r str) -> impl Iterator<Item = Match<'r>> {
-        let (is_global, skips_empty) = (self.flags.contains('g'), self.flags.contains('n'));
-        let mut found = self.engine.find_iter(text);
-        let next = move || {
-            let found = found.find(|it| !skips_empty || !it.range.is_empty())?;
-            let groups = &self.groups;
-            Some(Match { groups, found })
-        };
-        from_fn(next).take(if is_global { usize::MAX } else { 1 })
+        let Compiled { engine, groups, .. } = &*self.compiled;
+        let found = engine.find_iter(text);
+        let found = found.filter(|it| !self.skips_empty || !it.range.is_empty());
+        let count = if self.is_global { usize::MAX } else { 1 };
+        found.take(count).map(move |found| Match { groups, found })
     }
 }
 

@@ -10,7 +10,7 @@ const LEVELS_MAX: usize = 48;
 const COUNT_MAX: u32 = 100_000;
 
 /// The flags that a pattern can change.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct Modes {
     pub(super) ignores_case: bool,
     pub(super) is_extended: bool,

@@ -214,6 +214,7 @@ fn assignments_find_their_paths_first() {
             "same",
         ),
         (r#"(.billing.card | strings) = "***""#, user, "same"),
+        (". as $all | del($all.user.name)", user, r#"{"user":{}}"#),
         (".user.tags[]? += 1", user, "same"),
         ("(.[0], .[1]) |= empty", "[1,2,3]", "[3]"),
         ("first(.[] | select(. > 1)) = 0", "[1,2,3]", "[1,0,3]"),
