@@ -280,30 +280,31 @@ fn a_long_delay_fails_only_its_subscription(client: &Client) {
     let parked = get(client, &format!("{path}/parked"));
     assert_eq!(parked["items"][0]["code"], "out_of_range", "{parked}");
 
-    // The subscriptions of a later topic fail on an inherited delay, each by its own setting.
-    topic(client, "earlier");
-    let onward = json!({"plugin": jq("delay(7200)"), "to": {"topic": "plain"}});
-    let plain = set_up(
-        client,
-        "plain",
-        ".",
-        &json!({"plugin": null, "to": {"queue": "late"}}),
-    );
-    subscribe(client, "earlier", "s", &onward);
-    subscribe(
-        client,
-        "earlier",
-        "audit",
-        &json!({"to": {"queue": "audit"}}),
-    );
+    // Behind a topic it is the plugin's failure, unless a filter could keep the event from the queue.
+    let filter = json!({"match": {"type": [{"exists": true}]}});
+    for (name, filter, fails) in [("plain", Value::Null, 0), ("filtered", filter, 1)] {
+        let earlier = format!("to-{name}");
+        let last = json!({"plugin": null, "filter": filter, "on_failure": "reject", "to": {"queue": "late"}});
+        let last = set_up(client, name, ".", &last);
+        let first = set_up(
+            client,
+            &earlier,
+            "delay(7200)",
+            &json!({"to": {"topic": name}}),
+        );
+        subscribe(
+            client,
+            &earlier,
+            "audit",
+            &json!({"to": {"queue": "audit"}}),
+        );
+        publish(client, &earlier, &json!(2));
+        assert_eq!(drain(client, "audit"), [json!(2)]);
+        let parked = get(client, &format!("{}/parked", [first, last][fails]));
+        assert_eq!(parked["items"][0]["code"], "out_of_range", "{name}");
+    }
     let skips = json!({"run": "from_events", "on_failure": "skip", "to": {"queue": "late"}});
     let skipping = set_up(client, "skipping", "delay(.)", &skips);
-    publish(client, "earlier", &json!(2));
-    assert_eq!(drain(client, "audit"), [json!(2)]);
-    assert_eq!(
-        get(client, &format!("{plain}/parked"))["items"][0]["code"],
-        "out_of_range"
-    );
     for seconds in [7200, 0] {
         publish(client, "skipping", &json!(seconds));
     }

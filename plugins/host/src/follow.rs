@@ -20,7 +20,7 @@ use crate::draft::Traveller;
 use crate::edit;
 use crate::failure::{Failure, QUEUE_GONE};
 use crate::instance::Decision;
-use crate::outputs::{Hashes, Prepared, check_due};
+use crate::outputs::{Hashes, Prepared, TOO_LATE, check_due};
 use crate::piece_id::piece_id;
 use crate::planner::{Here, Planner};
 use crate::sight::Sight;
@@ -274,6 +274,11 @@ impl Planner<'_> {
     /// Handles a decision that cannot be carried out. If a plugin made it, it is a failure of that
     /// plugin, which its binding has not seen.
     fn fail_output(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        let is_delayed = here.traveller.delay_ms.is_some() || here.traveller.due.is_some();
+        if is_delayed && failure.code == TOO_LATE {
+            // An earlier plugin is at fault, so this `on_failure` must not drop or refuse the event.
+            return self.park(here, failure);
+        }
         let counts = failure.code != QUEUE_GONE && !self.is_repeat();
         if let Some(binding) = here.binding(&self.request.events).filter(|_| counts) {
             binding.stats().failed(&failure.code);

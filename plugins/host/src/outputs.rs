@@ -1,5 +1,6 @@
 //! Checks the outputs of a plugin, and makes events of them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,7 +8,8 @@ use millrace_model::catalog::{Catalog, Queue, Subscription};
 use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
 use millrace_model::output::{self, Destination, UNTOUCHED};
 use millrace_model::router::{PlanRequest, Scope};
-use millrace_model::{Event, Name, Notification, Timestamp};
+use millrace_model::subscription::DestinationRef;
+use millrace_model::{Event, Name, Notification, SubscriptionConfig, Timestamp};
 
 use crate::contract::Output;
 use crate::draft::Due;
@@ -16,6 +18,9 @@ use crate::failure::Failure;
 use crate::instance::Decision;
 use crate::piece_id::piece_id;
 use crate::targets::{BothTargets, Target, Targets};
+
+/// The code of a delay that outlasts the retention of a queue.
+pub(crate) const TOO_LATE: &str = "out_of_range";
 
 /// An output that is known to be good.
 pub(crate) struct Prepared<'r> {
@@ -152,20 +157,47 @@ pub(crate) fn check_due(
          `retention_seconds`",
         queue.name
     );
-    Err(Failure::new("out_of_range", detail))
+    Err(Failure::new(TOO_LATE, detail))
 }
 
-/// A queue that would drop a message before this delay is over.
+/// A queue that would drop a message before this delay is over. Behind a topic, only queues that
+/// get every event count.
 fn queue_that_drops<'c>(
     targets: &[&Target],
     catalog: &'c Catalog,
     delay_ms: u64,
 ) -> Option<&'c Queue> {
-    let mut queues = targets.iter().filter_map(|target| match target {
-        Target::Queue { id, .. } => catalog.queue(*id).map(|it| &**it),
-        _ => None,
-    });
-    queues.find(|queue| queue.drops_before(delay_ms))
+    let (mut queues, mut topics, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for target in targets {
+        match target {
+            Target::Queue { id, .. } => queues.extend(catalog.queue(*id)),
+            Target::Topic(_, name) => topics.extend(catalog.topics.get(name)),
+            Target::Closed(_) | Target::Gone(_) | Target::Missing(_) => {}
+        }
+    }
+    while let Some(route) = topics.pop() {
+        let configs = route.subscriptions.values().map(|it| &it.settings.config);
+        let takes_all = |it: &&SubscriptionConfig| {
+            let has_plugin = it.all_plugins().next().is_some();
+            it.filter.is_none() && !(has_plugin || it.unmatched || it.paused || it.is_pending())
+        };
+        for to in configs
+            .filter(takes_all)
+            .flat_map(SubscriptionConfig::all_destinations)
+        {
+            match to {
+                DestinationRef::Queue(name) => queues.extend(catalog.queues.get(name)),
+                DestinationRef::Topic(name) if seen.insert(name) => {
+                    topics.extend(catalog.topics.get(name))
+                }
+                DestinationRef::Topic(_) => {}
+            }
+        }
+    }
+    queues
+        .into_iter()
+        .map(|it| &**it)
+        .find(|queue| queue.drops_before(delay_ms))
 }
 
 /// Refuses a delay that no queue can have.

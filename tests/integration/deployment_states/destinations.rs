@@ -133,5 +133,12 @@ fn a_correction_can_have_a_new_id(client: &Client) {
         );
         client.post(&redo, &request).expect(202);
         assert_eq!(finished(client, &redo)["changed"], 0);
+        let again = json!({"from": {"sequence": 1}, "with": version(3)});
+        client.post(&redo, &again).expect(202);
+        finished(client, &redo);
+        assert_ne!(
+            receive(client, ids, 9)[0]["event"]["id"],
+            wrong[0]["event"]["id"]
+        );
     }
 }

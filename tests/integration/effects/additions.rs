@@ -74,6 +74,9 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("Canary.plugins", Needs("plugin:use", "PUT", "/v1/topics/t/subscriptions/s", |_| json!({"to": {"queue": "mine"}, "canary": {"plugins": jq(), "share_percent": 5}}))),
     ("Deploy.plugins", Needs("plugin:use", "POST", "/v1/topics/t/subscriptions/s/deployments", |_| json!({"plugins": jq()}))),
     ("Backtest.plugins", Needs("plugin:use", "POST", "/v1/topics/t/subscriptions/s/backtests", |_| json!({"plugins": jq()}))),
+    ("Canary.to", Needs("queue:send", "PUT", "/v1/topics/t/subscriptions/s", |_| json!({"to": {"topic": "fed"}, "canary": {"plugins": jq(), "to": {"queue": "pay"}, "share_percent": 5}}))),
+    ("Deploy.to", Needs("topic:publish", "POST", "/v1/topics/t/subscriptions/s/deployments", |_| json!({"plugins": jq(), "to": {"topic": "fed"}}))),
+    ("Backtest.to", Needs("topic:publish", "POST", "/v1/topics/t/subscriptions/s/backtests", |_| json!({"plugins": jq(), "to": {"topic": "fed"}}))),
     ("redrive_dead_letters LetterRedrive.to", Needs("queue:receive", "POST", "/v1/queues/pay/dead-letters/redrive", |_| json!({"to": "mine"}))),
     ("LetterRedrive.to", Needs("queue:send", "POST", "/v1/queues/pay/dead-letters/redrive", |_| json!({"to": "mine"}))),
     ("import_messages ImportedMessage.dead_letter ImportedLetter.queue", Needs("queue:put", "POST", "/v1/queues/pay/import", |_| letter("mine"))),
@@ -95,7 +98,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("deploy_admission promote_admission roll_back_admission TopicConfig.admission_canary get_admission_deployment list_admission_deployments show_admission_permissions", Own("they are the topic's `put` and `get`, with `plugin:use`")),
     ("start_admission_backtest stop_admission_backtest get_admission_backtest list_admission_backtests", Own("they need `topic:peek`")),
     ("set_balancing drain_member cancel_drain cancel_replica_move end_hold get_cluster_plan BalancingBody.copy_mib_per_second BalancingBody.dead_after_seconds BalancingBody.groups BalancingBody.paused BalancingBody.replicas CancelMoveBody.group MoveBody.partition MoveBody.topic", Own("they change where data is, and not who gets it")),
-    ("QueueConfig.fifo QueueConfig.partitions QueueConfig.max_partitions RedoBody.accept ConvertBody.own_account", Own("they reveal, send and delete nothing more")),
+    ("QueueConfig.fifo QueueConfig.partitions QueueConfig.max_partitions RedoBody.accept RedoBody.ids PermissionsBody.name PermissionsBody.version PermissionsBody.config PermissionsBody.to ConvertBody.own_account", Own("they reveal, send and delete nothing more")),
     ("ResourceStatement.except ResourceStatement.not_from ResourceStatement.tls", Own("they are part of a policy, which needs `put_policy`")),
 ];
 

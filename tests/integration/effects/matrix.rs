@@ -316,6 +316,12 @@ fn a_redo_needs_peek_and_respects_a_denied_purge() {
     let bob = operator.user("bob", &[allow("*", "*"), deny("queue:purge", "queue/eu")]);
     redo(&bob, false).refused(403, "forbidden");
     redo(&bob, true).expect(202);
+    // A redo also retracts from a queue that is no longer a destination.
+    let path = "/v1/topics/orders/subscriptions/route";
+    let mut config = operator.read(path);
+    config["to"]["destinations"]["eu"] = json!({"queue": "us"});
+    operator.put(path, &config).expect(200);
+    redo(&bob, false).refused(403, "forbidden");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use millrace_tests::{Broker, Endpoint, Posted};
 use serde_json::{Value, json};
 
 use super::SOON;
-use super::caller::Caller;
+use super::caller::{Caller, allow, deny};
 use crate::accounts::SHOP;
 use crate::push;
 use crate::scene::{eventually, shipped, upload};
@@ -150,4 +150,12 @@ fn trials_and_backtests_do_not_reveal_the_token_of_a_subscription() {
     }
     let received = operator.post("/v1/queues/q/receive", &json!({})).text();
     assert!(received.contains("Token=hush"), "{received}");
+
+    operator.create("/v1/queues/mine", &json!({}));
+    let ann = operator.user("ann", &[allow("*", "*"), deny("subscription:delete", "*")]);
+    let mut request = json!({"plugin": plugin, "mode": "canary"});
+    let deployments = format!("{ROUTE}/deployments");
+    ann.post(&deployments, &request).expect(201);
+    request["to"] = json!({"queue": "mine"});
+    ann.post(&deployments, &request).refused(403, "forbidden");
 }

@@ -116,7 +116,7 @@ fn show(out: Output, json: &Value) -> Result<()> {
     if redo.may_reuse_ids {
         let advice = match redo.dry_run {
             true => "Add --new-ids to give them their own.",
-            false => "`millrace subscription replay --new-ids` sends the events again.",
+            false => "To prevent this, check with --dry-run and add --new-ids.",
         };
         failure::note(&format!(
             "corrections can have the ids of consumed messages, so a consumer that deduplicates \

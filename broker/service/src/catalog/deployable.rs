@@ -219,8 +219,17 @@ impl CatalogApi<'_> {
             return self.check_admission(&catalog, config).await;
         };
         let names = (next.topic.name.clone(), subscription.name.clone());
-        let (config, any) = (&subscription.settings.config, Precondition::default());
-        let checked = self.check_subscription(principal, &names, config, &any);
+        let (mut config, any) = (
+            subscription.settings.config.clone(),
+            Precondition::default(),
+        );
+        // The caller has not shown that it knows the token.
+        if let Some(it) = &mut config.notification
+            && let Some(link) = it.link_without_token()
+        {
+            it.unsubscribe_url = Some(link.to_owned());
+        }
+        let checked = self.check_subscription(principal, &names, &config, &any);
         checked.await.map(drop)
     }
 

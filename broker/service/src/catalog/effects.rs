@@ -3,6 +3,8 @@
 //! Permissions are checked when a setting is made or tightened. A stored setting keeps running, and
 //! can be confirmed or relaxed with `put` alone.
 
+use std::collections::BTreeSet;
+
 use millrace_model::access::Deed;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::cursor::Start;
@@ -172,18 +174,31 @@ impl CatalogApi<'_> {
         self.auth().authorize(principal, Action::Peek, topic).await
     }
 
-    /// Refuses a redo to a caller who is denied `queue:purge` on a queue of the subscription, or
-    /// on its dead-letter queue: a redo deletes the messages that it replaces.
+    /// Refuses a redo to a caller who is denied `queue:purge` on a present or former queue of the
+    /// subscription, or on its dead-letter queue: a redo deletes the messages that it replaces.
     pub(crate) fn check_redo_effects(
         self,
         principal: Principal,
         catalog: &millrace_model::Catalog,
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
-        for to in subscription.settings.config.all_destinations() {
+        let former = catalog.former.values().map(|it| &it.subscription);
+        let versions = former
+            .filter(|it| it.id == subscription.id)
+            .chain([subscription]);
+        let deployed = subscription.deployments.iter();
+        let deployed =
+            deployed.flat_map(|it| it.previous_to.iter().chain(it.deployed_destinations()));
+        let deployed = deployed.flat_map(|it| it.iter().map(|(_, to)| to));
+        let mut seen = BTreeSet::new();
+        for to in versions
+            .flat_map(|it| it.settings.config.all_destinations())
+            .chain(deployed)
+        {
             // A redo takes nothing out of queues of other accounts.
             if let DestinationRef::Queue(queue) = to
                 && queue.account().is_none()
+                && seen.insert(queue)
             {
                 let found = catalog.queues.get(queue);
                 let dead = found.and_then(|it| it.settings.config.dead_letter.as_ref());

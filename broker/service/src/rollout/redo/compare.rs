@@ -1,6 +1,6 @@
 //! Compares the new plan of an event with the record of what was delivered.
 
-use millrace_model::decision::Made;
+use millrace_model::decision::{Made, Status};
 use millrace_model::delivered::{self, Difference, Message};
 use millrace_model::output::{Destination, Original, Output};
 use millrace_model::query::KeptEvent;
@@ -57,14 +57,18 @@ fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
 }
 
 /// The id of an output depends on its place among the outputs. So a missing message can have the id
-/// of one that stays in the same queue, and a consumer would drop it as a duplicate.
+/// of one that stays in the same queue or that an earlier redo found consumed, and a consumer would drop it as a duplicate.
 /// With new ids, every missing message is renamed.
 fn rename(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str, mode: RedoMode) {
     for at in &compared.difference.missing {
         let (wanted, delivery) = (&mut compared.wanted[*at], &mut plan.deliveries[*at]);
         let right = compared.difference.right.iter();
-        let mut right = right.map(|at| &compared.record[*at]);
-        let collides = right.any(|it| {
+        let right = right.map(|at| &compared.record[*at]);
+        let consumed = compared
+            .record
+            .iter()
+            .filter(|it| it.detail.status == Status::Superseded);
+        let collides = right.chain(consumed).any(|it| {
             !it.detail.is_format_1
                 && (it.queue, it.detail.piece) == (wanted.queue, wanted.detail.piece)
         });
