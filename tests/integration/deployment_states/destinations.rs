@@ -72,7 +72,9 @@ fn a_new_queue_is_tried_and_rolled_back() {
     }
     a_guard_compares_the_destinations(&client);
     a_rollback_keeps_a_replaced_queue_but_no_added_one(&client);
+    a_rollback_restores_a_removed_destination_only_if_needed(&client);
     a_correction_can_have_a_new_id(&client);
+    a_deployment_ends_a_redo_that_it_overtakes(&client);
 }
 
 fn a_guard_compares_the_destinations(client: &Client) {
@@ -112,6 +114,62 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
         assert_eq!(get(client, &path)["plugin"], version(1));
         assert_eq!(route(client, name), routed, "{name}");
     }
+}
+
+fn a_rollback_restores_a_removed_destination_only_if_needed(client: &Client) {
+    for (name, first, routed) in [("unneeded", ".", [1, 0]), ("needed", BY_SIZE, [0, 1])] {
+        let path = set_up(client, name, ".", &json!({}));
+        queue(client, &format!("{name}-large"));
+        let small = json!({"destinations": {"small": {"queue": name}}});
+        for (plugin, to) in [
+            (jq(first), both(name)),
+            (version(2), both(name)),
+            (version(2), small),
+        ] {
+            client
+                .put(&path, &json!({"plugin": plugin, "to": to}))
+                .expect(200);
+        }
+        end(client, &path, "rollback");
+        assert_eq!(route(client, name), routed, "{name}");
+    }
+}
+
+fn a_deployment_ends_a_redo_that_it_overtakes(client: &Client) {
+    for name in ["redirected", "passed"] {
+        let path = set_up(client, name, r#"error("x")"#, &json!({}));
+        let (redo, large) = (format!("{path}/redo"), format!("{name}-large"));
+        queue(client, &large);
+        // A full queue keeps the redo running.
+        client
+            .put(&format!("/v1/queues/{name}"), &json!({"max_entries": 1}))
+            .expect(200);
+        (0..3).for_each(|it| _ = publish(client, name, &json!(it)));
+        deploy(client, &path, &json!({"plugin": version(1)}));
+        deploy(client, &path, &json!({"plugin": version(2)}));
+        let to = json!({"queue": large});
+        let from = json!({"from": {"sequence": 1}});
+        client.post(&redo, &from).expect(202);
+        if name == "passed" {
+            client
+                .post(&format!("{path}/deployments/2/rollback"), &json!({}))
+                .expect(200);
+        } else {
+            deploy(client, &path, &json!({"plugin": version(3), "to": to}));
+        }
+        assert!(
+            finished(client, &redo)
+                .to_string()
+                .contains("deployment_ended"),
+            "{name}"
+        );
+        assert_eq!(drain(client, &large).len(), 0);
+    }
+    let path = "/v1/topics/redirected/subscriptions/s";
+    let canary = json!({"plugin": version(3), "to": {"queue": "redirected"}, "mode": "canary"});
+    deploy(client, path, &canary);
+    let request = json!({"from": {"sequence": 1}, "with": version(3)});
+    client.post(&format!("{path}/redo"), &request).expect(409);
 }
 
 fn a_correction_can_have_a_new_id(client: &Client) {

@@ -328,7 +328,9 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
         said += &format!(" for {} % of the events", deployment.share_percent);
     }
     if let Some(to) = &deployment.destinations {
-        said += &format!(", and sends to {}", destination::text(to));
+        let is_shadow = deployment.mode == "shadow" && deployment.state == "running";
+        let verb = if is_shadow { "would send" } else { "sends" };
+        said += &format!(", and {verb} to {}", destination::text(to));
     }
     said += &format!(" (deployment {})", deployment.id);
     if deployment.unchanged {

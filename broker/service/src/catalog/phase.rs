@@ -64,6 +64,18 @@ impl<'c> Phase<'c> {
         )))
     }
 
+    /// Refuses work that names a version by its plugins, while two with the same plugins share the
+    /// events.
+    pub(crate) fn check_distinct(self, stored: &[PluginBinding]) -> Result<(), ServiceError> {
+        match self {
+            Self::Canary(it) if it.stages() == stored && it.to.is_some() => Err(open(
+                "a canary has the same plugins with other destinations: end the trial first"
+                    .to_owned(),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// The version whose configurations a backtest or redo of `wanted` inherits: that of the trial
     /// if only it has these plugin versions, or else the one in force.
     pub(crate) fn inherited(
@@ -121,16 +133,21 @@ pub(super) fn names(wanted: &Candidates<'_>, stages: &[PluginBinding]) -> bool {
 
 /// Refuses a new configuration whose change of plugins would not hold.
 pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<(), ServiceError> {
-    let Some(canary) = before.1.filter(|_| before.0 != after.0) else {
+    let Some(canary) = before.1 else {
         return Ok(());
     };
-    let version = label(canary.stages());
-    match after.1 {
-        Some(kept) if kept.stages() == canary.stages() => Err(open(format!(
+    let (version, is_changed) = (label(canary.stages()), before.0 != after.0);
+    let kept = after.1.filter(|it| it.stages() == canary.stages());
+    let skips_migration = match after.1 {
+        Some(_) => kept.is_some_and(|it| !it.migrates),
+        None => is_changed && after.0 == canary.stages(),
+    };
+    match kept {
+        Some(_) if is_changed => Err(open(format!(
             "the open trial (new version: {version}) would overwrite this change of plugins: \
              promote it or roll it back first"
         ))),
-        None if canary.migrates && after.0 == canary.stages() => Err(open(format!(
+        _ if canary.migrates && skips_migration => Err(open(format!(
             "{version} is migrating the state: wait until it has taken over"
         ))),
         _ => Ok(()),
@@ -173,4 +190,31 @@ pub(crate) fn destinations_of<'c>(
 
 fn open(detail: String) -> ServiceError {
     ServiceError::problem("", "deployment_open", detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::Pipeline;
+    use millrace_model::score::Guard;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_migration_cannot_become_a_trial() {
+        let stages = |version: &str| -> Vec<PluginBinding> {
+            serde_json::from_value(json!([{"name": "p", "version": version}])).expect("stages")
+        };
+        let old = stages("1");
+        let trial = Canary::new(Pipeline::from(&stages("2")[..]), 0, Guard::default());
+        let migration = Canary {
+            migrates: true,
+            ..trial.clone()
+        };
+        let allows = |after| check_change((&old, Some(&migration)), (&old, after)).is_ok();
+        assert_eq!(
+            [Some(&trial), Some(&migration), None].map(allows),
+            [false, true, true]
+        );
+    }
 }

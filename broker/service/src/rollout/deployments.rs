@@ -168,7 +168,26 @@ impl Rollout<'_> {
     ) -> Result<Deployed, ServiceError> {
         let present = self.changeable(principal, target).await?;
         let all = present.history();
-        let next = present.with(before(&all, which)?, None);
+        let (pipeline, to) = before(&all, which)?;
+        let is_deployed = all[history::place(&all, which)?..]
+            .iter()
+            .any(|it| it.to.is_some());
+        let mut next = present.with((pipeline.clone(), to), None);
+        // What an update removed stays removed, unless the restored version needs it.
+        for keeps_removed in [false, true].into_iter().filter(|_| !is_deployed) {
+            let Some(to) = updated(to, present.destinations(), keeps_removed) else {
+                continue;
+            };
+            next = present.with((pipeline.clone(), Some(&to)), None);
+            if self
+                .catalog()
+                .check_deployable(principal, &next)
+                .await
+                .is_ok()
+            {
+                break;
+            }
+        }
         let cause = Cause {
             deploys_destinations: next.destinations() != present.destinations(),
             ..because(reason.or_else(|| Some("rollback".to_owned())))
@@ -323,6 +342,23 @@ fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result
     };
     let detail = format!("{version} is being tried{how}: promote it or roll it back first");
     Err(ServiceError::problem("", "deployment_open", detail))
+}
+
+/// The destinations with the `previous` names, and the queues that these names have `now`.
+fn updated(
+    previous: Option<&Destinations>,
+    now: Option<&Destinations>,
+    keeps_removed: bool,
+) -> Option<Destinations> {
+    let (Destinations::Destinations(previous), Destinations::Destinations(now)) = (previous?, now?)
+    else {
+        return None;
+    };
+    let kept = previous.iter().filter_map(|(name, before)| {
+        let place = now.get(name).or(keeps_removed.then_some(before))?;
+        Some((name.clone(), place.clone()))
+    });
+    Some(Destinations::Destinations(kept.collect()))
 }
 
 /// The version from before a deployment. A subscription that was created with a plugin never ran

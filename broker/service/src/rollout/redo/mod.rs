@@ -205,6 +205,7 @@ impl Rollout<'_> {
     ) -> Result<Pipeline, ServiceError> {
         let config = &found.settings.config;
         let phase = Phase::of(config.canary.as_ref());
+        phase.check_distinct(config.stages())?;
         let mut version = match order.candidates() {
             Some(with) => Proposed::new(&with, phase.inherited_by_sole(config.stages(), &with)?)?,
             None if found.deployments.is_empty() => {

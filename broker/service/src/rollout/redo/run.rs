@@ -25,7 +25,7 @@ use millrace_model::{
 };
 use tokio::time::Instant;
 
-use self::withdrawn::{missing_plugin, rolled_back};
+use self::withdrawn::{missing_plugin, overtaken};
 use super::compare::compare;
 use super::remote::Recalled;
 use crate::limits::memory::{answer_bytes, cut};
@@ -95,8 +95,7 @@ impl Rollout<'_> {
             // It was deleted, and its group will hear of that.
             return Ok(false);
         };
-        if let Some(failure) = missing_plugin(&catalog, task).or_else(|| rolled_back(present, task))
-        {
+        if let Some(failure) = missing_plugin(&catalog, task).or_else(|| overtaken(present, task)) {
             self.fail_redo(group, (id, task), failure).await?;
             return Ok(false);
         }

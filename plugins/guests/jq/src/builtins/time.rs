@@ -148,12 +148,17 @@ fn parsed_fields(parsed: &Parsed) -> Option<Value> {
         return Some(fields(time, fraction));
     }
     let weekday = parsed.weekday().unwrap_or(time.weekday());
+    // Without a day, January begins on the day before the year.
+    let ordinal = match time.year() < year.unwrap_or(1900) {
+        true => -1.0,
+        false => time.ordinal0().into(),
+    };
     let days = match year.is_some() || month.is_some() || day.is_some() {
-        true => [weekday.num_days_from_sunday(), time.ordinal0()],
-        false => UNKNOWN_DAYS,
+        true => [weekday.num_days_from_sunday().into(), ordinal],
+        false => UNKNOWN_DAYS.map(f64::from),
     };
     given[5] = (f64::from(second) + fraction).into();
-    given.extend(days.map(|it| f64::from(it).into()));
+    given.extend(days.map(Value::from));
     Some(given.into())
 }
 

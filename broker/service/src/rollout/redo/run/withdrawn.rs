@@ -8,6 +8,7 @@ use millrace_model::redo::RedoTask;
 
 use super::obstacle;
 use crate::ServiceError;
+use crate::catalog::phase::destinations_of;
 
 /// Why a redo cannot go on whose plugin was deleted.
 pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
@@ -17,25 +18,64 @@ pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obsta
     Some(obstacle(&missing.into()))
 }
 
-/// The failure of a redo whose version has been rolled back since it began. It would otherwise go
-/// on replacing good messages with the output of that version.
-pub(super) fn rolled_back(subscription: &Subscription, task: &RedoTask) -> Option<Obstacle> {
-    let all = &subscription.deployments;
+/// The failure of a redo that a deployment has overtaken. It would otherwise go on replacing good
+/// messages with the output of a withdrawn version, or send to another version's queues.
+pub(super) fn overtaken(subscription: &Subscription, task: &RedoTask) -> Option<Obstacle> {
+    if task.mode.is_dry() {
+        return None;
+    }
+    let detail = match rolled_back(&subscription.deployments, task) {
+        Some(number) => format!(
+            "deployment {number} of this version was rolled back: redo the events again to \
+             restore their messages"
+        ),
+        None => format!(
+            "deployment {} changed the destinations: redo the events again with a version that \
+             may send to them",
+            redirected(subscription, task)?
+        ),
+    };
+    let failure = ServiceError::problem("", "deployment_ended", detail);
+    Some(obstacle(&failure))
+}
+
+/// The deployment of the redo's version that has been rolled back since the redo began.
+fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
     let is_withdrawn = |place: &usize| {
         let (state, end) = Deployment::fate(all, *place);
         state == State::RolledBack && end.is_some_and(|it| it.at > task.started_at)
     };
-    let places = (0..all.len()).filter(|_| !task.mode.is_dry());
-    let mut own = places.filter(|place| *all[*place].deployed() == *task.pipeline);
-    let place = own.rfind(is_withdrawn)?;
-    let detail = format!(
-        "deployment {} of this version was rolled back: redo the events again to restore their \
-         messages",
-        all[place].number
+    let mut own = (0..all.len()).filter(|place| *all[*place].deployed() == *task.pipeline);
+    // A rollback can also pass several deployments at once.
+    let is_passed = |place: &usize| {
+        let last = &all[all.len() - 1];
+        let mut earlier = (0..=*place).filter_map(|it| Deployment::previous(all, it));
+        last.at > task.started_at
+            && last.canary.is_none()
+            && last.pipeline != task.pipeline
+            && earlier.any(|it| *it == *last.pipeline)
+    };
+    let newest = own.clone().next_back().filter(is_passed);
+    Some(all[own.rfind(is_withdrawn).or(newest)?].number)
+}
+
+/// The last deployment, if those since the redo began gave its version other destinations.
+fn redirected(subscription: &Subscription, task: &RedoTask) -> Option<u64> {
+    let (all, now) = (&subscription.deployments, &subscription.settings.config);
+    let (earlier, later) = all.split_at(all.partition_point(|it| it.at <= task.started_at));
+    let number = later.last()?.number;
+    let mut then = now.clone();
+    then.set_pipeline(
+        earlier
+            .last()
+            .map(|it| it.pipeline.clone())
+            .unwrap_or_default(),
     );
-    Some(obstacle(&ServiceError::problem(
-        "",
-        "deployment_ended",
-        detail,
-    )))
+    then.canary = earlier.last().and_then(|it| it.canary.clone());
+    let moved = later.iter().find(|it| it.to.is_some());
+    if let Some(to) = moved.and_then(|it| it.previous_to.as_ref()) {
+        then.to = to.clone();
+    }
+    let [then, now] = [&then, now].map(|it| destinations_of(it, &task.pipeline));
+    (then != now).then_some(number)
 }
