@@ -136,6 +136,8 @@ pub enum Feature {
     VersionedDestinations,
     /// A redo can give its messages new ids.
     RedoIds,
+    /// A schema can refer to its anchors and embedded ids.
+    SchemaAnchors,
 }
 
 impl Feature {
@@ -150,7 +152,8 @@ impl Feature {
             | Self::Recovery
             | Self::AccountableLinks
             | Self::VersionedDestinations
-            | Self::RedoIds => FormatVersion(3),
+            | Self::RedoIds
+            | Self::SchemaAnchors => FormatVersion(3),
             // Release 0.2.0 closed this list.
             Self::CheckedTransactions
             | Self::BoundedOverflow

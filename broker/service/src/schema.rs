@@ -3,6 +3,7 @@
 //! Schemas come from clients, so nothing is fetched, and the cost of compiling a schema or checking
 //! data is computed before the work begins. Long work runs in lanes, off the serving threads.
 
+mod anchors;
 mod compiled;
 mod cost;
 mod ecma;

@@ -115,6 +115,16 @@ impl Schema {
     /// Those of [`Schema::compile`].
     pub(super) fn check_new(schema: &Value, format: FormatVersion) -> Result<(), Problem> {
         let compiled = Self::compile(schema.clone(), Origin::New)?;
+        if !format.has(Feature::SchemaAnchors) {
+            references::check(schema).map_err(|mut problem| {
+                let needed = Feature::SchemaAnchors.since();
+                problem.detail = format!(
+                    "anchors and embedded ids require format {needed}, but the cluster is at \
+                     format {format}: finish its upgrade"
+                );
+                problem
+            })?;
+        }
         if format.has(Feature::EcmaPatterns) || compiled.originals.is_empty() {
             return Ok(());
         }
@@ -153,7 +163,10 @@ impl Schema {
         if let Some(problem) = find(&schema, ("", false), &mut look) {
             return Err(problem);
         }
-        let has_references = references::check(&schema)?;
+        let has_references = references::check(&schema).or_else(|_| {
+            super::anchors::rewrite(&mut schema);
+            references::check(&schema)
+        })?;
         let Footprint {
             memory,
             mut patterns,
