@@ -12,6 +12,7 @@ pub(crate) mod message;
 pub(crate) mod number;
 pub(crate) mod permissions;
 pub(crate) mod plain;
+mod surrogates;
 pub(crate) mod tags;
 mod wording;
 pub(crate) mod xml;

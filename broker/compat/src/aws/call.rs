@@ -99,6 +99,20 @@ impl Call {
         read.map_err(|error| Fault::new(&Kind::MALFORMED, error.to_string()))
     }
 
+    /// As [`Self::input`]. Half of a surrogate pair is read as U+FFFF, which no message may contain,
+    /// so that it fails only its own entry.
+    pub(crate) fn input_with_messages<T: DeserializeOwned>(&self) -> Result<T, Fault> {
+        self.input().or_else(|fault| match &self.input {
+            Input::Json(text) => {
+                let text = super::surrogates::replace_lone(text);
+                let read =
+                    document::check_values(&text).and_then(|()| serde_json::from_slice(&text));
+                read.map_err(|_| fault)
+            }
+            Input::Form(_) => Err(fault),
+        })
+    }
+
     /// The key of a command that is done once, however often an SDK tries the request again. `part`
     /// tells the commands of one request apart. Without the header there is none.
     pub(crate) fn once(&self, part: i64) -> Option<DeduplicationKey> {

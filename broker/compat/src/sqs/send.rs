@@ -91,7 +91,7 @@ struct Going {
 
 /// `SendMessage`.
 pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
-    let message: Message = call.input()?;
+    let message: Message = call.input_with_messages()?;
     let queue = queue(call, message.queue_url.as_deref()).await?;
     message.check(&queue)?;
     let going = message.going(call, &queue, call.user().as_deref());
@@ -102,7 +102,7 @@ pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
 
 /// `SendMessageBatch`.
 pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
-    let several: Several = call.input()?;
+    let several: Several = call.input_with_messages()?;
     let queue = queue(call, several.queue_url.as_deref()).await?;
     let ids: Vec<_> = several.entries.iter().map(Message::id).collect();
     batch::check("SendMessageBatchRequestEntry", &ids)?;

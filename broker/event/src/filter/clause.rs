@@ -131,6 +131,12 @@ impl<'e> View<'e> {
 
     /// A hint for a common mistake: the filter looks at attributes, but the value is in the data.
     fn hint(&self, path: &[&str]) -> &'static str {
+        if self.scope == Some(Scope::Message)
+            && self.event.message_attributes().is_empty()
+            && self.in_data(path).is_none()
+        {
+            return "; without any message attribute, `exists: false` does not match either";
+        }
         let is_elsewhere = self.scope.unwrap_or_default() != Scope::Data
             && self.found(path).is_none()
             && self.in_data(path).is_some();

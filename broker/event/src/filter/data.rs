@@ -40,6 +40,7 @@ pub struct Values<'e> {
     /// The values in the data, or why there are none.
     data: Result<Vec<Found<'e>>, &'static str>,
     message: Vec<Found<'e>>,
+    event: &'e Event,
 }
 
 impl Places {
@@ -64,6 +65,7 @@ impl Places {
     pub fn read<'e>(&'e self, event: &'e Event) -> Values<'e> {
         Values {
             places: self,
+            event,
             // The data is not parsed if no filter looks at it.
             data: match self.data.is_empty() {
                 true => Ok(Vec::new()),
@@ -119,6 +121,11 @@ impl<'e> Values<'e> {
     #[must_use]
     pub fn unread(&self) -> Option<&'static str> {
         self.data.as_ref().err().copied()
+    }
+
+    /// Whether the event has any message attribute. As in SNS, `exists: false` needs one.
+    pub(super) fn has_message_attributes(&self) -> bool {
+        !self.message.is_empty() || !self.event.message_attributes().is_empty()
     }
 
     fn found(&self, scope: Scope) -> &[Found<'e>] {

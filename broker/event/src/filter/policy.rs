@@ -120,9 +120,11 @@ impl Policy {
         if scope == Scope::Data && values.unread().is_some() {
             return Ok(false);
         }
+        let has_any = std::cell::LazyCell::new(|| values.has_message_attributes());
         self.0.holds(&mut |test| {
             let found = values.at(scope, &test.place).iter();
-            test.holds_for(found.map(|(_, leaf)| leaf), budget)
+            let holds = test.holds_for(found.map(|(_, leaf)| leaf), budget)?;
+            Ok(holds && (scope != Scope::Message || !test.takes_absence() || *has_any))
         })
     }
 
@@ -278,7 +280,7 @@ impl<'a> Compiler<'a> {
                 self.object(value, &pointer, depth + 1)
             }
             Value::Object(_) => self.refuse(&pointer, "must be a list: attributes are not nested"),
-            _ => self.refuse(&pointer, "must be a list of conditions, or an object"),
+            _ => self.refuse(&pointer, "must be a list of conditions, or an object: write [250] or [\"eu\"] to match one value"),
         };
         self.path.pop();
         expression
