@@ -323,7 +323,8 @@ impl Explainer<'_> {
         let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
         for message in made.messages(entries.into_iter()) {
             let entry = (message.queue, message.sequence);
-            let place = self.entry(subscription, entry).await?;
+            let mut place = self.entry(subscription, entry).await?;
+            place.record = Some(message);
             // The messages of earlier decisions are shown while their queue has them.
             let is_absent = matches!(
                 place.state,

@@ -65,6 +65,8 @@ pub struct DeliveryStatus {
     pub found: Option<(Name, Peeked)>,
     /// Whether a queue that could have it was not searched to its end.
     pub is_search_incomplete: bool,
+    /// What the topic recorded of the message, which identifies it in a search.
+    pub(crate) record: Option<millrace_model::delivered::Message>,
 }
 
 /// Where a delivery or parked event is now.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::access::{Action, Resource};
 use millrace_model::catalog::Queue;
+use millrace_model::delivered::Message;
+use millrace_model::output::{self, UNTOUCHED};
 use millrace_model::query::{KeptEvent, Peeked};
 use millrace_model::{Event, GroupId, Name, PayloadRef, Timestamp};
 use tokio::time::Instant;
@@ -32,6 +34,7 @@ struct Trace {
     /// Its payload, which an unedited message shares with the topic within one group.
     payload: Option<(GroupId, PayloadRef)>,
     event: Arc<Event>,
+    record: Option<Message>,
 }
 
 impl Observe<'_> {
@@ -73,6 +76,7 @@ impl Observe<'_> {
                     accepted_at: kept.accepted_at,
                     payload,
                     event: Arc::clone(&event),
+                    record: place.record,
                 };
                 let letters = std::iter::successors(Some(own.clone()), |it| {
                     let next = catalog
@@ -115,6 +119,33 @@ impl Observe<'_> {
 }
 
 impl Trace {
+    /// Whether a stored event is this delivery. Ids can repeat, and a plugin can change everything
+    /// else, so the recorded hash of an edited event decides.
+    fn is_message(&self, stored: &Bytes) -> bool {
+        let Ok(found) = Event::from_stored(stored.clone()) else {
+            return false;
+        };
+        // Splits, replays and redos each append `#TOPIC/SUBSCRIPTION/PART` to the id.
+        let suffix = found.id.strip_prefix(&self.event.id);
+        let Some(suffix) =
+            suffix.filter(|it| it.is_empty() || (it.starts_with('#') && it.contains('/')))
+        else {
+            return false;
+        };
+        let (form, detail) = self
+            .record
+            .map(|it| (it.form, it.detail))
+            .unwrap_or_default();
+        let piece = format!("/{}", detail.piece);
+        let is_piece = detail.piece == 0 || suffix.split('#').any(|it| it.ends_with(&piece));
+        is_piece
+            && match form {
+                UNTOUCHED => found.source == self.event.source,
+                hash if detail.is_format_1 => hash == output::byte_hash(stored),
+                hash => hash == output::content(&found),
+            }
+    }
+
     /// Returns the message if it was found, and whether the whole queue was searched.
     async fn find(
         &self,
@@ -145,13 +176,8 @@ impl Trace {
         let mut found = None;
         let progress = messaging
             .scan_queue(&scan, &mut |entry, stored| {
-                let is_same =
-                    |it: Event| (&it.id, &it.source) == (&self.event.id, &self.event.source);
-                found = Some(entry).filter(|it| {
-                    payload.is_some()
-                        || is_letter(it)
-                        || Event::from_stored(stored).is_ok_and(is_same)
-                });
+                found = Some(entry)
+                    .filter(|it| payload.is_some() || is_letter(it) || self.is_message(&stored));
                 stop_if(found.is_some())
             })
             .await?;
