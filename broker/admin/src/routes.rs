@@ -99,6 +99,7 @@ fn table() -> Vec<Route> {
         get("/v1/queues/{queue}/attempts", "list_push_attempts", push_attempts::list).gives::<PushAttempts>(200).refuses(ASK),
         get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).gives::<Diagnosis>(200).refuses(ASK),
 
+        get("/v1/diagnosis", "diagnose_all", history::diagnose_all).gives::<millrace_model::finding::Diagnosis>(200).refuses(ASK),
         get("/v1/series", "list_series", history::series).gives::<SeriesList>(200).refuses(LOOK),
         get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
         get("/v1/live", "get_live", live::show).query(live::LIVE).gives::<LiveView>(200).or_gives_stream().refuses(READ),

@@ -1,16 +1,14 @@
 //! `millrace doctor …`: what is wrong with a cluster, and what to do about it.
 
-mod alarms;
+mod broker;
 mod bundle;
 mod cluster;
 mod finding;
-mod links;
 mod member;
 mod node;
 mod picture;
 mod placement;
 mod plugins;
-mod queue;
 mod redact;
 
 use anyhow::Result;
@@ -46,7 +44,8 @@ enum DoctorVerb {
 
 /// Runs a `doctor` command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
-    let (client, out) = args.client.open()?;
+    let (mut client, out) = args.client.open()?;
+    client.keep_node().await?;
     let nodes = args.node.iter().map(|url| args.client.open_node(url));
     let nodes = nodes.collect::<Result<_>>()?;
     match args.verb {
@@ -57,34 +56,52 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
 
 /// Looks at everything.
 async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Result<()> {
-    let mut findings = cluster::look(&mut client).await?;
+    let mut own = cluster::look(&mut client).await?;
+    let mut findings = broker::look(&mut client).await;
+    let is_down = findings
+        .iter()
+        .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()));
+    // These would wait for the missing nodes, only to repeat their failure.
+    if !findings.iter().any(|it| it.code == "node_away") && !is_down {
+        own.extend(placement::look(&mut client).await);
+    }
+    if !is_down {
+        own.extend(plugins::look(&mut client).await);
+    }
     nodes.insert(0, client);
     let mut seen = Vec::new();
     for node in &mut nodes {
         match node::look(node).await {
             Ok(view) => seen.push(view),
-            Err(error) => findings.push(node::silent(node, &error)),
+            Err(error) => own.push(node::silent(node, &error)),
         }
     }
-    findings.extend(node::judge(&seen));
-    match queue::worst(&mut nodes[0]).await {
-        Ok(found) => findings.extend(found),
-        // The other findings may say why: nobody tells of queues without a majority of the nodes.
-        Err(error) => findings.push(queue::unseen(&error)),
-    }
-    findings.extend(links::look(&mut nodes[0]).await);
-    findings.extend(plugins::look(&mut nodes[0]).await);
-    let firing = alarms::look(&mut nodes[0], &findings).await?;
-    findings.extend(firing);
-    if !out.is_json()
-        && findings
-            .iter()
-            .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()))
-    {
-        // These only repeat that cause. Scripts may still look for their codes.
-        findings.retain(|it| {
-            it.code != "queues_unseen" && !(it.code == "not_ready" && it.text.contains("group "))
-        });
+    own.extend(node::judge(&seen));
+    own.retain(|it| {
+        let is_listed = findings.iter().any(|listed| listed.code == it.code);
+        match it.code.as_str() {
+            "push_fails" => !is_listed,
+            "disk_full" => !(is_listed && it.text.starts_with(nodes[0].authority())),
+            // Scripts may still look for this code.
+            "not_ready" => out.is_json() || !(is_down && it.text.contains("group ")),
+            _ => true,
+        }
+    });
+    // A sick node explains more than a sick queue does.
+    let cluster_codes = ["group_halted", "no_leader", "disk_full", "node_away"];
+    let after_cluster = findings
+        .iter()
+        .take_while(|it| cluster_codes.contains(&it.code.as_str()))
+        .count();
+    findings.splice(after_cluster..after_cluster, own);
+    if is_down && out.is_json() {
+        let text = "cannot check the queues of a group without a leader";
+        findings.push(Finding::new(
+            finding::Severity::Bad,
+            "queues_unseen",
+            text,
+            "",
+        ));
     }
     for finding in &mut findings {
         finding.fix = nodes[0].hints.complete(&finding.fix);

@@ -82,8 +82,6 @@ pub(crate) struct Me<T> {
 #[derive(Deserialize)]
 pub(crate) struct Queue {
     pub(crate) name: String,
-    pub(crate) max_entries: Option<u64>,
-    pub(crate) max_bytes: Option<u64>,
     pub(crate) counters: Option<Counters>,
 }
 
@@ -92,7 +90,6 @@ pub(crate) struct Counters {
     pub(crate) ready: u64,
     pub(crate) leased: u64,
     pub(crate) delayed: u64,
-    pub(crate) bytes: u64,
     pub(crate) oldest_ready_age_seconds: Option<u64>,
 }
 
@@ -115,8 +112,6 @@ pub(crate) struct Diagnosis {
 
 #[derive(Deserialize)]
 pub(crate) struct QueueFinding {
-    pub(crate) code: String,
-    pub(crate) severity: String,
     pub(crate) text: String,
     pub(crate) fix: Option<String>,
 }

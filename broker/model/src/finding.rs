@@ -1,7 +1,66 @@
-//! What there is to say of a queue: why it grows, or why nothing leaves it.
+//! The findings of a diagnosis, for one queue or for all resources.
 
 use serde::Serialize;
 use utoipa::ToSchema;
+
+use crate::metric::{Figures, Object};
+use crate::with_figures;
+
+/// What needs attention in an account and its cluster.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = AccountDiagnosis)]
+pub struct Diagnosis {
+    /// The findings, the worst first; empty if nothing needs attention.
+    pub findings: Vec<ResourceFinding>,
+    /// The number of further resources whose stats suggest a problem, but that were not examined.
+    pub unexamined: u64,
+    /// Totals over all resources.
+    pub summary: Summary,
+}
+
+/// Totals over all resources that the caller may see.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = DiagnosisSummary)]
+pub struct Summary {
+    /// Ready messages in dead-letter queues.
+    pub dead_letters: u64,
+    /// The number of queues that hold them.
+    pub dead_letter_queues: u64,
+    /// Parked events.
+    pub parked: u64,
+    /// The number of subscriptions that hold them.
+    pub parked_subscriptions: u64,
+    /// The queue with the oldest ready message, other than a dead-letter queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_queue: Option<String>,
+    /// The age of that message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_seconds: Option<u64>,
+}
+
+/// A finding with the resource that it is about.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub struct ResourceFinding {
+    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `group` or `node`.
+    pub kind: &'static str,
+    /// The name of the resource, as in `GET /v1/history`.
+    pub name: String,
+    /// The finding.
+    #[serde(flatten)]
+    pub finding: Finding,
+}
+
+impl Finding {
+    /// Adds the resource that the finding is about.
+    #[must_use]
+    pub fn about(self, kind: Object, name: &str) -> ResourceFinding {
+        ResourceFinding {
+            kind: with_figures!(kind, F => <F as Figures>::KIND),
+            name: name.to_owned(),
+            finding: self,
+        }
+    }
+}
 
 /// A finding of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
@@ -23,12 +82,26 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// The group of the queue has no leader.
+    /// A group has stopped applying its log.
+    GroupHalted,
+    /// A group has no leader.
     NoLeader,
+    /// A node refuses events because its disk is full.
+    DiskFull,
+    /// A node is unreachable.
+    NodeAway,
+    /// The cluster is on hold after a restore.
+    OnHold,
     /// All pushes to the queue's endpoint fail.
     PushFails,
     /// The queue rejects new events.
     Full,
+    /// A subscription cannot process its next event.
+    SubscriptionBlocked,
+    /// A link has an error.
+    LinkFails,
+    /// The disk of a node is nearly full.
+    DiskLow,
     /// Each new event deletes the oldest message.
     DropsOldest,
     /// Messages are ready, but no consumer is receiving.
@@ -39,6 +112,16 @@ pub enum Cause {
     PushPaused,
     /// A subscription that delivers to the queue is blocked or throttled.
     FeedStalled,
+    /// A subscription has parked events.
+    Parked,
+    /// A plugin fails on events that are skipped or rejected.
+    PluginFails,
+    /// A subscription is paused.
+    SubscriptionPaused,
+    /// A subscription is throttled.
+    SubscriptionSlowed,
+    /// The credentials of a link expire soon.
+    LinkCredentialsExpiring,
     /// The queue holds dead letters from other queues.
     DeadLetters,
     /// The endpoint accepts some pushes, but many need retries.
@@ -55,6 +138,8 @@ pub enum Cause {
     FeedJumped,
     /// The queue is nearly full.
     NearlyFull,
+    /// An alarm is firing.
+    AlarmFires,
     /// The queue is moving to another group.
     Moving,
     /// No message is ready yet.
@@ -69,8 +154,8 @@ pub enum Cause {
     Steady,
 }
 
-/// The severity of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+/// The severity of a finding, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Messages are lost or stuck.
@@ -98,10 +183,10 @@ pub struct Evidence {
     /// A share, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ratio: Option<f64>,
-    /// The status or connection error of the last push.
+    /// The error behind the finding, such as the status of the last push.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// The queues, topics, subscriptions or groups involved.
+    /// The resources involved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub names: Vec<String>,

@@ -99,6 +99,7 @@ pub use observe::explanation::{DeliveryState, DeliveryStatus, Explanation, Subsc
 pub use observe::history::{CurrentStats, History, HistoryRequest, Line};
 pub use observe::live_streams::LiveStreamPermit;
 pub use observe::plugin_log::LogRequest;
+pub use observe::ranking::Ranking;
 pub use rollout::Rollout;
 pub use rollout::backtest::registry::Backtests;
 pub use rollout::deployments::{Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus};

@@ -226,7 +226,13 @@ impl Parts {
         let jobs = JobsState::new(&auth, &messaging, &catalog, &rollout, &metrics);
         Self {
             observe: ObserveState::new(
-                &auth, &messaging, &catalog, &jobs, &metrics, reports, watch,
+                &auth,
+                &messaging,
+                &catalog,
+                &jobs,
+                &metrics,
+                (reports, watch),
+                &ports.admin,
             ),
             admin: AdminState::new(&auth, &ports.admin),
             auth,

@@ -102,6 +102,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("purge_dead_letters", &["queue:purge queue/work", "queue:peek queue/work"]),
     ("list_push_attempts", &["queue:peek queue/work"]),
     ("diagnose", &["queue:get queue/work"]),
+    ("diagnose_all", &["queue:list queue/*"]),
     ("list_series", &[]),
     ("get_history", &["queue:get queue/work"]),
     ("get_live", &["queue:get queue/work"]),

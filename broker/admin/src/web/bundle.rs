@@ -116,6 +116,7 @@ impl DiagnosticBundle {
         let found = match &path[..] {
             ["readyz"] => Some(json!({})),
             ["v1", "cluster"] => Some(self.cluster.clone()),
+            ["v1", "diagnosis"] => self.pages.get("diagnosis").cloned(),
             ["v1", "me"] => self.pages.get("me").cloned(),
             ["v1", "live"] => Some(self.live(&asked("watch").unwrap_or_default(), now)),
             ["v1", "history"] => self.history(asked("from"), now),

@@ -100,6 +100,14 @@ impl Client {
         Ok(())
     }
 
+    /// Selects a node, and sends all later requests to it. A diagnosis describes one node's view, and
+    /// must not wait for an election on every request.
+    pub(crate) async fn keep_node(&mut self) -> Result<()> {
+        self.select_node().await?;
+        self.alternatives.clear();
+        Ok(())
+    }
+
     fn rotate(&mut self) {
         if let Some(next) = self.alternatives.pop_front() {
             self.alternatives

@@ -9,13 +9,9 @@ use super::node::{CERTIFICATE_FIX, CERTIFICATE_LEFT_MIN, CLOCK_OFFSET_MAX};
 use crate::client::{Client, Endpoint};
 use crate::response::{Cluster, Live, decode};
 
-/// With a smaller part of its disk free, a node soon refuses events.
-const DISK_FREE_MIN: f64 = 0.05;
-
 #[derive(Deserialize)]
 struct Stats {
     up: Option<f64>,
-    disk_free_ratio: Option<f64>,
     clock_offset_seconds: Option<f64>,
     certificate_seconds: Option<f64>,
 }
@@ -41,12 +37,6 @@ fn judge(name: &str, stats: &Stats, is_asked: bool) -> Vec<Finding> {
     if stats.up != Some(1.0) {
         return Vec::new();
     }
-    let disk = stats.disk_free_ratio.filter(|free| *free < DISK_FREE_MIN);
-    let disk = disk.map(|free| {
-        let text = format!("{:.1} % of the disk of {name} is free", free * 100.0);
-        let fix = "Events are refused once the disk is full. `millrace top` shows what grows.";
-        Finding::new(Severity::Warn, "disk_low", text, fix)
-    });
     let offset = stats
         .clock_offset_seconds
         .filter(|it| it.abs() > CLOCK_OFFSET_MAX);
@@ -70,7 +60,7 @@ fn judge(name: &str, stats: &Stats, is_asked: bool) -> Vec<Finding> {
         Finding::new(Severity::Warn, "certificate_ends", text, CERTIFICATE_FIX)
     });
     let others = [clock, certificate].into_iter().filter(|_| !is_asked);
-    others.chain([disk]).flatten().collect()
+    others.flatten().collect()
 }
 
 #[cfg(test)]
@@ -85,13 +75,13 @@ mod tests {
             let findings = judge("node 2", &decode(figures).unwrap(), is_asked).into_iter();
             findings.map(|finding| finding.code).collect()
         };
-        let well = json!({"up": 1, "disk_free_ratio": 0.2, "clock_offset_seconds": 1});
+        let well = json!({"up": 1, "clock_offset_seconds": 1});
         assert_eq!(codes(&well, false), [""; 0]);
-        let mut ill = json!({"up": 1, "disk_free_ratio": 0.01, "clock_offset_seconds": 60,
+        let mut ill = json!({"up": 1, "clock_offset_seconds": 60,
             "certificate_seconds": 86_400});
-        let all = ["clock_offset", "certificate_ends", "disk_low"];
+        let all = ["clock_offset", "certificate_ends"];
         assert_eq!(codes(&ill, false), all);
-        assert_eq!(codes(&ill, true), ["disk_low"]);
+        assert_eq!(codes(&ill, true), [""; 0]);
         ill["up"] = json!(0);
         assert_eq!(codes(&ill, false), [""; 0]);
     }

@@ -50,6 +50,10 @@ pub(super) async fn take(client: &mut Client) -> Value {
     if let Ok(me) = client.get(Endpoint::of(["v1", "me"])).await {
         pages.insert("me".to_owned(), me);
     }
+    if let Ok(mut diagnosis) = client.get(Endpoint::of(["v1", "diagnosis"])).await {
+        super::redact::mask_diagnosis(&mut diagnosis);
+        pages.insert("diagnosis".to_owned(), diagnosis);
+    }
     let queues = pages.get("queues").and_then(|page| decode(page).ok());
     let queues = queues.map(longest).unwrap_or_default();
     let mut diagnoses = Map::new();

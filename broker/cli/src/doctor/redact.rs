@@ -58,9 +58,16 @@ pub(super) fn mask(config: &mut Value) {
 /// Masks the findings that can quote an event.
 pub(super) fn mask_diagnosis(diagnosis: &mut Value) {
     let findings = diagnosis["findings"].as_array_mut().into_iter().flatten();
-    for finding in findings.filter(|it| it["code"] == "feed_stalled") {
-        mask_values(finding);
-        finding["code"] = "feed_stalled".into();
+    let quoting = [
+        "feed_stalled",
+        "subscription_blocked",
+        "subscription_slowed",
+    ];
+    for finding in findings.filter(|it| quoting.iter().any(|code| it["code"] == *code)) {
+        mask_values(&mut finding["text"]);
+        if let Some(cause) = finding["evidence"].get_mut("cause") {
+            mask_values(cause);
+        }
     }
 }
 

@@ -68,6 +68,23 @@ pub const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER];
 /// The parameters of a list by name that can have counters.
 pub const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE];
 
+/// The parameters of a counted list that can be searched, and sorted in one of `orders`.
+#[must_use]
+pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 6] {
+    let contains = Param {
+        name: "contains",
+        kind: Kind::Text,
+        about: "Only names that contain this text, in upper or lower case.",
+    };
+    let sort = Param {
+        name: "sort",
+        kind: Kind::Word(orders),
+        about: "Return the first `limit` items in this order, without `next`. Numbers come largest \
+                first; a leading `-` reverses the order.",
+    };
+    [PREFIX, LIMIT, AFTER, USAGE, contains, sort]
+}
+
 /// The parameters of one thing that can have counters.
 pub const COUNTED: &[Param] = &[USAGE];
 

@@ -290,7 +290,7 @@ impl Messaging<'_> {
 
     /// The parked events that are wanted, without their payloads, and where to go on if there may
     /// be more.
-    async fn find_parked(
+    pub(crate) async fn find_parked(
         self,
         group: GroupId,
         subscription: SubscriptionId,

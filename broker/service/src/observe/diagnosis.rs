@@ -1,6 +1,12 @@
 //! Diagnoses why a queue grows or is stuck: collects the facts for the rules in `findings`.
+//! `attention` ranks these findings, and those of all other resources, for a whole account.
 
+mod alarms;
+mod attention;
+mod cluster;
 mod findings;
+mod links;
+mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod throughput;
@@ -30,6 +36,18 @@ const CURSORS_MAX: usize = 64;
 /// How long it waits for one, whose group may have no leader.
 const CURSOR_WAIT: Duration = Duration::from_secs(2);
 
+/// Most queues that a finding names as the sources of dead letters.
+const SOURCES_MAX: usize = 20;
+
+/// What leads to a queue.
+#[derive(Clone, Copy)]
+struct Relations<'r> {
+    /// The queues whose dead letters it takes.
+    sources: &'r [Name],
+    /// Whether to search the catalog for the subscriptions that deliver to it.
+    has_feeds: bool,
+}
+
 impl Observe<'_> {
     /// Says what there is to say of a queue, the worst first; always something.
     ///
@@ -54,6 +72,20 @@ impl Observe<'_> {
 
     /// The findings of a queue, with the names that `reader` may see.
     async fn findings_for(self, reader: Option<Principal>, queue: &Queue) -> Vec<Finding> {
+        let sources = detach::sources(&self.context.log().catalog(), &queue.name);
+        let relations = Relations {
+            sources: &sources,
+            has_feeds: true,
+        };
+        self.findings_with(reader, queue, relations).await
+    }
+
+    async fn findings_with(
+        self,
+        reader: Option<Principal>,
+        queue: &Queue,
+        relations: Relations<'_>,
+    ) -> Vec<Finding> {
         let catalog = self.context.log().catalog();
         let now = self.context.clock().now().0 / 1_000;
         let flow = Throughput::read(&*self.state.watch, Thing::Queue(queue.id), now);
@@ -70,14 +102,11 @@ impl Observe<'_> {
             counters.add(&own);
             partitions.push(own);
         }
-        let sources = detach::sources(&catalog, &queue.name);
-        let has_letters = !sources.is_empty();
-        let (feeds, letters_of) = match reader {
-            Some(reader) => (
-                self.feeds(reader, &catalog, queue).await,
-                self.seen(reader, sources).await,
-            ),
-            None => (Vec::new(), Vec::new()),
+        let has_letters = !relations.sources.is_empty();
+        let letters_of = reader.map_or_else(Vec::new, |it| self.seen(it, relations.sources));
+        let feeds = match reader.filter(|_| relations.has_feeds) {
+            Some(reader) => self.feeds(reader, &catalog, queue).await,
+            None => Vec::new(),
         };
         let stalled = match reader {
             Some(reader) => self.stalled(reader, &feeds).await,
@@ -153,18 +182,11 @@ impl Observe<'_> {
         entries.first().map_or(0, |entry| entry.receive_count)
     }
 
-    /// The queues of these that the caller may see.
-    async fn seen(self, principal: Principal, queues: Vec<Name>) -> Vec<String> {
-        let mut seen = Vec::new();
-        for queue in queues {
-            let may_see =
-                self.auth()
-                    .authorize(principal, Action::Get, Resource::Queue(queue.as_str()));
-            if may_see.await.is_ok() {
-                seen.push(queue.to_string());
-            }
-        }
-        seen
+    /// The first of these queues that the caller may see.
+    fn seen(self, principal: Principal, queues: &[Name]) -> Vec<String> {
+        let may_see = |it: &&Name| self.auth().may_get(principal, Resource::Queue(it.as_str()));
+        let seen = queues.iter().filter(may_see).take(SOURCES_MAX);
+        seen.map(Name::to_string).collect()
     }
 
     /// The topics that bring events here; only those that the caller may see.

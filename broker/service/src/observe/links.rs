@@ -41,8 +41,16 @@ impl Observe<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Link(pattern))
             .await?;
+        Ok(self.count_links(principal, links).await)
+    }
+
+    pub(super) async fn count_links(
+        self,
+        principal: Principal,
+        links: &[Arc<Link>],
+    ) -> Vec<LinkCounters> {
         if links.is_empty() {
-            return Ok(Vec::new());
+            return Vec::new();
         }
         let nodes = self.state.reports.links().await;
         let counted = links.iter().map(|link| {
@@ -51,7 +59,7 @@ impl Observe<'_> {
             let activity = activities.find(|it| it.running == Some(link.settings.version));
             self.count_link(principal, link, id, activity)
         });
-        Ok(join_all(counted).await)
+        join_all(counted).await
     }
 
     async fn count_link(

@@ -10,11 +10,13 @@ mod links;
 pub(crate) mod live_streams;
 pub(crate) mod plugin_log;
 mod push_attempts;
+pub(crate) mod ranking;
 pub(crate) mod reports;
+mod survey;
 
 use std::sync::{Arc, Mutex};
 
-use millrace_model::{NodeReports, Revision, Watch};
+use millrace_model::{ClusterAdmin, NodeReports, Revision, Watch};
 use tokio::sync::Semaphore;
 
 use crate::auth::AuthState;
@@ -39,6 +41,8 @@ pub struct ObserveState {
     metrics: Arc<Metrics>,
     reports: Arc<dyn NodeReports>,
     watch: Arc<dyn Watch>,
+    cluster: Arc<dyn ClusterAdmin>,
+    surveys: survey::Surveys,
     live_streams: Arc<LiveStreams>,
     /// Limits the requests that wait for plugin log lines.
     log_followers: Semaphore,
@@ -55,8 +59,8 @@ impl ObserveState {
         catalog: &Arc<CatalogState>,
         jobs: &Arc<JobsState>,
         metrics: &Arc<Metrics>,
-        reports: &Arc<dyn NodeReports>,
-        watch: &Arc<dyn Watch>,
+        (reports, watch): (&Arc<dyn NodeReports>, &Arc<dyn Watch>),
+        cluster: &Arc<dyn ClusterAdmin>,
     ) -> Arc<Self> {
         Arc::new(Self {
             auth: Arc::clone(auth),
@@ -66,6 +70,8 @@ impl ObserveState {
             metrics: Arc::clone(metrics),
             reports: Arc::clone(reports),
             watch: Arc::clone(watch),
+            cluster: Arc::clone(cluster),
+            surveys: survey::Surveys::default(),
             live_streams: Arc::default(),
             log_followers: Semaphore::new(plugin_log::FOLLOWERS_MAX),
             alarm_checks: Semaphore::new(1),

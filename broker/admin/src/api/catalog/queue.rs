@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::query::{Param, Query};
+use millrace_gateway::http::query::{Param, Query, ranked_page};
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::prepare_push;
@@ -13,7 +13,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::catalog::Queue;
 use millrace_model::queue::QueueCounters;
 use millrace_model::{Name, QueueConfig};
-use millrace_service::Precondition;
+use millrace_service::{Precondition, Ranking};
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::Counters;
@@ -45,6 +45,7 @@ impl Kind for QueueConfig {
 
 impl Endpoint for Queue {
     const COLLECTION: &'static str = "queues";
+    const LIST_PARAMS: Option<&'static [Param]> = Some(&ranked_page(Ranking::QUEUE_ORDERS));
     const DELETE_PARAMS: &'static [Param] = &[param::flag(
         "if_empty",
         "Delete the queue only if it has no messages.",
@@ -62,6 +63,16 @@ impl Endpoint for Queue {
 
     async fn view<'a>(&'a self, _: &'a Call) -> View<'a, QueueConfig> {
         View::of_queue(self, MoveView::of(self))
+    }
+
+    async fn listed(call: &Call, query: &Query) -> Result<Vec<Arc<Self>>, Failure> {
+        let Some(ranking) = super::resource::ranking(query) else {
+            return super::resource::by_name(call, query).await;
+        };
+        let observe = call.service().observe();
+        Ok(observe
+            .ranked_queues(call.principal, query.span(), ranking)
+            .await?)
     }
 
     async fn count(

@@ -10,7 +10,7 @@ use millrace_gateway::http::route::{self, ASK, Route};
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
-use millrace_service::{NamedResource, Precondition};
+use millrace_service::{NamedResource, Precondition, Ranking};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -37,6 +37,8 @@ pub(crate) trait Endpoint:
     const RESERVED: Option<&'static str> = None;
     /// Whether a `PUT` needs a body, because some settings have no default.
     const BODY_REQUIRED: bool = false;
+    /// The query parameters of the list, if it has more than the usual ones.
+    const LIST_PARAMS: Option<&'static [Param]> = None;
     /// The query parameters of a `GET`.
     const GET_PARAMS: &'static [Param] = &[];
     /// The query parameters of a `DELETE`.
@@ -53,6 +55,14 @@ pub(crate) trait Endpoint:
     /// The resource as a response shows it.
     fn view<'a>(&'a self, _call: &'a Call) -> impl Future<Output = View<'a, Self::Config>> + Send {
         ready(View::new(self.name(), self.settings()))
+    }
+
+    /// The resources of a list.
+    fn listed(
+        call: &Call,
+        query: &Query,
+    ) -> impl Future<Output = Result<Vec<Arc<Self>>, Failure>> + Send {
+        by_name(call, query)
     }
 
     /// The counters of listed resources, for `?usage=true`.
@@ -99,7 +109,7 @@ pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
     get_route.has_version = !<R::Config as Kind>::TIMED;
     vec![
         route::get(all, id("list", R::COLLECTION), list::<R>)
-            .query(if is_counted { COUNTED_PAGE } else { PAGE })
+            .query(R::LIST_PARAMS.unwrap_or(if is_counted { COUNTED_PAGE } else { PAGE }))
             .gives::<Page<View<'_, R::Config>>>(200)
             .refuses(READ),
         get_route
@@ -122,8 +132,7 @@ pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
 
 async fn list<R: Endpoint>(call: Call) -> Reply {
     let query = call.query()?;
-    let (catalog, span) = (call.service().catalog(), query.span());
-    let found = catalog.list::<R>(call.principal, span).await?;
+    let (found, span) = (R::listed(&call, &query).await?, query.span());
     let mut counters = Vec::new();
     if query.flag("usage") {
         let listed = &found[..found.len().min(span.limit as usize)];
@@ -134,8 +143,24 @@ async fn list<R: Endpoint>(call: Call) -> Reply {
         let view = resource.view(&call).await;
         views.push(view.counted(counters.next().flatten()));
     }
-    let page = page::by_name(&views, span.limit, |view| view.name, |view| view);
+    let mut page = page::by_name(&views, span.limit, |view| view.name, |view| view);
+    page.next.take_if(|_| query.get("sort").is_some());
     Ok(ok(&page))
+}
+
+/// The resources of a list in the order of their names.
+pub(super) async fn by_name<R: Endpoint>(
+    call: &Call,
+    query: &Query,
+) -> Result<Vec<Arc<R>>, Failure> {
+    let catalog = call.service().catalog();
+    Ok(catalog.list::<R>(call.principal, query.span()).await?)
+}
+
+/// The search and order that a list asks for, if any.
+pub(super) fn ranking(query: &Query) -> Option<Ranking<'_>> {
+    let (contains, sort) = (query.get("contains").unwrap_or(""), query.get("sort"));
+    (sort.is_some() || !contains.is_empty()).then_some(Ranking { contains, sort })
 }
 
 async fn get<R: Endpoint>(call: Call) -> Reply {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_gateway::http::query::{COUNTED, Param, Query};
+use millrace_gateway::http::query::{COUNTED, Param, Query, ranked_page};
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::problem::Failure;
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig};
-use millrace_service::Precondition;
+use millrace_service::{Precondition, Ranking};
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::{Counters, TopicCounters};
@@ -30,6 +30,7 @@ impl Kind for TopicConfig {
 
 impl Endpoint for Topic {
     const COLLECTION: &'static str = "topics";
+    const LIST_PARAMS: Option<&'static [Param]> = Some(&ranked_page(Ranking::TOPIC_ORDERS));
     const GET_PARAMS: &'static [Param] = COUNTED;
     const DELETE_PARAMS: &'static [Param] = &[param::flag(
         "cascade",
@@ -45,6 +46,16 @@ impl Endpoint for Topic {
 
     async fn view<'a>(&'a self, _: &'a Call) -> View<'a, TopicConfig> {
         View::of_topic(self)
+    }
+
+    async fn listed(call: &Call, query: &Query) -> Result<Vec<Arc<Self>>, Failure> {
+        let Some(ranking) = super::resource::ranking(query) else {
+            return super::resource::by_name(call, query).await;
+        };
+        let observe = call.service().observe();
+        Ok(observe
+            .ranked_topics(call.principal, query.span(), ranking)
+            .await?)
     }
 
     async fn count(

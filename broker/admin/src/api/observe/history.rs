@@ -166,6 +166,12 @@ pub(crate) async fn diagnose(call: Call) -> Reply {
     Ok(ok(&Diagnosis { findings }))
 }
 
+/// Ranks what needs attention among all resources.
+pub(crate) async fn diagnose_all(call: Call) -> Reply {
+    let observe = call.service().observe();
+    Ok(ok(&observe.diagnose_account(call.principal).await?))
+}
+
 /// The words of a list with commas.
 pub(crate) fn words<'q>(query: &'q Query, name: &str) -> Vec<&'q str> {
     let words = query.get(name).into_iter().flat_map(|text| text.split(','));

@@ -12,10 +12,10 @@ use millrace_model::{Account, Name, limit};
 use super::throughput::{Throughput, number};
 
 /// After messages have waited this many seconds, the queue counts as having no consumer.
-const WAITED_MIN: u64 = 45;
+pub(super) const WAITED_MIN: u64 = 45;
 
 /// Whoever lets messages wait so long is behind, in seconds; shorter waves are usual.
-const BEHIND_MIN: u64 = 10;
+pub(super) const BEHIND_MIN: u64 = 10;
 
 /// Slower changes are not worth a word, in messages a second.
 const GROWTH_MIN: f64 = 0.5;
@@ -389,7 +389,12 @@ impl Facts<'_> {
     }
 }
 
-fn finding(code: Cause, severity: Severity, text: String, evidence: Evidence) -> Finding {
+pub(super) fn finding(
+    code: Cause,
+    severity: Severity,
+    text: String,
+    evidence: Evidence,
+) -> Finding {
     Finding {
         code,
         severity,
@@ -399,7 +404,7 @@ fn finding(code: Cause, severity: Severity, text: String, evidence: Evidence) ->
     }
 }
 
-fn counted(messages: u64) -> Evidence {
+pub(super) fn counted(messages: u64) -> Evidence {
     Evidence {
         messages: Some(messages),
         ..Evidence::default()
@@ -407,7 +412,7 @@ fn counted(messages: u64) -> Evidence {
 }
 
 /// Adds what to do.
-trait Fix {
+pub(super) trait Fix {
     fn with(self, fix: impl Into<String>) -> Self;
 }
 

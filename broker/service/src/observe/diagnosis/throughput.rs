@@ -65,6 +65,15 @@ impl Throughput {
         self.since(LATELY)
     }
 
+    /// The dead letters since a time in seconds since 1970, as far as the totals reach back.
+    pub(super) fn dead_lettered_since(&self, at: u64) -> u64 {
+        let first = self.0.iter().rfind(|it| it.at < at).or(self.0.first());
+        let both = first.zip(self.0.last());
+        both.map_or(0, |(first, last)| {
+            last.dead_lettered.saturating_sub(first.dead_lettered)
+        })
+    }
+
     /// How fast the queue grows, in messages a second; below 0 when it shrinks.
     pub(super) fn growth(&self) -> f64 {
         self.since(NOW).map_or(0.0, |(point, seconds)| {

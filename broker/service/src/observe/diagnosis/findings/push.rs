@@ -4,7 +4,7 @@ use millrace_model::Push;
 use millrace_model::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::push_status::PushAttempt;
 
-use super::{Facts, Fix, are, counted, finding};
+use super::{Facts, Fix, are, became, counted, finding};
 
 /// After a success, this many failures in a row count as an outage.
 const OUTAGE_FAILURES_MIN: usize = 3;
@@ -78,11 +78,17 @@ impl Facts<'_> {
         let may_work = !self.pushes.successes.is_empty()
             && (is_one_message || streak().count() < OUTAGE_FAILURES_MIN);
         let entries = self.counters.entries();
-        if may_work || (entries == 0 && self.dying().is_none()) {
+        // After an update, such as of the URL, an empty queue has had no occasion to succeed.
+        let is_outdated = entries == 0 && last.at < self.queue.settings.updated_at;
+        if may_work || is_outdated {
             return None;
         }
+        let letters = match self.flow.dead_lettered_since(since.0 / 1_000) {
+            0 => String::new(),
+            count => format!(" {}.", became(count)),
+        };
         let text = format!(
-            "Pushes have failed since {since}: {}. {} waiting.",
+            "Pushes have failed since {since}: {}. {} waiting.{letters}",
             cause(last),
             are(entries)
         );

@@ -1,0 +1,83 @@
+//! The broker's own diagnosis, which the console shows too.
+
+use serde::Deserialize;
+
+use super::finding::{Finding, Severity};
+use crate::client::{Client, Endpoint};
+use crate::failure::Problem;
+use crate::output::count;
+use crate::response::decode;
+
+#[derive(Deserialize)]
+struct Diagnosis {
+    findings: Vec<ResourceFinding>,
+    unexamined: u64,
+}
+
+#[derive(Deserialize)]
+struct ResourceFinding {
+    kind: String,
+    name: String,
+    code: String,
+    severity: String,
+    text: String,
+    fix: Option<String>,
+}
+
+/// The findings in the broker's order, or one that says why there are none.
+pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
+    let response = client.get(Endpoint::of(["v1", "diagnosis"])).await;
+    let diagnosis = match response.and_then(|it| decode::<Diagnosis>(&it)) {
+        Ok(diagnosis) => diagnosis,
+        Err(error) => return vec![unseen(&error)],
+    };
+    let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(convert));
+    if diagnosis.unexamined > 0 {
+        let text = format!(
+            "not examined: {} that may need attention too",
+            count(diagnosis.unexamined, "resource")
+        );
+        let fix = "`millrace top` shows the busiest queues, and `millrace queue diagnose` any one.";
+        findings.push(Finding::new(Severity::Info, "unexamined", text, fix));
+    }
+    findings
+}
+
+fn convert(found: ResourceFinding) -> Finding {
+    let severity = match found.severity.as_str() {
+        "bad" => Severity::Bad,
+        "warn" => Severity::Warn,
+        _ => Severity::Info,
+    };
+    let ResourceFinding {
+        kind,
+        name,
+        code,
+        text,
+        fix,
+        ..
+    } = found;
+    // The other texts name their resource themselves.
+    let text = match kind.as_str() {
+        "queue" | "subscription" | "plugin" if code != "alarm_fires" => format!("{name}: {text}"),
+        _ => text,
+    };
+    Finding::new(severity, &code, text, fix.unwrap_or_default())
+}
+
+fn unseen(error: &anyhow::Error) -> Finding {
+    if error
+        .downcast_ref::<Problem>()
+        .is_some_and(|it| it.status == 404)
+    {
+        let text = "this node is older than the command, so only nodes and versions were checked";
+        let fix = "Ask an upgraded node, or run the doctor of this node's version.";
+        return Finding::new(Severity::Warn, "queues_unseen", text, fix);
+    }
+    let reason = format!("{error:#}");
+    let text = format!(
+        "cannot check the queues: {}",
+        reason.lines().next().unwrap_or_default()
+    );
+    Finding::new(Severity::Bad, "queues_unseen", text, "")
+}

@@ -1,0 +1,80 @@
+//! The findings for firing alarms, which cover whatever somebody has made a rule of.
+
+use millrace_model::alarm;
+use millrace_model::finding::{Cause, Evidence, ResourceFinding, Severity};
+use millrace_model::limit;
+use millrace_model::metric::Object;
+
+use super::attention::{EXAMINED_MAX, Examined, WAIT_MAX};
+use super::findings::finding;
+use crate::observe::alarms::{AlarmState, AlarmStatesQuery, AlarmView};
+use crate::{Observe, Principal};
+
+impl Observe<'_> {
+    /// Leaves out alarms that only repeat a `known` finding.
+    pub(super) async fn firing_alarms(
+        self,
+        principal: Principal,
+        known: &[ResourceFinding],
+    ) -> Examined {
+        let wanted = AlarmStatesQuery {
+            alarm: None,
+            state: Some(AlarmState::Firing),
+            after: None,
+            limit: limit::PAGE_ITEMS_MAX as usize,
+        };
+        // A user who may not see alarms still gets the other findings.
+        let Ok(Ok(firing)) =
+            tokio::time::timeout(WAIT_MAX, self.alarm_states(principal, wanted)).await
+        else {
+            return Examined::default();
+        };
+        let is_known = |new: &ResourceFinding| {
+            known.iter().any(|it| {
+                let is_group = it.finding.code == Cause::NoLeader
+                    && it.finding.evidence.names.contains(&new.name);
+                it.kind == new.kind
+                    && (it.name == new.name || is_group)
+                    && it.finding.severity <= new.finding.severity
+            })
+        };
+        let found = firing.states.iter().filter_map(fired);
+        let mut found = Vec::from_iter(found.filter(|it| !is_known(it)));
+        found.sort_by_key(|it| it.finding.severity);
+        let rest = found.split_off(found.len().min(EXAMINED_MAX));
+        // Queues and subscriptions beyond the limit are mostly counted as suspects already.
+        let is_counted = |it: &&ResourceFinding| ["queue", "subscription"].contains(&it.kind);
+        (found, rest.iter().filter(|it| !is_counted(it)).count())
+    }
+}
+
+fn fired(state: &AlarmView) -> Option<ResourceFinding> {
+    let (alarm, config, name) = (
+        &state.alarm.name,
+        &state.alarm.settings.config,
+        &state.object,
+    );
+    let kind = config.object()?;
+    let severity = match config.severity {
+        alarm::Severity::Critical => Severity::Bad,
+        alarm::Severity::Warning => Severity::Warn,
+        alarm::Severity::Info => Severity::Info,
+    };
+    let text = match kind {
+        Object::Node => format!("alarm {alarm} is firing for node {name}"),
+        Object::Group => format!("alarm {alarm} is firing for group {name}"),
+        _ => format!("alarm {alarm} is firing for {name}"),
+    };
+    let evidence = Evidence {
+        names: vec![alarm.to_string()],
+        ..Evidence::default()
+    };
+    let mut found = finding(Cause::AlarmFires, severity, text, evidence);
+    // The note of an alarm is the same for all its objects.
+    let note = config.note.replace(
+        "`millrace link show`",
+        &format!("`millrace link show {name}`"),
+    );
+    found.fix = Some(note).filter(|it| !it.is_empty());
+    Some(found.about(kind, name))
+}

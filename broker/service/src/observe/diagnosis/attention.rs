@@ -1,0 +1,197 @@
+//! The diagnosis of a whole account: what needs attention, ranked over all resources.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::finding::{Diagnosis, Finding, ResourceFinding, Severity, Summary};
+use millrace_model::metric::Object;
+use millrace_model::{Catalog, GroupId, limit};
+
+use super::findings::{BEHIND_MIN, WAITED_MIN};
+use super::{Relations, cluster};
+use crate::auth::access::{Action, Resource};
+use crate::observe::survey::{QueueRow, Survey};
+use crate::{Observe, Principal, ServiceError};
+
+/// Most queues, subscriptions, links and alarms, each, that one diagnosis examines.
+pub(super) const EXAMINED_MAX: usize = 25;
+
+/// Most full queues whose findings name the topics that they block: each needs a catalog scan.
+const TRACED_MAX: usize = 3;
+
+/// How long one resource may take. Its group may just have lost its leader.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// What the parts of a diagnosis share.
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'s> {
+    pub(super) principal: Principal,
+    pub(super) catalog: &'s Catalog,
+    pub(super) survey: &'s Survey,
+    /// Their resources are not examined: the finding of the group covers them.
+    pub(super) leaderless: &'s BTreeSet<GroupId>,
+    /// In seconds since 1970.
+    pub(super) now: u64,
+}
+
+/// The findings of one kind of resource, and how many suspects were not examined.
+pub(super) type Examined = (Vec<ResourceFinding>, usize);
+
+impl Observe<'_> {
+    /// Ranks what needs attention among the resources that the caller may see. It needs no quorum.
+    ///
+    /// # Errors
+    /// `forbidden`, unless the caller may list all queues or read the cluster.
+    pub async fn diagnose_account(self, principal: Principal) -> Result<Diagnosis, ServiceError> {
+        let auth = self.auth();
+        let listing = auth.authorize(principal, Action::List, Resource::Queue(""));
+        let (listing, sees_cluster) = (listing.await, auth.may_get(principal, Resource::Cluster));
+        if !sees_cluster {
+            listing?;
+        }
+        let status = self.state.cluster.cluster_status().await;
+        let leaderless = status.groups.iter().filter(|it| it.leader.is_none());
+        let leaderless: BTreeSet<_> = leaderless.map(|it| it.id).collect();
+        let has_catalog = !leaderless.contains(&GroupId::CATALOG);
+        if has_catalog {
+            // This node's copy will do if the leader has just been lost.
+            let _ = tokio::time::timeout(WAIT_MAX, self.context.fresh()).await;
+        }
+        let (catalog, survey) = (self.context.log().catalog(), self.survey().await?);
+        let scope = Scope {
+            principal,
+            catalog: &catalog,
+            survey: &survey,
+            leaderless: &leaderless,
+            now: self.context.clock().now().0 / 1_000,
+        };
+        let mut findings = cluster::findings(&status, &*self.state.watch, sees_cluster);
+        let parts = tokio::join!(
+            self.examine_queues(scope),
+            self.examine_subscriptions(scope),
+            self.examine_links(scope),
+        );
+        let mut unexamined = 0;
+        for (found, left) in <[Examined; 3]>::from(parts) {
+            findings.extend(found);
+            unexamined += left;
+        }
+        findings.extend(self.failing_plugins(scope, &findings));
+        if has_catalog {
+            let (found, left) = self.firing_alarms(principal, &findings).await;
+            findings.extend(found);
+            unexamined += left;
+        }
+        findings.sort_by_key(|it| (it.finding.severity, it.finding.code));
+        Ok(Diagnosis {
+            findings,
+            unexamined: unexamined as u64,
+            summary: self.summary(scope),
+        })
+    }
+
+    /// The queues in use that the caller may see, without the buffers of links.
+    fn visible_queues<'s>(self, scope: Scope<'s>) -> Vec<&'s QueueRow> {
+        let may_get = |name| self.auth().may_get(scope.principal, Resource::Queue(name));
+        let (sees_all, catalog) = (may_get("*"), scope.catalog);
+        let rows = scope.survey.queues.values().filter(|row| {
+            let name = row.queue.name.as_str();
+            // A `deny` can exclude single queues from those of `*`.
+            (sees_all && !scope.principal.who.is_user() || may_get(name))
+                && catalog.buffer_owner(name).is_none()
+        });
+        rows.collect()
+    }
+
+    async fn examine_queues(self, scope: Scope<'_>) -> Examined {
+        let rows = self.visible_queues(scope).into_iter();
+        let rows = rows.filter(|row| !scope.leaderless.contains(&row.queue.group));
+        let mut suspects: Vec<_> = rows
+            .filter_map(|row| Some(((suspicion(row, scope)?, &row.queue.name), row)))
+            .collect();
+        suspects.sort_unstable_by_key(|it| it.0);
+        let (count, mut traced) = (suspects.len(), 0);
+        let examined = suspects.into_iter().take(EXAMINED_MAX).map(|(_, row)| {
+            let is_traced = row.now.state.fill >= FULL && traced < TRACED_MAX;
+            traced += usize::from(is_traced);
+            async move {
+                // A survey can be older than the catalog.
+                let Some(queue) = scope.catalog.queues.get(&row.queue.name) else {
+                    return Some(Vec::new());
+                };
+                let sources = scope.survey.letter_sources.get(&queue.name);
+                let relations = Relations {
+                    sources: sources.map_or(&[], Vec::as_slice),
+                    has_feeds: is_traced,
+                };
+                let found = self.findings_with(Some(scope.principal), queue, relations);
+                let found = tokio::time::timeout(WAIT_MAX, found).await.ok()?;
+                let found = found.into_iter().filter(|it| it.severity <= Severity::Warn);
+                let about = |it: Finding| it.about(Object::Queue, queue.name.as_str());
+                Some(found.map(about).collect())
+            }
+        });
+        let examined = Vec::from_iter(
+            join_all(Vec::from_iter(examined))
+                .await
+                .into_iter()
+                .flatten(),
+        );
+        let left = count - examined.len();
+        (examined.into_iter().flatten().collect(), left)
+    }
+
+    fn summary(self, scope: Scope<'_>) -> Summary {
+        let (mut summary, mut oldest) = (Summary::default(), None);
+        for row in self.visible_queues(scope) {
+            let (state, name) = (row.now.state, &row.queue.name);
+            if state.ready == 0 {
+                continue;
+            }
+            if scope.survey.letter_sources.contains_key(name) {
+                summary.dead_letters += state.ready;
+                summary.dead_letter_queues += 1;
+            } else if state.oldest > 0 && oldest.is_none_or(|it| (state.oldest, name) < it) {
+                oldest = Some((state.oldest, name));
+            }
+        }
+        summary.oldest_queue = oldest.map(|(_, name)| name.to_string());
+        summary.oldest_seconds = oldest.map(|(at, _)| scope.now.saturating_sub(at));
+        for row in self.visible_subscriptions(scope) {
+            summary.parked += row.parked;
+            summary.parked_subscriptions += u64::from(row.parked > 0);
+        }
+        summary
+    }
+}
+
+/// The fill of a full and of a nearly full queue, in millionths.
+const FULL: u64 = 980_000;
+const NEARLY_FULL: u64 = 800_000;
+
+/// For a queue whose stats suggest a finding: a key that sorts the likely worst first.
+fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
+    let (state, totals, receivers) = (row.now.state, row.now.totals, row.now.receivers);
+    let is_push = row.queue.settings.config.push.is_some();
+    let has_letters = scope.survey.letter_sources.contains_key(&row.queue.name);
+    let has_entries = state.ready + state.leased + state.delayed > 0;
+    let age = match state.oldest {
+        0 => 0,
+        oldest => scope.now.saturating_sub(oldest),
+    };
+    let is_stuck = row.recent.acked == 0 && totals.received > totals.acked;
+    let is_unattended = age >= WAITED_MIN && state.leased == 0 && row.recent.received == 0;
+    let levels = [
+        receivers.push_fails > 0,
+        state.fill >= FULL,
+        is_push && is_stuck && (has_entries || row.recent.dead_lettered > 0),
+        is_unattended && !has_letters || state.leased >= limit::QUEUE_LEASED_MAX,
+        has_letters && state.ready > 0,
+        row.recent.dead_lettered > 0 || receivers.again > 0 || state.fill >= NEARLY_FULL,
+        age >= BEHIND_MIN || is_push && state.ready > 0,
+        is_stuck && (has_entries && totals.redelivered > 0 || is_push),
+    ];
+    let level = (0..).zip(levels).find(|(_, holds)| *holds)?.0;
+    Some((level, u64::MAX - age))
+}

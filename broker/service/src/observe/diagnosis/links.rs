@@ -1,0 +1,102 @@
+//! The findings for links.
+
+use std::sync::Arc;
+
+use millrace_model::board::Thing;
+use millrace_model::catalog::Link;
+use millrace_model::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::link::{LinkCounters, LinkState};
+use millrace_model::metric::{Figures, LinkFigures, Object};
+
+use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
+use super::findings::{Fix, finding};
+use crate::Observe;
+use crate::auth::access::Resource;
+
+impl Observe<'_> {
+    pub(super) async fn examine_links(self, scope: Scope<'_>) -> Examined {
+        // Every link would repeat the outage, after waiting for it.
+        if !scope.leaderless.is_empty() {
+            return Examined::default();
+        }
+        let is_failing = |link: &Arc<Link>| {
+            let stats = self
+                .state
+                .watch
+                .now(Thing::Link(link.id(self.context.account())));
+            stats
+                .and_then(|it| LinkFigures::read(&it))
+                .is_some_and(|it| it.failing > 0)
+        };
+        let visible = |it: &&Arc<Link>| {
+            self.auth()
+                .may_get(scope.principal, Resource::Link(it.name.as_str()))
+        };
+        let mut links = Vec::from_iter(scope.catalog.links.values().filter(visible).cloned());
+        let expires = |it: &Arc<Link>| it.settings.config.remote.credentials_expire_at;
+        links.sort_by_cached_key(|it| (!is_failing(it), expires(it).is_none(), expires(it)));
+        let rest = links.split_off(links.len().min(EXAMINED_MAX));
+        let left = rest.iter().filter(|it| is_failing(it)).count();
+        let Ok(counters) =
+            tokio::time::timeout(WAIT_MAX, self.count_links(scope.principal, &links)).await
+        else {
+            return (Vec::new(), left + links.len());
+        };
+        let found = links.iter().zip(counters).flat_map(|(link, counters)| {
+            let name = link.name.as_str();
+            let found = [
+                self.link_failure(name, &counters),
+                self.link_expiry(link, &counters),
+            ];
+            found
+                .into_iter()
+                .flatten()
+                .map(|it| it.about(Object::Link, name))
+        });
+        (found.collect(), left)
+    }
+
+    fn link_failure(self, name: &str, counters: &LinkCounters) -> Option<Finding> {
+        let error = counters
+            .error
+            .as_ref()
+            .filter(|_| counters.state == LinkState::Failing)?;
+        // A quote in parentheses can contain an event, and findings go into bundles.
+        let detail = error.detail.split(" (").next()?;
+        let text = format!("link {name} fails with {}: {detail}", error.code);
+        let evidence = Evidence {
+            cause: Some(format!("{}: {detail}", error.code)),
+            ..Evidence::default()
+        };
+        let fix = format!(
+            "Run `millrace link show {}`. The link retries by itself.",
+            self.arguments(name)
+        );
+        Some(finding(Cause::LinkFails, Severity::Warn, text, evidence).with(fix))
+    }
+
+    fn link_expiry(self, link: &Link, counters: &LinkCounters) -> Option<Finding> {
+        counters
+            .incidents
+            .iter()
+            .find(|it| it.code == "credentials_expiring")?;
+        let (name, at) = (
+            &link.name,
+            link.settings.config.remote.credentials_expire_at?,
+        );
+        let text = format!("the credentials of link {name} are valid until {at}");
+        let fix = format!(
+            "Run `millrace link update {} --credentials-from-env` with new ones.",
+            self.arguments(name.as_str())
+        );
+        Some(
+            finding(
+                Cause::LinkCredentialsExpiring,
+                Severity::Warn,
+                text,
+                Evidence::default(),
+            )
+            .with(fix),
+        )
+    }
+}

@@ -1,0 +1,187 @@
+//! The findings for subscriptions and their plugins.
+
+use std::cmp::Reverse;
+
+use futures::future::join_all;
+use millrace_model::board::Thing;
+use millrace_model::cursor::Obstacle;
+use millrace_model::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
+use millrace_model::metric::{Object, PluginFigures};
+
+use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
+use super::findings::{Fix, counted, finding};
+use super::throughput::number;
+use crate::auth::access::Resource;
+use crate::base::lookup;
+use crate::observe::survey::{RECENT, SubscriptionRow, recent};
+use crate::{Observe, ParkedSelection};
+
+/// Obstacles under which a subscription still makes progress.
+const SLOWING: [&str; 3] = ["plugin_overloaded", "plugin_slow", "overloaded"];
+
+/// A plugin is reported from this share of failures on.
+const FAILURE_RATIO_MIN: f64 = 0.05;
+
+impl Observe<'_> {
+    pub(super) fn visible_subscriptions<'s>(self, scope: Scope<'s>) -> Vec<&'s SubscriptionRow> {
+        let rows = scope.survey.subscriptions.iter().filter(|row| {
+            let resource = Resource::Subscription(row.topic.as_str(), row.name.as_str());
+            self.auth().may_get(scope.principal, resource)
+        });
+        rows.collect()
+    }
+
+    pub(super) async fn examine_subscriptions(self, scope: Scope<'_>) -> Examined {
+        let mut rows = self.visible_subscriptions(scope);
+        rows.sort_by_key(|it| Reverse(it.parked + it.lag));
+        let examined = rows.iter().take(EXAMINED_MAX).map(|row| async move {
+            let found = tokio::time::timeout(WAIT_MAX, self.examine_subscription(scope, row));
+            let name = format!("{}/{}", row.topic, row.name);
+            let found = found.await.ok()?.into_iter();
+            Some(Vec::from_iter(
+                found.map(|it| it.about(Object::Subscription, &name)),
+            ))
+        });
+        let examined = Vec::from_iter(
+            join_all(Vec::from_iter(examined))
+                .await
+                .into_iter()
+                .flatten(),
+        );
+        let left = rows.len() - examined.len();
+        (examined.into_iter().flatten().collect(), left)
+    }
+
+    async fn examine_subscription(self, scope: Scope<'_>, row: &SubscriptionRow) -> Vec<Finding> {
+        let (topic, name) = (row.topic.as_str(), row.name.as_str());
+        let found = lookup::subscription(scope.catalog, topic, name).ok();
+        let Some((route, own)) = found.filter(|it| !scope.leaderless.contains(&it.0.topic.group))
+        else {
+            return Vec::new();
+        };
+        let (mut all, on) = (Vec::new(), self.arguments(&format!("{topic} {name}")));
+        if own.settings.config.paused {
+            let waiting = row.parked + row.lag;
+            let severity = if waiting > 0 {
+                Severity::Warn
+            } else {
+                Severity::Info
+            };
+            let text = format!("The subscription is paused. Events that wait: {waiting}.");
+            let paused = finding(Cause::SubscriptionPaused, severity, text, counted(waiting));
+            return vec![paused.with(format!("Run `millrace subscription resume {on}`."))];
+        }
+        if row.lag > 0
+            && let Some((_, obstacle)) = self.obstacle(scope.principal, topic, &row.name).await
+        {
+            let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
+            all.push(held_up(&obstacle, row.lag).with(fix));
+        }
+        if row.parked == 0 {
+            return all;
+        }
+        let any = ParkedSelection::default();
+        let first = self
+            .messaging()
+            .find_parked(route.topic.group, own.id, &any, 1)
+            .await;
+        // The detail can quote the event, and so needs `peek`.
+        let (code, plugin) = match first.map(|(mut it, _)| it.pop()) {
+            Ok(None) => return all,
+            Ok(Some(first)) => (Some(first.code), first.plugin),
+            Err(_) => (None, None),
+        };
+        let why = code
+            .as_ref()
+            .map(|it| format!(" The first has the code {it}."));
+        let text = format!("Parked events: {}.{}", row.parked, why.unwrap_or_default());
+        let evidence = Evidence {
+            cause: code,
+            names: Vec::from_iter(plugin),
+            ..counted(row.parked)
+        };
+        let fix =
+            format!("`millrace parked list {on}` shows why. Fix the cause, then redrive them.");
+        all.push(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix));
+        all
+    }
+
+    /// Plugins that fail without a trace in `known`: their events are skipped or rejected.
+    pub(super) fn failing_plugins(
+        self,
+        scope: Scope<'_>,
+        known: &[ResourceFinding],
+    ) -> Vec<ResourceFinding> {
+        let failing = scope
+            .catalog
+            .plugins
+            .keys()
+            .filter_map(|(plugin, version)| {
+                let name = format!("{plugin}@{version}");
+                let full = self.context.account().full(&name);
+                let stats =
+                    recent::<PluginFigures>(&*self.state.watch, Thing::plugin(&full), scope.now);
+                let (before, now) = stats?;
+                let failures = now.failures.saturating_sub(before.failures);
+                let events = now
+                    .events
+                    .saturating_sub(before.events)
+                    .max(failures)
+                    .max(1);
+                let ratio = number(failures) / number(events);
+                let mut named = known.iter().flat_map(|it| &it.finding.evidence.names);
+                if ratio < FAILURE_RATIO_MIN
+                    || named.any(|it| *it == name || *it == full)
+                    || !self
+                        .auth()
+                        .may_get(scope.principal, Resource::Plugin(plugin.as_str()))
+                {
+                    return None;
+                }
+                let text = format!(
+                    "The plugin failed on {failures} of {events} events within {RECENT} s."
+                );
+                let evidence = Evidence {
+                    ratio: Some(ratio),
+                    seconds: Some(RECENT),
+                    ..counted(failures)
+                };
+                let fix = "`millrace explain TOPIC EVENT` shows the error for one event.";
+                let found = finding(Cause::PluginFails, Severity::Warn, text, evidence);
+                Some(found.with(fix).about(Object::Plugin, &name))
+            });
+        failing.take(EXAMINED_MAX).collect()
+    }
+
+    /// The arguments of a command, with the account that they belong to.
+    pub(super) fn arguments(self, names: &str) -> String {
+        let separator = if names.split(' ').any(|it| it.starts_with('-')) {
+            "-- "
+        } else {
+            ""
+        };
+        match self.context.account() {
+            account if account.is_default() => format!("{separator}{names}"),
+            account => format!("--account {account} {separator}{names}"),
+        }
+    }
+}
+
+fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
+    let Obstacle {
+        code,
+        detail,
+        plugin,
+    } = obstacle;
+    let (cause, severity, state) = match SLOWING.contains(&code.as_str()) {
+        true => (Cause::SubscriptionSlowed, Severity::Warn, "slowed"),
+        false => (Cause::SubscriptionBlocked, Severity::Bad, "blocked"),
+    };
+    let text = format!("The subscription is {state} ({code}): {detail}. Events that wait: {lag}.");
+    let evidence = Evidence {
+        cause: Some(detail.clone()),
+        names: Vec::from_iter(plugin.clone()),
+        ..counted(lag)
+    };
+    finding(cause, severity, text, evidence)
+}

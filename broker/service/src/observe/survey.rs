@@ -1,0 +1,173 @@
+//! One pass over the stats of all queues, topics and subscriptions of an account, for the diagnosis
+//! and for sorted lists. It reads only this node's memory, so it needs no quorum.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::board::{Thing, is_blank};
+use millrace_model::catalog::Queue;
+use millrace_model::metric::{Figures, QueueFigures, SubscriptionFigures, TopicFigures};
+use millrace_model::watch::Range;
+use millrace_model::{Account, Catalog, Name, QueueId, TopicId, Watch};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::{Observe, ServiceError};
+
+/// A survey that took longer is reused.
+const CHEAP: Duration = Duration::from_millis(10);
+
+/// It is reused for this many times its duration, which bounds its share of a core.
+const REUSE_FACTOR: u32 = 200;
+const REUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The window of rates and recent changes, in seconds.
+pub(super) const RECENT: u64 = 60;
+
+/// The expensive surveys of accounts, each with the time until which it is reused.
+pub(super) type Surveys = Mutex<BTreeMap<Account, (Instant, Arc<Survey>)>>;
+
+/// The resources that have ever been used. All others have only zeros.
+#[derive(Default)]
+pub(super) struct Survey {
+    pub(super) queues: HashMap<QueueId, QueueRow>,
+    pub(super) topics: HashMap<TopicId, TopicRow>,
+    /// Those that are paused, lag or have parked events.
+    pub(super) subscriptions: Vec<SubscriptionRow>,
+    /// For each dead-letter queue, the queues that use it.
+    pub(super) letter_sources: BTreeMap<Name, Vec<Name>>,
+}
+
+pub(super) struct QueueRow {
+    pub(super) queue: Arc<Queue>,
+    pub(super) now: QueueFigures,
+    /// Change of the ready messages within [`RECENT`].
+    pub(super) change: i128,
+    /// Messages received, acked and dead-lettered within [`RECENT`].
+    pub(super) recent: Recent,
+}
+
+#[derive(Default)]
+pub(super) struct Recent {
+    pub(super) received: u64,
+    pub(super) acked: u64,
+    pub(super) dead_lettered: u64,
+}
+
+#[derive(Default)]
+pub(super) struct TopicRow {
+    pub(super) published: u64,
+    pub(super) retained: u64,
+    /// Events published within [`RECENT`].
+    pub(super) recent: u64,
+    pub(super) parked: u64,
+}
+
+pub(super) struct SubscriptionRow {
+    pub(super) topic: Name,
+    pub(super) name: Name,
+    pub(super) parked: u64,
+    pub(super) lag: u64,
+}
+
+impl Observe<'_> {
+    /// The survey of the caller's account. That of a large account can be up to 30 s old.
+    pub(super) async fn survey(self) -> Result<Arc<Survey>, ServiceError> {
+        let mut kept = self.state.surveys.lock().await;
+        let (account, start) = (self.context.account(), Instant::now());
+        kept.retain(|_, (until, _)| *until > start);
+        if let Some((_, survey)) = kept.get(&account) {
+            return Ok(Arc::clone(survey));
+        }
+        let (catalog, watch) = (self.context.log().catalog(), Arc::clone(&self.state.watch));
+        let now = self.context.clock().now().0 / 1_000;
+        let (count, taking) = (catalog.queues.len() + catalog.topics.len(), move || {
+            Arc::new(Survey::take(&catalog, &*watch, now))
+        });
+        let survey = tokio::task::spawn_blocking(taking).await;
+        let survey = survey.map_err(|_| ServiceError::bug("the survey panicked"))?;
+        // A small survey is slow only on a busy machine.
+        if start.elapsed() > CHEAP && count > 1_000 {
+            let until = Instant::now() + (start.elapsed() * REUSE_FACTOR).min(REUSE_MAX);
+            kept.insert(account, (until, Arc::clone(&survey)));
+        }
+        Ok(survey)
+    }
+}
+
+impl Survey {
+    fn take(catalog: &Catalog, watch: &dyn Watch, now: u64) -> Self {
+        let mut survey = Self::default();
+        for queue in catalog.queues.values() {
+            if let Some(rule) = &queue.settings.config.dead_letter {
+                let sources = survey.letter_sources.entry(rule.queue.clone());
+                sources.or_default().push(queue.name.clone());
+            }
+            let row = QueueRow::read(queue, watch, now);
+            survey.queues.extend(row.map(|it| (queue.id, it)));
+        }
+        for (topic, route) in &catalog.topics {
+            let mut row = TopicRow::default();
+            let figures = recent::<TopicFigures>(watch, Thing::Topic(route.topic.id), now);
+            if let Some((before, now)) = figures {
+                (row.published, row.retained) = (now.state.published, now.state.retained);
+                row.recent = row.published.saturating_sub(before.state.published);
+            }
+            for one in route.subscriptions.values() {
+                let figures = watch.now(Thing::Subscription(one.id));
+                let figures = figures.and_then(|it| SubscriptionFigures::read(&it));
+                let (parked, lag) = figures.map_or((0, 0), |it| (it.parked_events, it.lag));
+                let is_paused = one.settings.config.paused;
+                row.parked += parked;
+                if is_paused || parked > 0 || lag > 0 {
+                    let (topic, name) = (topic.clone(), one.name.clone());
+                    survey.subscriptions.push(SubscriptionRow {
+                        topic,
+                        name,
+                        parked,
+                        lag,
+                    });
+                }
+            }
+            if row.published > 0 || row.parked > 0 {
+                survey.topics.insert(route.topic.id, row);
+            }
+        }
+        survey
+    }
+}
+
+impl QueueRow {
+    fn read(queue: &Arc<Queue>, watch: &dyn Watch, now: u64) -> Option<Self> {
+        let (before, now) = recent::<QueueFigures>(watch, Thing::Queue(queue.id), now)?;
+        let (first, last) = (before.totals, now.totals);
+        Some(Self {
+            queue: Arc::clone(queue),
+            now,
+            change: i128::from(now.state.ready) - i128::from(before.state.ready),
+            recent: Recent {
+                received: last.received.saturating_sub(first.received),
+                acked: last.acked.saturating_sub(first.acked),
+                dead_lettered: last.dead_lettered.saturating_sub(first.dead_lettered),
+            },
+        })
+    }
+}
+
+/// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
+pub(super) fn recent<F: Figures>(watch: &dyn Watch, thing: Thing, now: u64) -> Option<(F, F)> {
+    let last = watch.now(thing).filter(|it| !is_blank(it))?;
+    let range = Range {
+        from: now.saturating_sub(RECENT),
+        until: now,
+        step: 10,
+    };
+    let first = watch
+        .glance(thing, range)
+        .points
+        .into_iter()
+        .flatten()
+        .next();
+    Some((F::read(first.as_ref().unwrap_or(&last))?, F::read(&last)?))
+}
