@@ -1,6 +1,8 @@
 //! What an operator uses when something has failed.
 
+mod commands;
 mod dead_letters;
+mod diagnosis;
 mod failover;
 mod offline_backups;
 mod pushes;

@@ -5,12 +5,13 @@ use std::path::Path;
 use std::str::FromStr;
 
 use clap::Args;
+use clap::builder::{StringValueParser, TypedValueParser};
 use millrace_trust::text::{self, BOM};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::client::Endpoint;
-use crate::{failure, output, shipped};
+use crate::{failure, json_error, output, shipped};
 
 /// JSON given in place (`{"a": 1}`) or as the name of a file that holds it.
 #[derive(Debug, Clone, Serialize)]
@@ -28,7 +29,9 @@ impl FromStr for JsonArg {
             (argument, text::read(Path::new(argument))?)
         };
         let value = serde_json::from_str(&json);
-        let value = value.map_err(|error| format!("{name} is not JSON: {error}"))?;
+        let value = value.map_err(|error| {
+            format!("{name} is not JSON: {}", json_error::explain(&json, &error))
+        })?;
         if let Some(number) = output::inexact_number(&json) {
             failure::note(&format!(
                 "configuration stores numbers in 64 bits, so {number} is rounded; use a string to \
@@ -37,6 +40,17 @@ impl FromStr for JsonArg {
         }
         Ok(Self(value))
     }
+}
+
+/// A time as the broker reads it: a plain date is its first moment in UTC.
+pub(crate) fn full_time(text: &str) -> String {
+    let is_date = text.len() == 10 && text.parse::<jiff::civil::Date>().is_ok();
+    format!("{text}{}", if is_date { "T00:00:00Z" } else { "" })
+}
+
+/// The value parser of [`full_time`]. The broker checks the rest.
+pub(crate) fn time() -> impl TypedValueParser<Value = String> {
+    StringValueParser::new().map(|text| full_time(&text))
 }
 
 /// A number of seconds, or `unlimited` (`null` in the contract).
@@ -70,7 +84,7 @@ impl FromStr for Start {
 
     fn from_str(text: &str) -> Result<Self, Infallible> {
         let sequence = text.parse().map(Self::Sequence);
-        Ok(sequence.unwrap_or_else(|_| Self::Time(text.to_owned())))
+        Ok(sequence.unwrap_or_else(|_| Self::Time(full_time(text))))
     }
 }
 

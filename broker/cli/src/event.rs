@@ -47,7 +47,7 @@ pub(crate) struct EventArgs {
     #[arg(long, value_name = "ID")]
     id: Option<String>,
     /// Delay delivery until this time (RFC 3339), such as 2030-01-31T08:00:00Z
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = crate::choice::time())]
     deliver_at: Option<String>,
     /// Deduplication ID, 1 to 128 bytes: only the first event with this ID is accepted within the
     /// deduplication window

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
+use crate::failure::{self, Problem};
 use crate::output::{self, Output};
 use crate::response::{Decision, Page, Published, decode};
 use crate::{ClientArgs, log_line};
@@ -65,14 +66,31 @@ struct Letter {
 /// Prints what became of an event that a topic keeps.
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
-    let sequence = match args.event.parse::<u64>() {
-        Ok(sequence) if !args.id => sequence,
-        _ => find(&mut client, &args.topic, &args.event).await?,
+    let number = args.event.parse::<u64>().ok().filter(|_| !args.id);
+    let mut sequence = match number {
+        Some(sequence) => sequence,
+        None => find(&mut client, &args.topic, &args.event).await?,
     };
-    let endpoint = Endpoint::of(["v1", "topics", &args.topic, "events", &sequence.to_string()]);
-    let response = client
-        .get_events(endpoint.query("explain", Some(true)))
-        .await?;
+    let endpoint = |sequence: u64| {
+        let event = Endpoint::of(["v1", "topics", &args.topic, "events", &sequence.to_string()]);
+        event.query("explain", Some(true))
+    };
+    let mut response = client.get_events(endpoint(sequence)).await;
+    let is_missing = |it: &anyhow::Error| {
+        it.downcast_ref::<Problem>()
+            .is_some_and(|it| it.status < 500)
+    };
+    if number.is_some()
+        && response.as_ref().is_err_and(is_missing)
+        && let Ok(found) = find(&mut client, &args.topic, &args.event).await
+    {
+        failure::note(&format!(
+            "no retained event has the sequence {}, but one has this ID",
+            args.event
+        ));
+        (sequence, response) = (found, client.get_events(endpoint(found)).await);
+    }
+    let response = response?;
     if out.is_json() {
         return out.event_object(&response);
     }
@@ -102,7 +120,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     out.items(
         &json!({ "items": Value::from_iter(rows) }),
         &columns,
-        NOBODY,
+        "the topic had no subscriptions for this event",
     )?;
     let lines = explained.subscriptions.iter().flat_map(|it| &it.log);
     let text: String = lines.map(|line| log_line::format(line) + "\n").collect();

@@ -4,6 +4,8 @@ use anyhow::{Result, anyhow};
 use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
+use crate::json_error;
+
 /// The values of the file `name`, as they stand in it: JSON Lines, values over several lines as
 /// `jq` prints them, or the items of arrays.
 ///
@@ -17,7 +19,8 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
             // A value that lacks its end is noticed in a later line only.
             let start = text.len() - text[end..].trim_start().len();
             let line = text[..start].matches('\n').count() + 1;
-            if line == error.line() {
+            let (is_one_line, error) = (line == error.line(), json_error::explain(text, &error));
+            if is_one_line {
                 return anyhow!("{name} is not JSON: {error}");
             }
             anyhow!("{name} is not JSON: {error}, in the value that begins at line {line}")

@@ -24,6 +24,7 @@ pub mod failure;
 mod header;
 mod import;
 pub mod job;
+mod json_error;
 mod json_file;
 mod key;
 mod limits;

@@ -238,6 +238,12 @@ impl LinkConfig {
         if let Some(file) = &self.remote_token_file {
             let token = first_token("--remote-token-file", file)
                 .map_err(|it| Usage::new(format!("{it:#}")))?;
+            if token.is_none() {
+                let file = file.display();
+                crate::failure::note(&format!(
+                    "{file} has no token: a stored one stays, and a new link has none"
+                ));
+            }
             remote["credentials"] = json!({ "token": token });
         }
         if self.credentials_from_env && !add_credentials(&mut remote)? {

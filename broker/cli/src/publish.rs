@@ -59,6 +59,9 @@ struct What {
     /// input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "data", "text", "kind", "source", "subject", "id", "deliver_at", "deduplication_id", "attribute", "header", "content_type"])]
     batch_file: Option<PathBuf>,
+    /// Leave out the first N events of the file, to resume an interrupted batch
+    #[arg(long, value_name = "N", requires = "batch_file", conflicts_with_all = ["file", "data", "text"])]
+    skip: Option<usize>,
     /// Key that makes retries safe: a repeated request is not published again
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
@@ -95,7 +98,14 @@ impl What {
     ) -> Result<Option<Value>> {
         let headers = self.headers()?;
         if let Some(file) = &self.batch_file {
-            batch::post(client, out, &endpoint, file, &headers).await?;
+            batch::post(
+                client,
+                out,
+                &endpoint,
+                (file, self.skip.unwrap_or(0)),
+                &headers,
+            )
+            .await?;
             return Ok(None);
         }
         let request = self.event.request(headers, place)?;

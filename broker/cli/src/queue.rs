@@ -72,7 +72,7 @@ pub(crate) enum QueueVerb {
         /// Name of the queue
         name: String,
         /// Restore events accepted at or after this time (RFC 3339), such as 2030-01-31T08:00:00Z
-        #[arg(long, value_name = "TIME", required_unless_present = "sequence")]
+        #[arg(long, value_name = "TIME", value_parser = crate::choice::time(), required_unless_present = "sequence")]
         to: Option<String>,
         /// Restore events from this sequence number on
         #[arg(long, value_name = "N", conflicts_with = "to")]

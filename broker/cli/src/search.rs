@@ -30,10 +30,10 @@ pub(crate) struct Conditions {
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', group = "filter")]
     keys: Option<Vec<String>>,
     /// Only events that arrived at or after this time, such as 2026-01-31T12:00:00Z
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = crate::choice::time())]
     from_time: Option<String>,
     /// Only events that arrived before this time
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = crate::choice::time())]
     to_time: Option<String>,
 }
 

@@ -29,10 +29,10 @@ pub(crate) struct SilenceConfig {
           value_parser = clap::value_parser!(u32).range(1..))]
     minutes: Option<u32>,
     /// Start time, such as 2026-12-31T22:00:00Z [default: now]
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
     from: Option<Timestamp>,
     /// End time
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
     to: Option<Timestamp>,
     /// Reason for the silence
     #[arg(long)]
@@ -75,6 +75,10 @@ impl Resource for SilenceConfig {
 }
 
 /// A time as the broker shows it.
+fn timestamp(text: &str) -> Result<Timestamp, jiff::Error> {
+    crate::choice::full_time(text).parse()
+}
+
 fn text(time: Timestamp) -> String {
     format!("{time:.3}")
 }

@@ -223,3 +223,63 @@ fn explain_follows_an_event_through_failures_and_redrives_in_any_group() {
         found(&Value::is_null);
     }
 }
+
+#[test]
+fn a_count_prints_the_bound_that_its_repair_accepts() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queues(&client, "standard");
+    fail(&client, 0..3, "invalid");
+    let count = ["queue", "dead-letters", "dead"];
+    assert_has(&cli(broker.url(), &count).unwrap(), "`--to-sequence 3`");
+    fail(&client, 3..8, "invalid");
+    let delete = [&count[..], &["--to-sequence", "3", "--delete"]].concat();
+    assert_has(&cli(broker.url(), &delete).unwrap(), "3 of 3");
+    assert_eq!(ready(&client, "dead"), 5);
+}
+
+#[test]
+fn explain_follows_the_parts_of_a_split_event_and_no_namesake() {
+    let broker = three_groups();
+    let client = Client::patient(broker.url(), 5 * PATIENCE);
+    queues(&client, "standard");
+    topic(&client, "t");
+    let plugin = json!({"name": "jq", "version": "1.1.0", "config": {"expression": ".[]"}});
+    subscribe(
+        &client,
+        "t",
+        "s",
+        &json!({"plugin": plugin, "to": {"queue": "work"}}),
+    );
+    let mut sequence = 0;
+    for group in [1, 2] {
+        relocate(&client, &json!({"queue": "dead", "group": group}));
+        let mut cart = |items: Value| {
+            let event = json!({"specversion": "1.0", "id": "cart", "source": "s", "type": "t", "data": items});
+            post_all(&client, "topics/t", None, [event]);
+            sequence += 1;
+            format!("topics/t/events/{sequence}?explain=true")
+        };
+        let acked = cart(json!([group, 0]));
+        for _ in 0..2 {
+            let messages = receive_with(&client, "work", &json!({"wait_seconds": 20, "max": 1}));
+            settle(&client, "work", "ack", &messages, json!({})).expect(200);
+        }
+        let failed = cart(json!([group + 10, group + 10]));
+        reject(&client, 2, "first");
+        assert_eq!(repair(&client, "redrive", json!({})), (2, 0));
+        reject(&client, 2, "second");
+        let found = |path: &str| {
+            let to = get(&client, path)["subscriptions"][0]["to"].take();
+            [0, 1].map(|at| to[at]["found"].clone())
+        };
+        let [one, other] = found(&failed);
+        assert_eq!(
+            [&one, &other].map(|it| &it["dead_letter"]["detail"]),
+            ["second"; 2]
+        );
+        assert_ne!(one["sequence"], other["sequence"]);
+        assert_eq!(found(&acked), [Value::Null, Value::Null]);
+        repair(&client, "purge", json!({}));
+    }
+}

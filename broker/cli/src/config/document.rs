@@ -41,8 +41,12 @@ impl Document {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let malformed =
-            |error: serde_json::Error| format!("not in the format of `config export`: {error}");
+        let malformed = |error: serde_json::Error| {
+            format!(
+                "not in the format of `config export`: {}",
+                crate::json_error::explain(text, &error)
+            )
+        };
         serde_json::from_str::<UniqueNames>(text).map_err(malformed)?;
         let mut own: Things = serde_json::from_str(text).map_err(malformed)?;
         // Parsing has rounded such a number, so the broker could not refuse it any more.

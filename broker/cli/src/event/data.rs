@@ -72,7 +72,10 @@ impl Data {
         let json = text::decode(&name, &self.bytes)?;
         match serde_json::from_str::<IgnoredAny>(&json) {
             Ok(_) => Ok(json),
-            Err(error) => Err(format!("{name} is not JSON: {error}")),
+            Err(error) => Err(format!(
+                "{name} is not JSON: {}",
+                crate::json_error::explain(&json, &error)
+            )),
         }
     }
 

@@ -86,8 +86,9 @@ impl LogsArgs {
 
 /// A time as the broker reads it; `10m` is ten minutes ago.
 fn since(text: &str) -> Result<String, String> {
-    if text.parse::<Timestamp>().is_ok() {
-        return Ok(text.to_owned());
+    let time = crate::choice::full_time(text);
+    if time.parse::<Timestamp>().is_ok() {
+        return Ok(time);
     }
     let ago = text.parse::<SignedDuration>().ok();
     let time = ago.and_then(|ago| Timestamp::now().checked_sub(ago).ok());

@@ -122,6 +122,7 @@ pub(super) async fn run(
 pub(super) fn read(file: &Path) -> Result<String> {
     let trial = text::read(file)?;
     let parsed = serde_json::from_str::<&RawValue>(&trial);
+    let parsed = parsed.map_err(|it| anyhow::anyhow!(crate::json_error::explain(&trial, &it)));
     parsed.with_context(|| format!("{} is not JSON", file.display()))?;
     Ok(trial)
 }

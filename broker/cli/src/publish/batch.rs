@@ -1,15 +1,16 @@
 //! A file of CloudEvents, sent in requests as large as the contract allows.
 
+use std::ops::Range;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use hyper::Method;
 use millrace_trust::text;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint, Payload};
-use crate::failure::Problem;
+use crate::failure::{self, Problem, Usage};
 use crate::header::Headers;
 use crate::json_file;
 use crate::output::{self, Output};
@@ -43,7 +44,7 @@ pub(super) async fn post(
     client: &mut Client,
     out: Output,
     endpoint: &Endpoint,
-    file: &Path,
+    (file, skip): (&Path, usize),
     headers: &Headers,
 ) -> Result<()> {
     let (name, text) = if file.as_os_str() == "-" {
@@ -52,13 +53,26 @@ pub(super) async fn post(
         (file.display().to_string(), text::read(file)?)
     };
     let events = json_file::values(&name, &text)?;
-    let bar = output::progress(events.len() as u64, "events", "sending");
-    let mut tally = Tally::default();
-    let mut first = 0;
-    for batch in batches(&events) {
-        tally
-            .request(client, endpoint, batch, first, headers)
-            .await?;
+    let Some(rest) = events.get(skip..) else {
+        let text = format!(
+            "--skip {skip}: {name} has only {}",
+            output::count(events.len() as u64, "event")
+        );
+        return Err(Usage::new(text).into());
+    };
+    let bar = output::progress(rest.len() as u64, "events", "sending");
+    let (mut tally, mut first) = (Tally::default(), skip);
+    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    for batch in batches(rest) {
+        let sent = tokio::select! {
+            sent = tally.request(client, endpoint, batch, first, headers) => sent,
+            _ = &mut interrupt => Err(anyhow!("the batch was interrupted")),
+        };
+        if sent.is_err() && batch.len() < events.len() {
+            bar.finish_and_clear();
+            failure::note(&tally.resumption(first..first + batch.len(), events.len()));
+        }
+        sent?;
         bar.inc(batch.len() as u64);
         first += batch.len();
     }
@@ -97,6 +111,10 @@ impl Tally {
         let answer = client
             .exchange(Method::POST, endpoint.clone(), &all, Payload::bytes(body))
             .await?;
+        if [500, 502, 504].contains(&answer.status.as_u16()) {
+            // These events were not rejected: they may be stored.
+            return Err(Problem::read(answer.status.as_u16(), &answer.body).into());
+        }
         let json = answer.json()?;
         match decode::<Published>(&json) {
             Ok(published) => {
@@ -127,6 +145,23 @@ impl Tally {
         if self.errors.len() < SHOWN_MAX {
             self.errors.push((index, error));
         }
+    }
+
+    /// What is done and in doubt when the request for the events `pending` has no result.
+    fn resumption(&self, pending: Range<usize>, total: usize) -> String {
+        let (
+            Range { start, end },
+            Self {
+                accepted, failed, ..
+            },
+        ) = (pending, self);
+        format!(
+            "the first {start} of {total} events are done ({accepted} accepted and {failed} rejected \
+             in this run)\nevents {} to {end} may have been stored; the later ones were not sent\n\
+             resume with `--skip {start}`, which can store those twice unless both runs have the \
+             same --idempotency-key",
+            start + 1
+        )
     }
 
     fn report(self, out: Output) -> Result<()> {
@@ -201,7 +236,7 @@ mod tests {
             &mut client,
             out,
             &Endpoint::of(["v1"]),
-            file.path(),
+            (file.path(), 0),
             &headers,
         )
         .await;

@@ -2,13 +2,15 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::io::{IsTerminal, stderr, stdin};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::client::Client;
+use crate::failure;
 use crate::output::{self, Output};
 use crate::resource::Fields;
 use crate::response::decode;
@@ -42,6 +44,9 @@ pub(crate) struct DeadLetterArgs {
     /// Only those with these sequence numbers
     #[arg(long, value_name = "N", value_delimiter = ',')]
     sequence: Option<Vec<u64>>,
+    /// Only those up to this sequence number; a count prints it, so that a repair spares newer ones
+    #[arg(long, value_name = "N")]
+    to_sequence: Option<u64>,
     #[command(flatten)]
     conditions: Conditions,
     /// Move the selected dead letters back to their source queues
@@ -53,6 +58,9 @@ pub(crate) struct DeadLetterArgs {
     /// Delete the selected dead letters
     #[arg(long, conflicts_with_all = ["redrive", "to"])]
     delete: bool,
+    /// Delete all dead letters without asking at a terminal
+    #[arg(long, requires = "delete")]
+    yes: bool,
 }
 
 #[derive(Deserialize)]
@@ -79,7 +87,7 @@ impl DeadLetterArgs {
     pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let (mut causes, mut last) = (BTreeMap::<_, u64>::new(), None);
         let mut scan = self.scan("count", "counting");
-        while let Some(page) = scan.next(client, self.body(None)).await? {
+        while let Some(page) = scan.next(client, self.body(self.to_sequence)).await? {
             let counts: Counts = decode(&page.view())?;
             last = last.max(counts.last_sequence);
             for it in counts.items {
@@ -89,6 +97,7 @@ impl DeadLetterArgs {
         drop(scan);
         let total = causes.values().sum();
         if self.redrive || self.delete {
+            self.confirm(total)?;
             return self.repair(client, out, total, last.unwrap_or(0)).await;
         }
         let mut causes = Vec::from_iter(causes);
@@ -105,8 +114,39 @@ impl DeadLetterArgs {
             &heading,
             &items,
             &["count", "queue as source", "reason", "detail"],
-            &json!({"count": total, "items": items}),
-        )
+            &json!({"count": total, "items": items, "last_sequence": last}),
+        )?;
+        if let Some(last) = last.filter(|_| !out.is_json()) {
+            let hint = format!(
+                "add `--to-sequence {last}` to --redrive or --delete these and no newer ones"
+            );
+            out.done(&hint, &Value::Null)?;
+        }
+        Ok(())
+    }
+
+    /// Asks before a person deletes everything. Scripts have no terminal, and are not asked.
+    fn confirm(&self, total: u64) -> Result<()> {
+        let has_selection = self.to_sequence.is_some()
+            || self.sequence.is_some()
+            || [&self.source, &self.reason, &self.detail]
+                .iter()
+                .any(|it| it.is_some())
+            || !self.conditions.fields().0.is_empty();
+        let is_person = stdin().is_terminal() && stderr().is_terminal();
+        if !self.delete || self.yes || has_selection || total == 0 || !is_person {
+            return Ok(());
+        }
+        let all = output::count(total, "dead letter");
+        output::tell(&format!(
+            "Nothing is selected. Delete {all} from {}? [y/N]",
+            self.name
+        ));
+        let mut answer = String::new();
+        stdin().read_line(&mut answer)?;
+        let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+        ensure!(is_yes, "nothing was deleted");
+        Ok(())
     }
 
     async fn repair(&self, client: &mut Client, out: Output, total: u64, last: u64) -> Result<()> {
@@ -123,16 +163,27 @@ impl DeadLetterArgs {
             )
         };
         let (mut scan, mut processed, mut skipped) = (self.scan(route, doing), 0, 0);
-        while let Some(page) = scan
-            .next(client, self.body(Some(last)).with("to", self.to.as_ref()))
-            .await
-            .with_context(|| summary(processed))?
-        {
-            let step: Processed = decode(&page.view())?;
-            processed += step.processed;
-            skipped += step.skipped;
-        }
+        let repairing = async {
+            let body = || self.body(Some(last)).with("to", self.to.as_ref());
+            while let Some(page) = scan.next(client, body()).await? {
+                let step: Processed = decode(&page.view())?;
+                processed += step.processed;
+                skipped += step.skipped;
+            }
+            anyhow::Ok(())
+        };
+        let result = tokio::select! {
+            result = repairing => result,
+            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+        };
         drop(scan);
+        if result.as_ref().is_err_and(failure::may_pass) {
+            failure::note(&format!(
+                "the last request may have {done} more; repeat the command with `--to-sequence \
+                 {last}` to finish"
+            ));
+        }
+        result.with_context(|| summary(processed))?;
         out.done(
             &summary(processed),
             &json!({"count": total, "processed": processed}),

@@ -19,7 +19,8 @@ pub(super) struct PushConfig {
     /// Request format [default: binary]
     #[arg(long, value_enum, value_name = "FORMAT")]
     push_format: Option<Format>,
-    /// File containing the signing secret (`whsec_…`); use two lines during rotation
+    /// File containing the signing secret (`whsec_…`); use two lines during rotation. An empty
+    /// file turns signing off
     #[arg(long, value_name = "FILE")]
     push_secret_file: Option<PathBuf>,
     /// File of request headers, one `Name: value` per line; an empty file removes them
@@ -98,6 +99,13 @@ impl PushConfig {
 
 fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
     let text = read("--push-secret-file", file)?;
+    // Released scripts turn signing off this way, so it is not refused.
+    if text.trim().is_empty() {
+        crate::failure::note(&format!(
+            "{} is empty, so pushes will not be signed",
+            file.display()
+        ));
+    }
     Ok(text.split_whitespace().map(str::to_owned).collect())
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct EventsArgs {
     #[arg(long, value_name = "SEQUENCE", group = "beginning")]
     from_sequence: Option<u64>,
     /// Only events accepted at or after this time, such as 2026-01-31T12:00:00Z
-    #[arg(long, value_name = "TIME", group = "beginning")]
+    #[arg(long, value_name = "TIME", value_parser = crate::choice::time(), group = "beginning")]
     from_time: Option<String>,
     /// Only events with this ID, newest first
     #[arg(long, value_name = "ID", group = "beginning")]

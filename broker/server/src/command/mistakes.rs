@@ -209,7 +209,15 @@ const COMMANDS: &[(&[&str], &str)] = &[
         "acknowledge delete-message ack-message commit done complete",
     ),
     (&["nack"], "release requeue return abandon"),
-    (&["reject"], "dead-letter kill terminate term bury"),
+    (
+        &["queue dead-letters", "dead-letters"],
+        "dlq dlqs dead-letter dead-letters deadletter deadletters",
+    ),
+    (
+        &["queue search", "topic search", "search"],
+        "search find grep query",
+    ),
+    (&["reject"], "kill terminate term bury"),
     (
         &["extend"],
         "change-message-visibility touch renew modify-ack-deadline heartbeat lease",
@@ -268,7 +276,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["queue peek", "peek"], "browse peek look tail"),
     (
         &["queue redrive", "redrive"],
-        "replay retry redrive start-message-move-task dlq dead-letter dead-letters",
+        "replay retry redrive start-message-move-task",
     ),
     (&["explain"], "dry-run simulate try"),
 ];
@@ -356,6 +364,15 @@ fn rows<'a>(table: &'a [(&'a [&'a str], &'a str)], word: &'a str) -> impl Iterat
 }
 
 fn flag(command: &Command, word: &str) -> Option<String> {
+    let selects = ["--reason", "--detail", "--source", "--match", "--sequence"].contains(&word);
+    if selects
+        && command.get_name() == "redrive"
+        && command
+            .get_arguments()
+            .any(|it| it.get_long() == Some("to"))
+    {
+        return Some("'millrace queue dead-letters --redrive' moves a selection".to_owned());
+    }
     rows(FLAGS, word).find_map(|meant| {
         // Users of `--tail` or `--watch` expect to look at events, not to consume them.
         if meant == "--follow" && command.get_name() == "receive" {

@@ -12,6 +12,16 @@ fn told(line: &str) -> String {
 fn words_of_other_brokers_lead_to_ours() {
     for (line, tip) in [
         ("millrace receive q --max-number-of-messages 10", "'--max'"),
+        ("millrace queue dlq dead", "'millrace queue dead-letters'"),
+        (
+            "millrace dead-letters dead",
+            "'millrace queue dead-letters'",
+        ),
+        ("millrace search q", "'millrace queue search'"),
+        (
+            "millrace queue redrive d --reason expired",
+            "dead-letters --redrive'",
+        ),
         ("millrace receive q --wait-time-seconds=20", "'--wait'"),
         ("millrace receive q --visibility-timeout 5", "'--visibility"),
         (

@@ -1,0 +1,72 @@
+//! Explains why a text is not JSON, if it is in a format that people mistake for it.
+
+/// The parser's error, with the cause if that is recognized.
+pub(crate) fn explain(text: &str, error: &serde_json::Error) -> String {
+    match cause(text, error) {
+        Some(cause) => format!("{cause} ({error})"),
+        None => error.to_string(),
+    }
+}
+
+fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
+    if text.trim().is_empty() {
+        return Some("it is empty");
+    }
+    let line = text
+        .split('\n')
+        .nth(error.line().saturating_sub(1))
+        .unwrap_or_default();
+    let at = line.floor_char_boundary(error.column().saturating_sub(1));
+    let rest = Some(&line[at..]).filter(|_| error.is_syntax());
+    let first = text
+        .lines()
+        .map(str::trim)
+        .find(|it| !it.is_empty() && !it.starts_with('#'));
+    let first = first.unwrap_or_default();
+    let is_json = first.starts_with(['{', '[', '/']);
+    let key = first.split_once(':').filter(|(key, value)| {
+        !key.contains([',', '"']) && (value.is_empty() || value.starts_with(' '))
+    });
+    if !is_json && (first == "---" || first.starts_with("- ") || key.is_some()) {
+        return Some("it looks like YAML; convert it to JSON");
+    }
+    if !is_json && first.contains([',', ';', '\t']) && text.trim().contains('\n') {
+        return Some("it looks like CSV; convert it to JSON Lines");
+    }
+    Some(match rest?.chars().next()? {
+        '/' | '#' => "JSON has no comments",
+        '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{2018}' | '\u{2019}' => {
+            "it has curly quotes, where JSON needs \""
+        }
+        '\'' => "it has single quotes, where JSON needs \"",
+        '\u{a0}' | '\u{202f}' => "it has a no-break space",
+        '\u{200b}' | '\u{feff}' => "it has an invisible zero-width character",
+        '\u{ff0c}' | '\u{ff1a}' | '\u{3000}' => "it has a full-width comma, colon or space",
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn near_formats_are_named() {
+        for (text, expected) in [
+            ("---\nqueues:\n  work: {}\n", "it looks like YAML"),
+            ("# staging\nqueues:\n  work: {}\n", "it looks like YAML"),
+            ("// staging: eu\n{}", "JSON has no comments"),
+            ("{\"a\": 1 /* one */}", "JSON has no comments"),
+            ("{\"é\":\u{a0}{}}", "it has a no-break space"),
+            ("{\u{201c}queues\u{201d}: {}}", "it has curly quotes"),
+            (" \n", "it is empty"),
+            ("id,total\n1,2\n", "it looks like CSV"),
+            ("\"id\",\"total\"\n1,2\n", "it looks like CSV"),
+            ("{\"a\": \"it's\",\n", "EOF while parsing"),
+        ] {
+            let error = serde_json::from_str::<serde_json::Value>(text).expect_err(text);
+            let explained = explain(text, &error);
+            assert!(explained.starts_with(expected), "{text}: {explained}");
+        }
+    }
+}

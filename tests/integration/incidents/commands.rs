@@ -1,0 +1,61 @@
+//! Commands that do what was shown, and say what they did.
+
+use millrace_tests::Broker;
+use serde_json::json;
+
+use super::{assert_has, cli};
+use crate::growth::numbered;
+use crate::scene::{counter, queue, topic};
+
+#[test]
+fn inputs_are_understood_or_their_effect_is_named() {
+    let broker = Broker::start();
+    let (client, url) = (broker.client(), broker.url());
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        std::fs::write(folder.path().join(name), text).unwrap();
+        folder.path().join(name).to_str().unwrap().to_owned()
+    };
+    queue(&client, "q");
+    topic(&client, "t");
+    cli(url, &["publish", "t", "{}", "--id", "1001"]).unwrap();
+    assert_has(
+        &cli(url, &["explain", "t", "1001"]).unwrap(),
+        "event 1001, number 1",
+    );
+    assert_has(
+        &cli(url, &["topic", "search", "t", "--from-time", "2020-01-31"]).unwrap(),
+        "1001",
+    );
+    assert_has(
+        &cli(url, &["topic", "search", "t", "--to-time", "2020-01-31"]).unwrap(),
+        "no match",
+    );
+
+    let events = file("events", &json!([0, 1, 2].map(numbered)).to_string());
+    cli(url, &["send", "q", "--batch-file", &events, "--skip", "2"]).unwrap();
+    assert_eq!(counter(&client, "q", "ready"), 1);
+    let beyond = cli(url, &["send", "q", "--batch-file", &events, "--skip", "4"]);
+    assert_has(&beyond.unwrap_err(), "only 3 events");
+
+    let push = [
+        "--push-url",
+        "https://shop.example/",
+        "--push-paused=true",
+        "--push-secret-file",
+        &file("empty", "\n"),
+    ];
+    let created = cli(url, &[&["queue", "create", "hook"], &push[..]].concat());
+    assert_has(&created.unwrap(), "will not be signed");
+
+    let schema = json!({"properties": {"total": {"$ref": "#n"}}, "$defs": {"a": {"$anchor": "n", "type": "number"}}});
+    client
+        .put("/v1/topics/t", &json!({"schema": schema}))
+        .expect(200);
+    client
+        .post("/v1/topics/t/messages", &json!({"total": 1}))
+        .expect(200);
+    client
+        .post("/v1/topics/t/messages", &json!({"total": "x"}))
+        .expect(422);
+}
