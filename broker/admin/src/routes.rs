@@ -15,7 +15,7 @@ use millrace_model::catalog::{
     Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, Schedule, Silence, Team, Topic,
     User,
 };
-use millrace_model::deployment::{Deploy, Permissions};
+use millrace_model::deployment::{Candidate, Deploy, Permissions};
 use millrace_model::trial::Trial;
 
 use crate::api::auth::audit::{self, RecordView};
@@ -129,7 +129,7 @@ fn subscribing() -> Vec<Route> {
         get("/v1/topics/{topic}/subscriptions/{subscription}/state", "get_state", plugin_state::list).query(plugin_state::LIST).gives::<PluginStateView<'_>>(200).refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/state", "set_state", plugin_state::set).takes::<PluginStateBody>(false).gives::<PluginStateSize>(200).refuses(VERB),
         get("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "list_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
-        post("/v1/topics/{topic}/subscriptions/{subscription}/permissions", "show_permissions", deployment::permissions).takes::<deployment::PermissionsBody>(true).gives::<Permissions>(200).refuses(VERB),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/permissions", "show_permissions", deployment::permissions).query(deployment::PERMISSIONS).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
         post("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "deploy", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
         get("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}", "get_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}/promote", "promote", deployment::promote).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),
@@ -149,7 +149,7 @@ fn subscribing() -> Vec<Route> {
 fn admission() -> Vec<Route> {
     vec![
         get("/v1/topics/{topic}/admission/deployments", "list_admission_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
-        post("/v1/topics/{topic}/admission/permissions", "show_admission_permissions", deployment::permissions).takes::<deployment::PermissionsBody>(true).gives::<Permissions>(200).refuses(VERB),
+        post("/v1/topics/{topic}/admission/permissions", "show_admission_permissions", deployment::permissions).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
         post("/v1/topics/{topic}/admission/deployments", "deploy_admission", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
         get("/v1/topics/{topic}/admission/deployments/{deployment}", "get_admission_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),
         post("/v1/topics/{topic}/admission/deployments/{deployment}/promote", "promote_admission", deployment::promote).versioned().takes::<ReasonBody>(false).gives::<DeploymentView<'_>>(200).refuses(CHANGE),

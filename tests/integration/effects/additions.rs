@@ -56,6 +56,7 @@ fn letter(queue: &str) -> Value {
 /// The names are those of operations, and of fields as `Schema.field`.
 #[rustfmt::skip]
 const ADDITIONS: &[(&str, Reach)] = &[
+    ("diagnose_all", Own("it leaves out the resources that the caller may not read")),
     ("put_link LinkConfig.direction LinkConfig.local", Needs("queue:send", "PUT", NEW, |it| inbound(it, &json!({})))),
     ("LinkConfig.remote LinkConfig.start", Needs("topic:peek", "PUT", NEW, |it| outbound(it, &json!({"start": {"sequence": 1}})))),
     ("put_link", Needs("subscription:put", "PUT", NEW, |it| outbound(it, &json!({})))),
@@ -98,7 +99,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("deploy_admission promote_admission roll_back_admission TopicConfig.admission_canary get_admission_deployment list_admission_deployments show_admission_permissions", Own("they are the topic's `put` and `get`, with `plugin:use`")),
     ("start_admission_backtest stop_admission_backtest get_admission_backtest list_admission_backtests", Own("they need `topic:peek`")),
     ("set_balancing drain_member cancel_drain cancel_replica_move end_hold get_cluster_plan BalancingBody.copy_mib_per_second BalancingBody.dead_after_seconds BalancingBody.groups BalancingBody.paused BalancingBody.replicas CancelMoveBody.group MoveBody.partition MoveBody.topic", Own("they change where data is, and not who gets it")),
-    ("QueueConfig.fifo QueueConfig.partitions QueueConfig.max_partitions RedoBody.accept RedoBody.ids PermissionsBody.name PermissionsBody.version PermissionsBody.config PermissionsBody.to ConvertBody.own_account", Own("they reveal, send and delete nothing more")),
+    ("QueueConfig.fifo QueueConfig.partitions QueueConfig.max_partitions RedoBody.accept RedoBody.ids ConvertBody.own_account", Own("they reveal, send and delete nothing more")),
     ("ResourceStatement.except ResourceStatement.not_from ResourceStatement.tls", Own("they are part of a policy, which needs `put_policy`")),
 ];
 
@@ -224,7 +225,7 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     operator.put(OUT, &config).expect(200);
     let topic = "/v1/topics/t/messages";
     operator.post(topic, &json!("4111 1111")).expect(200);
-    let log = "/v1/plugins/jq/versions/1.0.0/logs";
+    let log = "/v1/plugins/jq/versions/1.1.0/logs";
     let shows = |caller: &Caller| caller.read(log).to_string().contains("4111 1111");
     let most = std::time::Duration::from_secs(120);
     crate::scene::eventually("the line", most, || shows(&operator));

@@ -319,7 +319,8 @@ fn a_redo_needs_peek_and_respects_a_denied_purge() {
     // A redo also retracts from a queue that is no longer a destination.
     let path = "/v1/topics/orders/subscriptions/route";
     let mut config = operator.read(path);
-    config["to"]["destinations"]["eu"] = json!({"queue": "us"});
+    operator.create("/v1/queues/other", &json!({}));
+    config["to"]["destinations"]["eu"] = json!({"queue": "other"});
     operator.put(path, &config).expect(200);
     redo(&bob, false).refused(403, "forbidden");
 }

@@ -1,17 +1,19 @@
 //! `…/deployments` of a subscription or of a topic's admission: its plugin versions, another one,
 //! and the way back.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
 use millrace_gateway::http::call::Call;
+use millrace_gateway::http::query::{Kind, Param, invalid};
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
 use millrace_model::deployment::{
     Candidate, Candidates, Deploy, Mode, OldState, Permissions, State,
 };
-use millrace_model::document::JsonDocument;
 use millrace_model::score::{Figures, Guard};
-use millrace_model::subscription::{Destinations, PluginBinding};
+use millrace_model::subscription::{Destination, Destinations, PluginBinding};
 use millrace_model::trail::Actor;
 use millrace_service::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, PluginTarget, Principal, Service,
@@ -22,6 +24,7 @@ use utoipa::ToSchema;
 
 use super::target;
 use crate::api::jobs::progress::{self, Followed};
+use crate::api::observe::history::words;
 use crate::api::reply::{Reply, ok, single_page};
 
 /// The body of a promotion or rollback.
@@ -32,23 +35,12 @@ pub(crate) struct ReasonBody {
     reason: Option<String>,
 }
 
-/// A plugin version, and the destinations that it would have.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PermissionsBody {
-    /// Name of the plugin.
-    #[schema(value_type = String)]
-    name: Name,
-    /// Version of the plugin.
-    version: String,
-    /// Default: the configuration of the same plugin in the current version.
-    #[serde(default)]
-    config: Option<JsonDocument>,
-    /// Default: the current destinations.
-    #[serde(default)]
-    #[schema(nullable = false)]
-    to: Option<Destinations>,
-}
+/// The query of a request for a version's permissions in a subscription.
+pub(crate) const PERMISSIONS: &[Param] = &[Param {
+    name: "destinations",
+    kind: Kind::Text,
+    about: "The names of the version's destinations, with commas. Default: the current ones.",
+}];
 
 /// A change of the plugin of a subscription or admission, and its outcome.
 #[derive(Serialize, ToSchema)]
@@ -263,17 +255,15 @@ pub(crate) async fn deploy(mut call: Call) -> Reply {
 
 /// What a plugin version may do.
 pub(crate) async fn permissions(mut call: Call) -> Reply {
-    let PermissionsBody {
-        name,
-        version,
-        config,
-        to,
-    } = json::body(&mut call).await?;
-    let wanted = Candidate {
-        name,
-        version,
-        config,
-    };
+    let query = call.query()?;
+    let names = words(&query, "destinations").into_iter().map(|it| {
+        let name = Name::new(it).map_err(|why| invalid("destinations", &why.to_string()))?;
+        // A plugin sees only the names.
+        Ok((name.clone(), Destination::Queue(name)))
+    });
+    let names = names.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+    let to = (!names.is_empty()).then_some(Destinations::Destinations(names));
+    let wanted: Candidate = json::body(&mut call).await?;
     let target = target::of(&call);
     let catalog = call.service().catalog();
     let wanted = Candidates::of(Some(&wanted), None);

@@ -1,6 +1,6 @@
 // The plugins that can be used, and where they are used.
 import { call } from '../../api/client'
-import { SHOWN_MAX, subscriptions, type Subscription } from '../../figures'
+import { aliases, SHOWN_MAX, subscriptions, type Subscription } from '../../figures'
 import {
   ofAdmission,
   ofSubscription,
@@ -52,9 +52,10 @@ export async function permissions(
   to?: Subscription['to'],
 ) {
   const { base, path } = routes(target)
-  const bodies = drafts.map((draft) => ({ ...stageOf(draft), to }))
+  const bodies = drafts.map(stageOf)
+  const query = (to && { destinations: aliases(to).join() }) as never
   await pause(signal)
-  const options = { path, signal, isQuestion: true, patience: COMPILING }
+  const options = { path, query, signal, isQuestion: true, patience: COMPILING }
   const each = await Promise.all(
     bodies.map((body) => call('post', `${base}/permissions`, { ...options, body })),
   )
