@@ -182,8 +182,8 @@ fn place(place: &Place) -> String {
     }
 }
 
-const NOBODY: &str = "no subscription ran during the publish; one with `run: from_events` takes \
-                      the event later";
+const NOBODY: &str = "the topic has no subscription that runs during a publish; one with \
+                      `run: from_events` takes the event later";
 
 const WHY_FILTERED: &str = "`millrace explain TOPIC EVENT` shows why a filter did not match";
 

@@ -296,7 +296,7 @@ mod tests {
         let line = "a@1.0.0 --jq .x --plugin b@1.0.0 --config [1] c@1.0.0 --config [2]";
         let stages = [
             stage("a", &Value::Null),
-            stage("jq", &json!({"expression": ".x"})),
+            json!({"name": "jq", "version": "1.1.0", "config": {"expression": ".x"}}),
             stage("b", &json!([1])),
             stage("c", &json!([2])),
         ];

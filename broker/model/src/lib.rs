@@ -40,6 +40,7 @@ pub mod notification;
 pub mod outcome;
 pub mod output;
 pub mod partition;
+mod permissions;
 pub mod pipeline;
 pub mod plugin;
 pub mod plugin_log;

@@ -1,7 +1,7 @@
 //! A version includes its destinations.
 
 use super::*;
-use crate::scene::{receive, settle};
+use crate::scene::{counter, receive, settle};
 
 const BY_SIZE: &str = r#"to(if . > 100 then "large" else "small" end)"#;
 
@@ -98,14 +98,14 @@ fn a_guard_compares_the_destinations(client: &Client) {
 }
 
 fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
-    for (name, routed) in [("replaced", [0, 1]), ("added", [1, 0])] {
+    for (name, routed) in [("replaced", [0, 1]), ("renamed", [0, 1]), ("added", [1, 0])] {
         let path = set_up(client, name, "{v: 1}", &json!({}));
         queue(client, &format!("{name}-large"));
         deploy(client, &path, &json!({"plugin": version(2)}));
-        let to = if name == "added" {
-            both(name)
-        } else {
-            json!({"queue": "replaced-large"})
+        let to = match name {
+            "added" => both(name),
+            "renamed" => json!({"destinations": {"new": {"queue": "renamed-large"}}}),
+            _ => json!({"queue": "replaced-large"}),
         };
         client
             .put(&path, &json!({"plugin": version(2), "to": to}))
@@ -114,6 +114,10 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
         assert_eq!(get(client, &path)["plugin"], version(1));
         assert_eq!(route(client, name), routed, "{name}");
     }
+    assert_eq!(
+        get(client, "/v1/topics/renamed/subscriptions/s")["to"],
+        json!({"queue": "renamed-large"})
+    );
 }
 
 fn a_rollback_restores_a_removed_destination_only_if_needed(client: &Client) {
@@ -150,6 +154,19 @@ fn a_deployment_ends_a_redo_that_it_overtakes(client: &Client) {
         let to = json!({"queue": large});
         let from = json!({"from": {"sequence": 1}});
         client.post(&redo, &from).expect(202);
+        deploy(
+            client,
+            &path,
+            &json!({"plugin": version(2), "to": to, "mode": "shadow"}),
+        );
+        end(client, &path, "rollback");
+        let again = client.post(&format!("{path}/deployments/latest/rollback"), &json!({}));
+        assert_eq!(again.with(200).json()["unchanged"], true);
+        // The redo goes on when it gets space.
+        let has_message = || counter(client, name, "ready") == 1;
+        eventually("a message", PATIENCE, has_message);
+        settle(client, name, "ack", &receive(client, name, 1), json!({})).expect(200);
+        eventually("another message", PATIENCE, has_message);
         if name == "passed" {
             client
                 .post(&format!("{path}/deployments/2/rollback"), &json!({}))

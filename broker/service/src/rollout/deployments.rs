@@ -8,7 +8,9 @@ use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Perm
 use millrace_model::pipeline::label;
 use millrace_model::plugin::World;
 use millrace_model::score::Guard;
-use millrace_model::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::subscription::{
+    Canary, Destination, DestinationRef, Destinations, PluginBinding,
+};
 use millrace_model::{Pipeline, Revision, limit, problem};
 
 use crate::auth::access::Action;
@@ -192,8 +194,13 @@ impl Rollout<'_> {
             deploys_destinations: next.destinations() != present.destinations(),
             ..because(reason.or_else(|| Some("rollback".to_owned())))
         };
-        self.change_plugins(principal, &next, cause, precondition)
-            .await
+        let mut done = self
+            .change_plugins(principal, &next, cause, precondition)
+            .await?;
+        // After a trial was rolled back, the latest deployment has nothing to undo.
+        done.is_unchanged |=
+            matches!(which, DeploymentRef::Latest) && done.version == present.revision();
+        Ok(done)
     }
 
     /// Looks up a target whose plugins the caller may change.
@@ -350,7 +357,26 @@ fn updated(
     now: Option<&Destinations>,
     keeps_removed: bool,
 ) -> Option<Destinations> {
-    let (Destinations::Destinations(previous), Destinations::Destinations(now)) = (previous?, now?)
+    let (previous, now) = (previous?, now?);
+    if let ([(name, _)], [(_, place)]) = (
+        &Vec::from_iter(previous.iter())[..],
+        &Vec::from_iter(now.iter())[..],
+    ) {
+        let (named, unnamed) = match *place {
+            DestinationRef::Queue(it) => (
+                Destination::Queue(it.clone()),
+                Destinations::Queue(it.clone()),
+            ),
+            DestinationRef::Topic(it) => (
+                Destination::Topic(it.clone()),
+                Destinations::Topic(it.clone()),
+            ),
+        };
+        return Some(name.map_or(unnamed, |it| {
+            Destinations::Destinations([(it.clone(), named)].into())
+        }));
+    }
+    let (Destinations::Destinations(previous), Destinations::Destinations(now)) = (previous, now)
     else {
         return None;
     };

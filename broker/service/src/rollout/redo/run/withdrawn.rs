@@ -45,7 +45,11 @@ fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
         let (state, end) = Deployment::fate(all, *place);
         state == State::RolledBack && end.is_some_and(|it| it.at > task.started_at)
     };
-    let mut own = (0..all.len()).filter(|place| *all[*place].deployed() == *task.pipeline);
+    // A trial of other destinations alone leaves these plugins in force when it ends.
+    let is_own = |it: &Deployment| {
+        *it.deployed() == *task.pipeline && (it.canary.is_none() || it.pipeline != task.pipeline)
+    };
+    let mut own = (0..all.len()).filter(|place| is_own(&all[*place]));
     // A rollback can also pass several deployments at once.
     let is_passed = |place: &usize| {
         let last = &all[all.len() - 1];
