@@ -156,7 +156,10 @@ test('a version is deployed safely', async () => {
     await find('content-router')
     await button('Deploy a version').click()
     await button('Compare').click()
-    await page.getByRole('dialog').getByText(/\d unchanged/).waitFor()
+    await page
+      .getByRole('dialog')
+      .getByText(/\d unchanged/)
+      .waitFor()
     await button('Start canary').click()
     await shows('The version is on trial')
   })
@@ -182,11 +185,11 @@ test('a dead node is not shown as a follower', async () => {
   await page.getByRole('row', { name: /Node 3 unreachable 127\.0\.0\.1:\d+/ }).waitFor()
 })
 
-test('the placement shows a silent node and the next steps, and can be resumed', async () => {
+test('the placement shows an unreachable node and the next steps, and can be resumed', async () => {
   await ask('POST', '/v1/cluster/balancing', { paused: true, replicas: 1 })
   await page.goto(`${server}/console/#/cluster`)
   const placement = page.getByRole('region', { name: 'Placement' })
-  await placement.getByRole('row', { name: /Node 3.*silent/ }).waitFor()
+  await placement.getByRole('row', { name: /Node 3.*unreachable/ }).waitFor()
   await placement.getByText('the group has 3 replicas and needs 1').waitFor()
   await button('Resume balancing').click()
   await placement.getByText('Recent steps').waitFor()
@@ -217,4 +220,20 @@ test('a replica move is cancelled after balancing is paused', async () => {
   await button('Stop copying').click()
   assert.deepEqual((await sent).postDataJSON(), { group: 1 })
   assert.ok((await ask('GET', '/v1/cluster/plan')).balancing.paused)
+})
+
+test('a lost majority is one banner with the missing nodes and the runbook', async () => {
+  nodes[1].kill('SIGKILL')
+  for (const hash of ['cluster', '']) {
+    await page.goto(`${server}/console/#/${hash}`)
+    const banner = page.getByRole('alert').filter({ hasText: 'no leader' })
+    for (const node of [2, 3]) {
+      await banner.getByText(RegExp(`Node ${node} is unreachable 127\\.0\\.0\\.1:\\d+`)).waitFor()
+    }
+    await page.getByText(/No problems|has a leader without it/).waitFor({ state: 'hidden' })
+    const pictures = process.env.MILLRACE_PICTURES
+    if (pictures) await page.screenshot({ path: `${pictures}/lost-majority-${hash}.png` })
+  }
+  await page.getByRole('link', { name: 'Recover from a lost majority' }).click()
+  await page.getByRole('heading', { name: 'Lost majority' }).waitFor()
 })

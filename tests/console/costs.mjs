@@ -8,6 +8,8 @@ const CONSOLES = 20
 /** How much slower than this machine the browser computes. */
 const SLOWDOWN = 4
 const RUNS = 5
+/** How long the broker's load is measured. */
+const SECONDS = 30
 
 const rest = (seconds) => new Promise((done) => setTimeout(done, seconds * 1_000))
 const median = (values) => values.toSorted((one, other) => one - other)[values.length >> 1]
@@ -72,6 +74,10 @@ const make = async () => {
   while (next < QUEUES) await ask('PUT', `/v1/queues/q-${String(next++).padStart(6, '0')}`, {})
 }
 await Promise.all(Array.from({ length: 64 }, make))
+// One queue in a hundred has a message.
+for (let at = 0; at < QUEUES; at += 100) {
+  await ask('POST', `/v1/queues/q-${String(at).padStart(6, '0')}/messages`, {})
+}
 await rest(10)
 const runs = []
 while (runs.length < RUNS) runs.push(await listed())
@@ -80,4 +86,23 @@ const [whole, broker, browser] = ['whole', 'broker', 'browser'].map((key) =>
 )
 console.log(`${QUEUES} queues at ${SLOWDOWN}x slowdown: listed after ${whole} ms`)
 console.log(`the broker took ${broker} ms to tell them, and the browser computed for ${browser} ms`)
+
+const loads = []
+while (loads.length < RUNS) {
+  const { page } = await open()
+  await page.goto(`${server}/console/`)
+  await page.getByRole('region', { name: 'Largest queues' }).locator('.row-link').first().waitFor()
+  await page.locator('#attention').waitFor()
+  loads.push(await page.evaluate(() => performance.now()))
+  await page.context().close()
+}
+console.log(`the overview is complete after ${median(loads).toFixed(0)} ms`)
+const alone = await share(SECONDS)
+for (const hash of ['', 'queues?sort=ready']) {
+  const { page } = await open()
+  await page.goto(`${server}/console/#/${hash}`)
+  await rest(5)
+  console.log(`#/${hash} costs ${((await share(SECONDS)) - alone).toFixed(2)} % of a core`)
+  await page.context().close()
+}
 await close()

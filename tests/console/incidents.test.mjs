@@ -281,6 +281,8 @@ test('a push queue shows responses, missing nodes, and findings in its own terms
 
 test('a halted group is shown as an error', async () => {
   await edit('**/v1/cluster', ({ groups }) => (groups[0].halted = 'Entry 7 cannot be applied'))
+  const halted = { kind: 'group', name: '0', code: 'group_halted', severity: 'bad', evidence: {} }
+  await edit('**/v1/diagnosis', ({ findings }) => findings.unshift(halted))
   await go('')
   await page.getByRole('link', { name: 'Group 0 has halted on node 1' }).click()
   await page.getByRole('alert').getByText('Entry 7 cannot be applied').waitFor()

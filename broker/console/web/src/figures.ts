@@ -15,13 +15,20 @@ export interface Found<T> {
   isCut: boolean
 }
 
+/** A search and an order that the broker applies to all queues or topics. */
+export interface Ranking {
+  contains?: string
+  sort: string
+  limit: number
+}
+
 /** How many messages a queue has, whatever their state. */
 export function size({ counters }: Queue): number {
   return counters ? counters.ready + counters.leased + counters.delayed : 0
 }
 
-export async function queues(signal?: AbortSignal, prefix = ''): Promise<Found<Queue>> {
-  const query = { usage: true, limit: SHOWN_MAX, prefix }
+export async function queues(signal?: AbortSignal, ranking?: Ranking): Promise<Found<Queue>> {
+  const query = { usage: true, limit: SHOWN_MAX, ...(ranking as object) }
   const { items, next } = await call('get', '/v1/queues', { query, signal })
   noteQueues(items)
   return { items, isCut: next !== undefined }
@@ -55,8 +62,8 @@ export function noteQueues(items: Queue[]) {
   note(values, now)
 }
 
-export async function topics(signal?: AbortSignal, prefix = ''): Promise<Found<Topic>> {
-  const query = { usage: true, limit: SHOWN_MAX, prefix }
+export async function topics(signal?: AbortSignal, ranking?: Ranking): Promise<Found<Topic>> {
+  const query = { usage: true, limit: SHOWN_MAX, ...(ranking as object) }
   const { items, next } = await call('get', '/v1/topics', { query, signal })
   noteTopics(items)
   return { items, isCut: next !== undefined }

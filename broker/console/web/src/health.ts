@@ -8,6 +8,7 @@ import {
   subscriptions,
   type Found,
   type Queue,
+  type Ranking,
   type Subscription,
 } from './figures'
 import { firing } from './firing.svelte'
@@ -24,7 +25,7 @@ export interface Trouble {
 export type Checked = Subscription & Pick<Schemas['CursorView'], 'obstacle'>
 
 /** Limits of the extra requests in one refresh. Alarms cover the resources beyond them. */
-const [SUSPECTS_MAX, CURSORS_MAX, DIAGNOSES_MAX] = [200, 10, 10]
+const [SUSPECTS_MAX, CURSORS_MAX] = [200, 10]
 
 /** Obstacles under which a subscription still makes progress. */
 export const SLOWING = ['plugin_overloaded', 'plugin_slow', 'overloaded']
@@ -46,8 +47,8 @@ const PUSH_CAUSES: Partial<Record<Cause, Cause>> = {
 const ignore = () => undefined
 
 /** Lists queues, and samples the series that their diagnosis needs. */
-export async function checkedQueues(signal: AbortSignal, prefix = ''): Promise<Found<Queue>> {
-  const found = await queues(signal, prefix)
+export async function checkedQueues(signal: AbortSignal, ranking?: Ranking): Promise<Found<Queue>> {
+  const found = await queues(signal, ranking)
   const suspects = found.items.filter(isSuspect).sort((one, other) => size(other) - size(one))
   const objects = suspects.slice(0, SUSPECTS_MAX).map(({ name }) => `queue:${name}`)
   await sample(objects, signal, 'unattended_seconds,push_fails').catch(ignore)
@@ -84,15 +85,23 @@ export async function withObstacles(
   )
 }
 
-/** Why the pushes of these queues fail, by name. A diagnosis does not require `peek`. */
-export async function pushCauses(names: string[], signal: AbortSignal) {
-  const causes = names.slice(0, DIAGNOSES_MAX).map(async (queue) => {
-    const path = { queue }
-    const found = await call('get', '/v1/queues/{queue}/diagnosis', { path, signal }).catch(ignore)
-    return [queue, found?.findings.find((one) => one.evidence.cause)?.evidence.cause] as const
-  })
-  return new Map(await Promise.all(causes))
+/** What the broker says needs attention, over all resources. */
+export const diagnosis = (signal: AbortSignal) => call('get', '/v1/diagnosis', { signal })
+
+/** Describes a finding of the broker. A newer broker may report a code that is not known here. */
+export function findingTrouble(one: Schemas['ResourceFinding']): Pick<Trouble, 'title' | 'why'> {
+  const { kind, name, code, evidence, text, fix } = one
+  const isAlarm = (it: Schemas['AlarmState']) =>
+    it.alarm === evidence.names?.[0] && it.object === name
+  const alarm = code === 'alarm_fires' && firing.items.find(isAlarm)
+  if (alarm) return alarmTrouble(alarm)
+  const about = ['node', 'group'].includes(kind) ? { names: [name], ...evidence } : evidence
+  return language.text.findings[code]?.(about) ?? { title: text, why: fix ?? '' }
 }
+
+/** The groups that lack a leader for another reason than a halt. */
+export const leaderless = (cluster?: Schemas['Cluster']) =>
+  cluster?.groups.filter((one) => one.leader == null && !one.halted).map((one) => one.id) ?? []
 
 /** Describes a firing alarm. */
 export function alarmTrouble(one: Schemas['AlarmState'], isPush = false): Trouble {
@@ -125,17 +134,13 @@ export function worst(
 
 export const topicTrouble = (name: string) => worst('topic', name)
 
-/** `sources` are the queues whose dead letters go to this one; `cause` is why its pushes fail. */
-export function queueTrouble(
-  queue: Queue,
-  sources?: string[],
-  cause?: string | null,
-): Trouble | undefined {
+/** `sources` are the queues whose dead letters go to this one. */
+export function queueTrouble(queue: Queue, sources?: string[]): Trouble | undefined {
   const { findings, queues: text } = language.text
   const { code, severity, evidence } = diagnose(queue, sources)
   let own: Trouble | undefined
   if (severity === 'warn' || severity === 'bad') {
-    own = { severity, ...findings[code]({ ...evidence, cause }, !!queue.push) }
+    own = { severity, ...findings[code](evidence, !!queue.push) }
   } else if (!queue.counters) own = { severity: 'warn', title: text.unknown, why: '' }
   return worst('queue', queue.name, own, !!queue.push)
 }

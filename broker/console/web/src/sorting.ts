@@ -1,4 +1,5 @@
 // Lists in the order that the address names, a page at a time.
+import type { Ranking } from './figures'
 import { router } from './route.svelte'
 import { ROWS } from './ui/Pages.svelte'
 
@@ -18,6 +19,17 @@ export function sorted<T extends { name: string }>(
     const order = typeof one === 'number' ? Number(other) - one : one.localeCompare(String(other))
     return order * turn || a.name.localeCompare(b.name)
   })
+}
+
+/** The rows of a list that is too long to load, and so is searched and sorted by the broker. */
+export const RANKED_MAX = 200
+
+/** The search and order in the address, for the broker. */
+export function ranking(keys: object): Ranking {
+  const { query } = router.now
+  const chosen = query.get('sort') ?? ''
+  const sort = Object.hasOwn(keys, chosen.replace(/^-/, '')) ? chosen : 'name'
+  return { contains: query.get('find') ?? '', sort, limit: RANKED_MAX }
 }
 
 /** The rows of the page that the address names. */

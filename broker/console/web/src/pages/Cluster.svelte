@@ -2,7 +2,8 @@
   // Which node leads what, how far the others are, and what can be done about it.
   import { call, Problem, type Schemas } from '../api/client'
   import { Deed } from '../deed.svelte'
-  import { queues } from '../figures'
+  import { SHOWN_MAX } from '../figures'
+  import { leaderless } from '../health'
   import { language, whole } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { link } from '../route.svelte'
@@ -10,6 +11,7 @@
   import Confirm from '../ui/Confirm.svelte'
   import Icon from '../ui/Icon.svelte'
   import NodeDot from '../ui/NodeDot.svelte'
+  import Outage from '../ui/Outage.svelte'
   import Refusal from '../ui/Refusal.svelte'
   import State from '../ui/State.svelte'
   import AddNode from './cluster/AddNode.svelte'
@@ -23,7 +25,7 @@
   const shown = live((signal) => call('get', '/v1/cluster', { signal }))
   const plan = live((signal) => call('get', '/v1/cluster/plan', { signal }))
   const moving = live(async (signal) => {
-    const { items } = await queues(signal)
+    const { items } = await call('get', '/v1/queues', { query: { limit: SHOWN_MAX }, signal })
     return items.filter((queue) => queue.moving)
   }, SELDOM / 2)
   /** Why the node that answers cannot serve. */
@@ -38,6 +40,7 @@
       throw problem
     }
   }, SELDOM / 2)
+  const isDown = $derived(leaderless(shown.data).length > 0)
   const deed = new Deed()
   let asked = $state<'' | 'add' | 'move'>('')
   let leaving = $state(0)
@@ -78,6 +81,7 @@
   </div>
 </div>
 
+{#if shown.data}<Outage cluster={shown.data} />{/if}
 {#if deed.problem}<Refusal problem={deed.problem} />{/if}
 {#each shown.data?.groups.filter((group) => group.halted) ?? [] as group (group.id)}
   <div class="notice halted" role="alert">
@@ -88,19 +92,13 @@
   </div>
 {/each}
 {#if shown.data?.on_hold}<p class="notice">{text.onHold}</p>{/if}
-{#each reasons.data ?? [] as reason (reason)}<p class="notice">{reason}</p>{/each}
+{#if !isDown}{#each reasons.data ?? [] as reason (reason)}<p class="notice">{reason}</p>{/each}{/if}
 <State of={shown} height={240}>
   {#snippet children(cluster)}
     {@const nodes = cluster.nodes.map((one) => one.node)}
-    <Nodes
-      {cluster}
-      plan={plan.data}
-      {isSilent}
-      onlead={lead}
-      onleave={(node) => (leaving = node)}
-    />
+    <Nodes {cluster} {isSilent} onlead={lead} onleave={(node) => (leaving = node)} />
     {#if nodes.length > 1}
-      {#if cluster.format_version > 1}<Placement shown={plan} />{/if}
+      {#if cluster.format_version > 1 && !isDown}<Placement shown={plan} />{/if}
       <h2 class="title">{text.groups}</h2>
       <div class="panel scroll">
         <table class="list">

@@ -1,10 +1,8 @@
 <script lang="ts">
   import { call } from '../api/client'
-  import { letterSources } from '../diagnosis'
   import { isExample } from '../example'
-  import { firing } from '../firing.svelte'
-  import { look, topics, type Queue } from '../figures'
-  import { checkedQueues, checkedSubscriptions } from '../health'
+  import { look, queues, topics } from '../figures'
+  import { diagnosis, leaderless } from '../health'
   import { duration, language, pace, short } from '../language.svelte'
   import { live, ONCE, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
@@ -13,6 +11,7 @@
   import Example from '../ui/Example.svelte'
   import Figure from '../ui/Figure.svelte'
   import History from '../ui/History.svelte'
+  import Outage from '../ui/Outage.svelte'
   import State from '../ui/State.svelte'
   import Welcome from '../ui/Welcome.svelte'
   import Attention from './overview/Attention.svelte'
@@ -20,9 +19,14 @@
   import Nodes from './overview/Nodes.svelte'
 
   const text = $derived(language.text.overview)
-  const allQueues = live(checkedQueues)
-  const allTopics = live(topics)
-  const allSubscriptions = live(checkedSubscriptions, SELDOM)
+  const LEADING_MAX = 6
+  const diagnosed = live(diagnosis)
+  const allQueues = live((signal) => queues(signal, { sort: 'ready', limit: LEADING_MAX }))
+  const allTopics = live((signal) => topics(signal, { sort: 'rate', limit: LEADING_MAX }))
+  const examples = live(
+    (signal) => call('get', '/v1/topics', { query: { prefix: 'example', limit: 50 }, signal }),
+    SELDOM,
+  )
   const all = live((signal) => look(['queues', 'topics'], signal))
   const cluster = live((signal) => call('get', '/v1/cluster', { signal }), 5_000)
 
@@ -34,43 +38,24 @@
     return items.some((one) => one.name !== DEFAULT_ACCOUNT)
   }, ONCE)
   const scope = $derived(isShared.data ? text.allAccounts : '')
-  // Without a leader the lists may hang, and the outage must be shown at once.
-  const isLeaderless = $derived(!!cluster.data?.groups.some((group) => group.leader == null))
-  const isLoaded = $derived(
-    firing.isLoaded && [allQueues, allSubscriptions].every((one) => one.data ?? one.problem),
-  )
-
-  const counted = $derived(allQueues.data?.items.filter((queue) => queue.counters) ?? [])
-  const sources = $derived(letterSources(allQueues.data?.items ?? []))
+  const isDown = $derived(leaderless(cluster.data).length > 0)
+  const summary = $derived(diagnosed.data?.summary)
   const isEmpty = $derived(allQueues.data?.items.length === 0 && allTopics.data?.items.length === 0)
-  const hasExample = $derived(allTopics.data?.items.some((topic) => isExample(topic.name)))
+  const hasExample = $derived(examples.data?.items.some((topic) => isExample(topic.name)))
 
-  const age = (queue: Queue) => queue.counters?.oldest_ready_age_seconds ?? 0
-  // Dead letters wait for a person, and would hide what waits for a consumer.
-  const others = $derived(counted.filter((queue) => !sources.has(queue.name) && age(queue) > 0))
-  const oldest = $derived(
-    others.reduce<Queue | undefined>(
-      (most, one) => (most && age(most) >= age(one) ? most : one),
-      undefined,
-    ),
-  )
-  const letters = $derived(
-    counted.filter((queue) => sources.has(queue.name) && queue.counters!.ready > 0),
-  )
-  const dead = $derived(letters.reduce((all, queue) => all + queue.counters!.ready, 0))
-  const parking = $derived(allSubscriptions.data?.items.filter((one) => one.counters?.parked) ?? [])
-  const parked = $derived(parking.reduce((all, one) => all + one.counters!.parked, 0))
   const known = (value: number | undefined) =>
     value === undefined ? undefined : pace(Math.max(0, value))
 </script>
 
-{#if isEmpty}
+{#if isEmpty && !isDown}
   <Welcome />
 {:else}
   <div class="row spread head">
     <h1>{text.title}</h1>
     {#if hasExample}<Example />{/if}
   </div>
+
+  {#if cluster.data}<Outage cluster={cluster.data} />{/if}
 
   <div class="panel figures">
     <Figure
@@ -98,33 +83,25 @@
     />
     <Figure
       name={text.oldest}
-      value={oldest && duration(age(oldest))}
-      detail={oldest?.name}
-      href={oldest && link(['queues', oldest.name])}
+      value={summary?.oldest_seconds ? duration(summary.oldest_seconds) : undefined}
+      detail={summary?.oldest_seconds ? (summary.oldest_queue ?? '') : ''}
+      href={summary?.oldest_queue ? link(['queues', summary.oldest_queue]) : undefined}
     />
     <Figure
       name={text.parked}
-      value={allSubscriptions.data && short(parked)}
-      detail={parking.length ? text.inSubscriptions(parking.length) : ''}
+      value={summary && short(summary.parked)}
+      detail={summary?.parked ? text.inSubscriptions(summary.parked_subscriptions) : ''}
     />
     <Figure
       name={text.letters}
-      value={allQueues.data && short(dead)}
-      detail={letters.length ? text.inQueues(letters.length) : ''}
+      value={summary && short(summary.dead_letters)}
+      detail={summary?.dead_letters ? text.inQueues(summary.dead_letter_queues) : ''}
     />
   </div>
 
   <div class="columns">
     <div class="stack">
-      <Attention
-        queues={allQueues.data?.items ?? []}
-        {sources}
-        subscriptions={allSubscriptions.data?.items ?? []}
-        cluster={cluster.data}
-        alarms={firing.items}
-        isLoaded={isLoaded || isLeaderless}
-        isKnown={!allQueues.problem && !!(cluster.data ?? cluster.problem)}
-      />
+      <Attention {diagnosed} {isDown} node={cluster.data?.node} />
       <History
         title={scope ? `${text.flow} · ${scope}` : text.flow}
         height={180}
@@ -148,13 +125,13 @@
       />
     </div>
     <div class="stack beside">
-      <State of={allQueues} height={240}>
-        {#snippet children(found)}<Leading kind="queues" items={found.items} />{/snippet}
-      </State>
-      <State of={allTopics} height={200}>
-        {#snippet children(found)}<Leading kind="topics" items={found.items} />{/snippet}
-      </State>
-      <State of={cluster} height={80}>
+      {#if !isDown}<State of={allQueues} height={240}>
+          {#snippet children(found)}<Leading kind="queues" items={found.items} />{/snippet}
+        </State>
+        <State of={allTopics} height={200}>
+          {#snippet children(found)}<Leading kind="topics" items={found.items} />{/snippet}
+        </State>
+      {/if}<State of={cluster} height={80}>
         {#snippet children(found)}<Nodes cluster={found} />{/snippet}
       </State>
     </div>

@@ -42,7 +42,9 @@
   const tab = $derived(router.now.query.get('tab') ?? 'messages')
   const object = $derived(`queue:${name}`)
   live((signal) => look([object], signal))
-  const sources = $derived(others.data?.get(name) ?? [])
+  // Only the broker knows the sources that come after the first page of queues.
+  const letters = $derived(findings.data?.find((one) => one.code === 'dead_letters'))
+  const sources = $derived(others.data?.get(name) ?? letters?.evidence.names ?? [])
   const change = $derived(speed(`queue:${name} ready`))
 
   /** The broker's findings. It can miss a failing endpoint while requests are being retried. */
@@ -86,55 +88,80 @@
       <Ways {queue} {sources} subscriptions={feeds} />
     {:else}
       {#if queue.push}<Attempts queue={name} />{/if}
-      {#if counters}
-        <div class="panel figures">
-          <Figure
-            name={text.ready}
-            value={short(counters.ready)}
-            detail={change === undefined ? '' : `${signed(change)}${language.text.perSecond}`}
-          />
-          <Figure name={text.leased} value={short(counters.leased)} detail={text.leasedWhat} />
-          <Figure name={text.delayed} value={short(counters.delayed)} detail={text.delayedWhat} />
-          <Figure
-            name={text.oldest}
-            value={counters.oldest_ready_age_seconds == null
-              ? undefined
-              : duration(counters.oldest_ready_age_seconds)}
-            detail={text.oldestWhat}
-          />
-          <Figure
-            name={text.bytes}
-            value={bytes(counters.bytes)}
-            detail={queue.max_entries ? text.ofMost(short(queue.max_entries)) : ''}
-          />
+      <div class="parts" class:letters={sources.length > 0}>
+        <div>
+          {#if counters}
+            <div class="panel figures">
+              <Figure
+                name={text.ready}
+                value={short(counters.ready)}
+                detail={change === undefined ? '' : `${signed(change)}${language.text.perSecond}`}
+              />
+              <Figure name={text.leased} value={short(counters.leased)} detail={text.leasedWhat} />
+              <Figure
+                name={text.delayed}
+                value={short(counters.delayed)}
+                detail={text.delayedWhat}
+              />
+              <Figure
+                name={text.oldest}
+                value={counters.oldest_ready_age_seconds == null
+                  ? undefined
+                  : duration(counters.oldest_ready_age_seconds)}
+                detail={text.oldestWhat}
+              />
+              <Figure
+                name={text.bytes}
+                value={bytes(counters.bytes)}
+                detail={queue.max_entries ? text.ofMost(short(queue.max_entries)) : ''}
+              />
+            </div>
+            <div class="charts">
+              <History
+                title={text.inside}
+                height={88}
+                lines={[
+                  { name: text.ready, object, series: 'ready', color: 'var(--accent)' },
+                  { name: text.leased, object, series: 'leased', color: 'var(--second)' },
+                ]}
+              />
+              <History
+                title={text.passing}
+                height={88}
+                isFollowing
+                write={pace}
+                lines={[
+                  { name: text.comes, object, series: 'in', isSpeed: true, color: 'var(--accent)' },
+                  {
+                    name: text.acked,
+                    object,
+                    series: 'acked',
+                    isSpeed: true,
+                    color: 'var(--second)',
+                  },
+                ]}
+              />
+            </div>
+          {/if}
         </div>
-        <div class="charts">
-          <History
-            title={text.inside}
-            height={88}
-            lines={[
-              { name: text.ready, object, series: 'ready', color: 'var(--accent)' },
-              { name: text.leased, object, series: 'leased', color: 'var(--second)' },
-            ]}
-          />
-          <History
-            title={text.passing}
-            height={88}
-            isFollowing
-            write={pace}
-            lines={[
-              { name: text.comes, object, series: 'in', isSpeed: true, color: 'var(--accent)' },
-              { name: text.acked, object, series: 'acked', isSpeed: true, color: 'var(--second)' },
-            ]}
-          />
-        </div>
-      {/if}
-      <Messages {queue} isLetters={sources.length > 0} />
+        <div class="messages"><Messages {queue} isLetters={sources.length > 0} /></div>
+      </div>
     {/if}
   {/snippet}
 </State>
 
 <style>
+  .parts {
+    display: flex;
+    flex-direction: column;
+  }
+
+  /* People open a dead-letter queue to read its messages. */
+  .letters .messages {
+    order: -1;
+    margin-bottom: 16px;
+  }
+
   .figures {
     display: grid;
     grid-template-columns: repeat(5, minmax(0, 1fr));

@@ -1,12 +1,12 @@
 <script lang="ts">
   import { letterSources } from '../diagnosis'
   import { look, type Queue } from '../figures'
-  import { checkedQueues, queueTrouble } from '../health'
+  import { checkedQueues, diagnosis, findingTrouble, queueTrouble } from '../health'
   import { bytes, duration, language, pace, short, signed, whole } from '../language.svelte'
-  import { live } from '../live.svelte'
+  import { live, SELDOM } from '../live.svelte'
   import { curve, reach, speed } from '../past.svelte'
   import { link, router } from '../route.svelte'
-  import { page, sorted } from '../sorting'
+  import { page, RANKED_MAX, ranking, sorted } from '../sorting'
   import Find from '../ui/Find.svelte'
   import Head from '../ui/Head.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -20,12 +20,23 @@
   let isCut = $state(false)
   let isNew = $state(false)
 
-  // Of more queues than fit a page of the API, the broker finds those with the beginning of a name.
   const all = live(async (signal) => {
-    const found = await checkedQueues(signal, isCut ? find : '')
+    const found = await checkedQueues(signal, isCut ? ranking(keys) : undefined)
     isCut ||= found.isCut
     return found.items
   })
+
+  const diagnosed = live(diagnosis, SELDOM / 2)
+
+  /** The broker's finding, or what the counters show of a queue that it has not examined. */
+  function trouble(queue: Queue) {
+    const own = diagnosed.data?.findings.find(
+      (one) => one.kind === 'queue' && one.name === queue.name && one.severity !== 'info',
+    )
+    return own
+      ? { ...findingTrouble(own), severity: own.severity }
+      : queueTrouble(queue, sources.get(queue.name))
+  }
 
   const span = $derived(reach(5))
   const sources = $derived(letterSources(all.data ?? []))
@@ -41,7 +52,7 @@
 
   function rows(items: Queue[]): Queue[] {
     const wanted = items.filter((queue) => queue.name.toLowerCase().includes(find.toLowerCase()))
-    return sorted(wanted, keys, 'name')
+    return isCut ? wanted : sorted(wanted, keys, 'name')
   }
 
   // A string, so that the polling below restarts only when other queues become visible.
@@ -94,7 +105,7 @@
             <tbody>
               {#each page(found) as queue (queue.name)}
                 {@const counters = queue.counters}
-                {@const wrong = queueTrouble(queue, sources.get(queue.name))}
+                {@const wrong = trouble(queue)}
                 {@const change = speed(`queue:${queue.name} ready`)}
                 <tr>
                   <td class="grow">
@@ -151,7 +162,9 @@
         {#if found.length === 0}<p class="muted nothing">{text.nothing(find)}</p>{/if}
         <Pages total={found.length} />
       </div>
-      {#if isCut}<p class="muted small cut-note">{text.cut(whole(1_000))}</p>{/if}
+      {#if isCut && found.length >= RANKED_MAX}<p class="muted small cut-note">
+          {text.cut(whole(RANKED_MAX))}
+        </p>{/if}
     {/if}
   {/snippet}
 </State>

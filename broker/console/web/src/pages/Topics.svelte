@@ -4,7 +4,7 @@
   import { live, SELDOM } from '../live.svelte'
   import { curve, reach, speed } from '../past.svelte'
   import { link, router } from '../route.svelte'
-  import { page, sorted } from '../sorting'
+  import { page, RANKED_MAX, ranking, sorted } from '../sorting'
   import Find from '../ui/Find.svelte'
   import Head from '../ui/Head.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -19,7 +19,7 @@
   let isNew = $state(false)
 
   const all = live(async (signal) => {
-    const found = await topics(signal, isCut ? find : '')
+    const found = await topics(signal, isCut ? ranking(keys) : undefined)
     isCut ||= found.isCut
     return found.items
   })
@@ -40,12 +40,10 @@
     parked,
   }
 
-  const rows = (items: Topic[]) =>
-    sorted(
-      items.filter((topic) => topic.name.toLowerCase().includes(find.toLowerCase())),
-      keys,
-      'name',
-    )
+  function rows(items: Topic[]): Topic[] {
+    const wanted = items.filter((topic) => topic.name.toLowerCase().includes(find.toLowerCase()))
+    return isCut ? wanted : sorted(wanted, keys, 'name')
+  }
 
   $effect(() => {
     const objects = page(rows(all.data ?? [])).map((topic) => `topic:${topic.name}`)
@@ -121,7 +119,9 @@
         {#if found.length === 0}<p class="muted nothing">{text.nothing(find)}</p>{/if}
         <Pages total={found.length} />
       </div>
-      {#if isCut}<p class="muted small nothing">{text.cut(whole(1_000))}</p>{/if}
+      {#if isCut && found.length >= RANKED_MAX}<p class="muted small nothing">
+          {text.cut(whole(RANKED_MAX))}
+        </p>{/if}
     {/if}
   {/snippet}
 </State>

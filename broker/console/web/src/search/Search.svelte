@@ -3,6 +3,7 @@
   import type { Snippet } from 'svelte'
 
   import { isScope } from '../filter'
+  import { duration } from '../language.svelte'
   import { session } from '../session.svelte'
   import { incidents } from '../text/incidents'
   import Field from '../ui/Field.svelte'
@@ -21,7 +22,15 @@
   /** Browsers otherwise accept years of six digits. */
   const LATEST = '9999-01-01T00:00'
 
+  const PRESETS = [900, 3_600, 86_400]
+
   const text = $derived(incidents().search)
+
+  function preset(select: HTMLSelectElement) {
+    query.submitRecent(Number(select.value))
+    select.value = ''
+    onsearch()
+  }
 
   function submit(event: SubmitEvent) {
     event.preventDefault()
@@ -45,6 +54,12 @@
       </Field>
     </div>
     <div class="row buttons">
+      <select aria-label={text.recent} onchange={(event) => preset(event.currentTarget)}>
+        <option value="">{text.recent}</option>
+        {#each PRESETS as seconds (seconds)}<option value={seconds}>
+            {duration(seconds)}
+          </option>{/each}
+      </select>
       <button class="button" class:main={query.isEdited} disabled={!query.isValid}>
         {text.search}
       </button>
@@ -94,6 +109,10 @@
 
   form :global(:is(input, select)) {
     height: 32px;
+  }
+
+  .buttons select {
+    width: auto;
   }
 
   [inert] {

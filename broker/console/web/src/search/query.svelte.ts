@@ -65,6 +65,13 @@ export class Query {
     router.set({ by: value && way, match: value, from: toUtc(from), to: toUtc(to) })
   }
 
+  /** Submits the search for the last `seconds`. */
+  submitRecent(seconds: number) {
+    this.from = toLocal(new Date(Date.now() - seconds * 1_000).toISOString())
+    this.to = ''
+    this.submit()
+  }
+
   clear() {
     this.value = this.from = this.to = ''
     this.submit()

@@ -1,7 +1,7 @@
 <script lang="ts">
   // A form or a question over the page. The browser keeps the focus inside, and Escape closes it.
   import type { Snippet } from 'svelte'
-  import { onMount } from 'svelte'
+  import { onMount, tick } from 'svelte'
 
   import type { Deed } from '../deed.svelte'
   import { language } from '../language.svelte'
@@ -35,13 +35,29 @@
 
   let dialog: HTMLDialogElement
 
+  /** A stray click beside an edited form must not discard it. */
+  let isEdited = false
+
   onMount(() => {
+    const opener = document.activeElement as HTMLElement | null
     dialog.showModal()
     // The browser would choose the way out. On touch screens a field would open the keyboard.
     const isTouch = matchMedia('(pointer: coarse)').matches
     const field = dialog.querySelector<HTMLInputElement>('.body :is(input, select, textarea)')
     if (field?.type === 'text' && !isTouch) field.focus()
     else dialog.focus()
+    // A dialog that is removed, not closed, would leave the focus on the page body.
+    return () =>
+      void tick().then(() => {
+        if (document.activeElement !== document.body) return
+        const next = opener?.isConnected ? opener : document.querySelector('main')
+        next?.focus({ preventScroll: true })
+      })
+  })
+
+  $effect(() => {
+    if (!deed?.problem) return
+    dialog.querySelector('[aria-invalid="true"]')?.scrollIntoView({ block: 'center' })
   })
 
   function enter(event: SubmitEvent) {
@@ -55,9 +71,9 @@
   class:wide-dialog={isWide}
   aria-labelledby="dialog-title"
   {onclose}
-  onpointerdown={(event) => event.target === dialog && dialog.close()}
+  onpointerdown={(event) => event.target === dialog && !isEdited && dialog.close()}
 >
-  <form onsubmit={enter}>
+  <form onsubmit={enter} oninput={() => (isEdited = true)}>
     <header class="row spread">
       <h2 id="dialog-title">{title}</h2>
       <button
@@ -70,17 +86,19 @@
       </button>
     </header>
     <div class="body">{@render children()}</div>
-    {#if deed?.problem}<Refusal problem={deed.problem} />{/if}
-    {#if onsubmit}
-      <footer class="row">
-        <button type="button" class="button" onclick={() => dialog.close()}>
-          {language.text.actions.cancel}
-        </button>
-        <button class="button main" class:danger={isDanger} disabled={!isReady || deed?.isBusy}>
-          {submit}
-        </button>
-      </footer>
-    {/if}
+    <div class="bottom">
+      {#if deed?.problem}<div class="problem"><Refusal problem={deed.problem} /></div>{/if}
+      {#if onsubmit}
+        <footer class="row">
+          <button type="button" class="button" onclick={() => dialog.close()}>
+            {language.text.actions.cancel}
+          </button>
+          <button class="button main" class:danger={isDanger} disabled={!isReady || deed?.isBusy}>
+            {submit}
+          </button>
+        </footer>
+      {/if}
+    </div>
   </form>
 </dialog>
 
@@ -130,9 +148,20 @@
     padding: 6px 20px 20px;
   }
 
-  footer {
+  /* An error stays in view, next to the button that caused it. */
+  .bottom {
     position: sticky;
     bottom: 0;
+    background: inherit;
+  }
+
+  .problem {
+    max-height: 35dvh;
+    overflow: auto;
+    border-top: 1px solid var(--line);
+  }
+
+  footer {
     justify-content: flex-end;
     padding: 12px 20px 16px;
     border-top: 1px solid var(--line);

@@ -23,13 +23,15 @@
   // The list may start near the bottom of the window.
   $effect(() => {
     panel?.scrollIntoView({ block: 'nearest' })
+    // Opening the panel renders the list again, which takes the focus from its row.
+    if (document.activeElement === document.body) panel?.focus({ preventScroll: true })
   })
 </script>
 
 {#if isOpen && isWide.current}
   <div class="split">
     {@render children()}
-    <aside class="panel" aria-label={title} bind:this={panel}>
+    <aside class="panel" aria-label={title} tabindex="-1" bind:this={panel}>
       <header class="row spread">
         <h2 class="cut">{title}</h2>
         <button class="icon-button" aria-label={language.text.actions.close} onclick={onclose}>
@@ -64,6 +66,7 @@
     scroll-margin: 20px;
     max-height: calc(100dvh - 40px);
     overflow: auto;
+    outline: none;
   }
 
   header {

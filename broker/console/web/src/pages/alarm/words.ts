@@ -25,7 +25,7 @@ export const rounded = (metric: string, value: number) =>
   amount(metric, value < 100 ? Number(value.toPrecision(3)) : Math.round(value))
 
 /** The page of an object. */
-export function href({ metric, object }: Schemas['AlarmState']): string {
+export function href({ metric, object }: Pick<Schemas['AlarmState'], 'metric' | 'object'>): string {
   const kind = metric.split('.')[0]
   const [first, second] = object.split(/[/@]/) as [string, string?]
   if (kind === 'subscription') return link(['topics', first, second!])

@@ -8,13 +8,12 @@
 
   interface Props {
     cluster: Schemas['Cluster']
-    plan?: Schemas['ClusterPlan']
     isSilent: (node: number) => boolean
     onlead: (node: number) => void
     onleave: (node: number) => void
   }
 
-  let { cluster, plan, isSilent, onlead, onleave }: Props = $props()
+  let { cluster, isSilent, onlead, onleave }: Props = $props()
 
   /** Shares of the disk, as the alarms that every broker has. */
   const [FREE_LOW, FREE_LEAST] = [0.15, 0.05]
@@ -65,7 +64,7 @@
       </tr>
     </thead>
     <tbody>
-      {#each cluster.nodes as { node, format_version_max: format } (node)}
+      {#each cluster.nodes as { node, address, format_version_max: format } (node)}
         {@const own = known(node)}
         <tr>
           <td class="lead">
@@ -83,7 +82,7 @@
             </span>
           </td>
           <td class="wide muted">
-            {plan?.nodes.find((one) => one.node === node)?.address || '–'}
+            {address || '–'}
           </td><td class="wide muted">{format ?? '–'}</td><td class="grow mid muted">
             {leads(node).join(', ') || '–'}
           </td>
@@ -97,7 +96,7 @@
                 <button class="button small" disabled={isSilent(node)} onclick={() => onlead(node)}>
                   {text.lead}
                 </button>
-                <button class="button small danger" onclick={() => onleave(node)}>
+                <button class="button small" onclick={() => onleave(node)}>
                   {text.remove}
                 </button>
               </span>

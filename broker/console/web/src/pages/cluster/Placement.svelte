@@ -91,7 +91,7 @@
                 {@const groups = held(plan, one.node)}
                 <tr>
                   <td>
-                    {cluster.node(one.node)} <span class="muted small mid">{one.address}</span>
+                    {cluster.node(one.node)}
                   </td>
                   <td>{one.zone ?? '–'}</td>
                   <td>
@@ -109,7 +109,7 @@
                   </td>
                   <td class="action">
                     <button
-                      class="link"
+                      class="button small"
                       onclick={() => (one.draining ? keep(one.node) : (draining = one.node))}
                     >
                       {one.draining ? text.cancelDrain : text.drain}

@@ -30,6 +30,7 @@
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import PlaceName from './PlaceName.svelte'
 
   let { places = $bindable(), hasPlugin }: { places: Place[]; hasPlugin: boolean } = $props()
 
@@ -65,15 +66,7 @@
         <option value="queue">{text.queue}</option>
         <option value="topic">{text.topic}</option>
       </select>
-      <input
-        bind:value={place.name}
-        list="places-{place.kind}"
-        required
-        aria-label={language.text.queues.name}
-        autocomplete="off"
-        spellcheck="false"
-        placeholder="orders-large"
-      />
+      <PlaceName kind={place.kind} bind:name={place.name} />
       {#if places.length > 1}
         <button
           type="button"
@@ -118,6 +111,7 @@
 
   fieldset .row {
     width: 100%;
+    align-items: start;
   }
 
   .as {

@@ -37,7 +37,22 @@
   const name = $derived(queue.name)
   const words = $derived(incidents())
   const search = new Query()
-  let cause = $state.raw<LetterCause>()
+  const parameter = (name: string) => router.now.query.get(name) ?? ''
+  // Separate values, so that other changes of the address do not restart the search.
+  const source = $derived(parameter('source'))
+  const reason = $derived(parameter('reason') as LetterCause['reason'])
+  const causeDetail = $derived(parameter('detail') || (parameter('no_detail') ? '' : undefined))
+  const cause = $derived(
+    source && reason ? { queue: source, reason, detail: causeDetail } : undefined,
+  )
+  const showCause = (one?: LetterCause) =>
+    router.set({
+      source: one?.queue ?? '',
+      reason: one?.reason ?? '',
+      detail: one?.detail ?? '',
+      no_detail: one?.detail === '' ? 'true' : '',
+      message: '',
+    })
   let repair = $state.raw<{ action: Action; selection: Selection }>()
   const selection = $derived(
     (search.conditions || cause) && { ...search.conditions, dead_letter: cause },
@@ -137,7 +152,7 @@
     <DeadLetters
       queue={name}
       conditions={search.conditions}
-      onshow={(one) => (cause = one)}
+      onshow={showCause}
       onrepair={(action, dead_letter) =>
         (repair = { action, selection: { ...search.conditions, dead_letter } })}
     />
@@ -145,7 +160,7 @@
   {#if cause}
     <div class="row bar">
       <span class="tag accent cut">{causeText(cause)}</span>
-      <button class="button small" onclick={() => (cause = undefined)}>
+      <button class="button small" onclick={() => showCause()}>
         {words.letters.allReasons}
       </button>
     </div>

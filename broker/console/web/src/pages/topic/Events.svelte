@@ -88,7 +88,7 @@
     {#if matches}<ScanStatus
         scan={matches}
         summary={incidents().search.matches(matches.items.length)}
-      />{:else}
+      />{:else if id}
       <input
         type="search"
         placeholder={text.findId}
@@ -97,7 +97,7 @@
         onchange={(event) =>
           router.set({ id: event.currentTarget.value.trim(), before: '', event: '' })}
       />
-    {/if}
+    {:else}<span></span>{/if}
     <div class="row small muted">
       {#if shown.at && !matches}<span class="number mid">
           {language.text.queues.asOf(time(shown.at))}

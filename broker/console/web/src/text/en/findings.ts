@@ -7,8 +7,50 @@ type Words = (it: Evidence, isPush?: boolean) => { title: string; why: string }
 export const findings: Record<Cause, Words> = {
   no_leader: (it) => ({
     title: 'No quorum',
-    why: `Group ${names(it)}, which holds the queue, cannot accept or deliver messages.`,
+    why: `The topics and queues of group ${names(it)} cannot accept or deliver messages.`,
   }),
+  group_halted: (it) => ({
+    title: `Group ${names(it)} has halted`,
+    why: 'The cluster page shows the cause.',
+  }),
+  disk_full: (it) => ({
+    title: `The disk of node ${names(it)} is full`,
+    why: 'Events are rejected. Consume or purge queues, or add disk space.',
+  }),
+  disk_low: (it) => ({
+    title: `The disk of node ${names(it)} is nearly full`,
+    why: `${percent(it.ratio ?? 0)} is free.`,
+  }),
+  node_away: (it) => ({
+    title: `Node ${names(it)} is unreachable`,
+    why: 'Every group has a leader without it. Another failure may cause an outage.',
+  }),
+  on_hold: () => ({
+    title: 'The cluster is on hold',
+    why: 'Nothing expires, and pushes, schedules and links wait.',
+  }),
+  subscription_blocked: (it) => ({ title: 'Blocked', why: it.cause ?? '' }),
+  subscription_slowed: (it) => ({ title: 'Slowed', why: it.cause ?? '' }),
+  subscription_paused: (it) => ({
+    title: 'Paused',
+    why: `${some(it.messages ?? 0, 'event')} waiting.`,
+  }),
+  parked: (it) => ({
+    title: `${some(it.messages ?? 0, 'event')} parked${it.cause ? `: ${it.cause}` : ''}`,
+    why: 'Fix the cause, then redrive them.',
+  }),
+  plugin_fails: (it) => ({
+    title: 'The plugin is failing',
+    why: `It failed on ${percent(it.ratio ?? 0)} of recent events.${names(it) && ` Events were dropped or rejected by ${names(it)}.`}`,
+  }),
+  link_fails: (it) => ({ title: 'The link is failing', why: it.cause ?? '' }),
+  link_paused: () => ({ title: 'Paused', why: 'Events stay at the source of the link.' }),
+  link_rejected: (it) => ({ title: 'Events were rejected', why: it.cause ?? '' }),
+  link_credentials_expiring: () => ({
+    title: 'Credentials expire soon',
+    why: 'Give the link new credentials.',
+  }),
+  alarm_fires: (it) => ({ title: `Alarm ${names(it)}`, why: '' }),
   full: (it) => ({
     title: 'Full',
     why: `The queue rejects new events${it.names?.length ? `, and so do the topics that deliver to it (${names(it)})` : ''}. Consume messages, or raise its limit.`,
@@ -19,7 +61,9 @@ export const findings: Record<Cause, Words> = {
   }),
   push_fails: (it) => ({
     title: `Push is failing${it.cause ? `: ${it.cause}` : ''}`,
-    why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint.`,
+    why: it.messages
+      ? `${some(it.messages, 'message')} waiting for the endpoint.`
+      : 'No push has succeeded since. Look for the failed messages among the dead letters.',
   }),
   push_retries: (it) => ({
     title: 'Many pushes need retries',
@@ -39,7 +83,7 @@ export const findings: Record<Cause, Words> = {
   }),
   dead_letters: (it) => ({
     title: some(it.messages ?? 0, 'dead letter'),
-    why: `From ${names(it)}. Find out why they failed, then redrive them.`,
+    why: `From ${names(it) || 'a link, or a queue that you cannot see'}. Find out why they failed, then redrive them.`,
   }),
   leases_end_too_soon: (it) => ({
     title: 'Leases expire before messages are acknowledged',

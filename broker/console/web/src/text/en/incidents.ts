@@ -5,6 +5,7 @@ export const search = {
   equals: 'Equals',
   from: 'Arrived from',
   to: 'Arrived before',
+  recent: 'Last…',
   search: 'Search',
   clear: 'Clear',
   edited: 'The inputs have changed. Search again to update the list.',

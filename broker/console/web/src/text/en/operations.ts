@@ -36,7 +36,7 @@ export const cluster = {
     zone: 'Zone',
     state: 'State',
     stored: 'Stored',
-    health: { up: 'up', recovering: 'recovering', silent: 'silent', dead: 'dead' },
+    health: { up: 'up', recovering: 'recovering', silent: 'unreachable', dead: 'dead' },
     drain: 'Drain',
     draining: 'draining',
     setCopyLimit: 'Set copy limit',

@@ -15,17 +15,22 @@ export const overview = {
   attention: 'Needs attention',
   calm: 'No problems',
   calmWhy: 'All queues are being consumed, and no events are parked.',
+  calmPartial: 'Only the resources that you may read were checked.',
   more: (count: number) => `${whole(count)} more`,
   busiest: 'Busiest topics',
   fullest: 'Largest queues',
   noQueues: 'No queue in this account has ready messages.',
   noTopics: 'There are no topics yet.',
   silentNode: (node: number) => `Node ${node} is unreachable`,
-  silentNodeWhy: 'The cluster is running without it. Another failure may cause an outage.',
   halted: (group: number, node: number) => `Group ${group} has halted on node ${node}`,
-  haltedWhy: 'The cluster page shows the cause.',
-  noLeader: (group: number) => `Group ${group} has no leader`,
-  noLeaderWhy: 'Its topics and queues are unavailable until a majority of the nodes is reachable.',
+  outage: (groups: number[]) =>
+    groups.length === 1
+      ? `Group ${groups[0]} has no leader`
+      : `Groups ${groups.join(', ')} have no leader`,
+  outageWhy:
+    'Their topics and queues are unavailable until a majority of their nodes is reachable. Start the missing nodes, and keep all data directories.',
+  runbook: 'Recover from a lost majority',
+  unexamined: (count: number) => `Other resources that may need attention: ${whole(count)}`,
   alarm: (name: string) => `Alarm ${name}`,
   parkedEvents: (count: number) => `${whole(count)}${count >= 1_000 ? ' or more' : ''} parked`,
   blocked: 'Blocked',

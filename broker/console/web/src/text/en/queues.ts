@@ -18,7 +18,8 @@ export const queues = {
   lastMinutes: 'Ready messages in the last few minutes',
   unknown: 'count unavailable',
   nothing: (find: string) => `No queue names contain “${find}”.`,
-  cut: (most: string) => `Showing the first ${most} queues. Type a name prefix to find others.`,
+  cut: (most: string) =>
+    `Showing the first ${most} queues. Searching and sorting cover all of them.`,
   none: 'No queues yet',
   noneWhy: 'A queue stores events until a consumer has processed them. Create one here, or run:',
   order: 'Delivery order',

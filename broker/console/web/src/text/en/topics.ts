@@ -17,7 +17,8 @@ export const topics = {
   parkedShort: 'parked',
   lastMinutes: 'Events per second in the last few minutes',
   nothing: (find: string) => `No topic names contain “${find}”.`,
-  cut: (most: string) => `Showing the first ${most} topics. Type a name prefix to find others.`,
+  cut: (most: string) =>
+    `Showing the first ${most} topics. Searching and sorting cover all of them.`,
   none: 'No topics yet',
   noneWhy: 'A topic delivers each event to all its subscriptions. Create one here, or run:',
   sinceCreated: 'since creation',
@@ -94,6 +95,8 @@ export const topics = {
   kind: 'Kind',
   queue: 'queue',
   topic: 'topic',
+  missing: { queue: 'This queue does not exist.', topic: 'This topic does not exist.' },
+  createPlace: (name: string) => `Create ${name}`,
   addPlace: 'Add destination',
   pause: 'Pause and park new events',
   deleteSubscription: 'Delete subscription',

@@ -6,8 +6,41 @@ type Words = (it: Evidence, isPush?: boolean) => { title: string; why: string }
 export const findings: Record<Cause, Words> = {
   no_leader: (it) => ({
     title: '多数节点没有响应',
-    why: `队列所在的组 ${names(it)} 既不接收消息，也不投递消息。`,
+    why: `组 ${names(it)} 的主题和队列既不接收消息，也不投递消息。`,
   }),
+  group_halted: (it) => ({ title: `组 ${names(it)} 已停止运行`, why: '原因见集群页面。' }),
+  disk_full: (it) => ({
+    title: `节点 ${names(it)} 的磁盘已满`,
+    why: '事件被拒绝。请消费或清空队列，或增加磁盘空间。',
+  }),
+  disk_low: (it) => ({
+    title: `节点 ${names(it)} 的磁盘将满`,
+    why: `剩余 ${percent(it.ratio ?? 0)}。`,
+  }),
+  node_away: (it) => ({
+    title: `节点 ${names(it)} 没有响应`,
+    why: '每个组仍有领导者。再失去一个节点可能导致停止。',
+  }),
+  on_hold: () => ({
+    title: '集群处于保持状态',
+    why: '消息不会过期，推送、定时任务和链接都在等待。',
+  }),
+  subscription_blocked: (it) => ({ title: '受阻', why: it.cause ?? '' }),
+  subscription_slowed: (it) => ({ title: '变慢', why: it.cause ?? '' }),
+  subscription_paused: (it) => ({ title: '已暂停', why: `${count(it)} 个事件在等待。` }),
+  parked: (it) => ({
+    title: `搁置了 ${count(it)} 个事件${it.cause ? `：${it.cause}` : ''}`,
+    why: '排除原因后再重新投递。',
+  }),
+  plugin_fails: (it) => ({
+    title: '插件正在失败',
+    why: `最近的事件中有 ${percent(it.ratio ?? 0)} 处理失败。${names(it) && `丢弃或拒绝了事件的订阅：${names(it)}。`}`,
+  }),
+  link_fails: (it) => ({ title: '链接正在失败', why: it.cause ?? '' }),
+  link_paused: () => ({ title: '已暂停', why: '事件留在链接的源端。' }),
+  link_rejected: (it) => ({ title: '事件被拒绝', why: it.cause ?? '' }),
+  link_credentials_expiring: () => ({ title: '凭据即将过期', why: '请为链接设置新的凭据。' }),
+  alarm_fires: (it) => ({ title: `告警 ${names(it)}`, why: '' }),
   full: (it) => ({
     title: '队列已满',
     why: `队列拒绝新事件${it.names?.length ? `，投递到这里的主题（${names(it)}）也会拒绝` : ''}。请消费消息，或提高上限。`,
@@ -18,7 +51,9 @@ export const findings: Record<Cause, Words> = {
   }),
   push_fails: (it) => ({
     title: `推送失败${it.cause ? `：${it.cause}` : ''}`,
-    why: `${count(it)} 条消息在等待推送。`,
+    why: it.messages
+      ? `${count(it)} 条消息在等待推送。`
+      : '此后没有推送成功。请在死信中查找失败的消息。',
   }),
   push_retries: (it) => ({
     title: '大量推送需要重试',
@@ -38,7 +73,7 @@ export const findings: Record<Cause, Words> = {
   }),
   dead_letters: (it) => ({
     title: `${count(it)} 条死信`,
-    why: `来自 ${names(it)}。查明失败原因，然后送回原队列。`,
+    why: `来自 ${names(it) || '链接或你无权查看的队列'}。查明失败原因，然后送回原队列。`,
   }),
   leases_end_too_soon: (it) => ({
     title: '租约太短',

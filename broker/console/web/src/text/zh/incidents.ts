@@ -4,6 +4,7 @@ export const search = {
   equals: '等于',
   from: '到达时间从',
   to: '到达时间早于',
+  recent: '最近…',
   search: '搜索',
   clear: '清除',
   edited: '条件已更改。请重新搜索以更新列表。',

@@ -30,7 +30,7 @@ export const cluster = {
     zone: '可用区',
     state: '状态',
     stored: '存储量',
-    health: { up: '正常', recovering: '恢复中', silent: '无响应', dead: '已失效' },
+    health: { up: '正常', recovering: '恢复中', silent: '没有响应', dead: '已失效' },
     drain: '排空',
     draining: '排空中',
     setCopyLimit: '设置复制限速',

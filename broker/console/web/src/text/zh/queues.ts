@@ -18,7 +18,7 @@ export const queues = {
   lastMinutes: '最近几分钟的待消费消息',
   unknown: '暂时无法统计',
   nothing: (find: string) => `没有名称包含“${find}”的队列。`,
-  cut: (most: string) => `只列出前 ${most} 个队列。输入名称的开头可查看其他队列。`,
+  cut: (most: string) => `只列出前 ${most} 个队列。搜索和排序涵盖全部队列。`,
   none: '还没有队列',
   noneWhy: '队列保存事件，直到有人完成工作。在这里创建，或者输入：',
   order: '哪些消息优先',
