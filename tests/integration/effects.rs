@@ -5,6 +5,7 @@ mod additions;
 mod caller;
 mod conditions;
 mod converted;
+mod diagnosis;
 mod matrix;
 mod policies;
 mod responses;

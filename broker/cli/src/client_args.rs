@@ -170,7 +170,11 @@ impl ClientArgs {
         let Some(file) = self.token_file.clone().or(named) else {
             return Ok(None);
         };
-        first_token("--token-file", &file)
+        let token = first_token("--token-file", &file)?;
+        if token.is_none() {
+            crate::failure::note(&format!("{} has no token", file.display()));
+        }
+        Ok(token)
     }
 }
 

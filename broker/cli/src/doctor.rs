@@ -56,8 +56,18 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
 
 /// Looks at everything.
 async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Result<()> {
-    let mut own = cluster::look(&mut client).await?;
+    let own = cluster::look(&mut client).await;
+    // Without a majority, a node cannot confirm that a right is missing.
+    let is_forbidden = own
+        .as_ref()
+        .is_err_and(|it| ["forbidden", "no_quorum"].contains(&crate::failure::code(it)));
+    let mut own = if is_forbidden { Vec::new() } else { own? };
     let mut findings = broker::look(&mut client).await;
+    if is_forbidden {
+        let text = "the nodes were not checked: that needs `cluster:get`";
+        findings.push(Finding::new(finding::Severity::Info, "partial", text, ""));
+        return tell(out, findings, &client);
+    }
     let is_down = findings
         .iter()
         .any(|it| ["no_leader", "group_halted"].contains(&it.code.as_str()));
@@ -103,14 +113,14 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
             "",
         ));
     }
-    for finding in &mut findings {
-        finding.fix = nodes[0].hints.complete(&finding.fix);
-    }
-    tell(out, findings)
+    tell(out, findings, &nodes[0])
 }
 
 /// Prints the findings, the worst first. With any that asks for action, the command fails.
-fn tell(out: Output, mut findings: Vec<Finding>) -> Result<()> {
+fn tell(out: Output, mut findings: Vec<Finding>, client: &Client) -> Result<()> {
+    for finding in &mut findings {
+        finding.fix = client.hints.complete(&finding.fix);
+    }
     findings.sort_by_key(|finding| finding.severity);
     let lines: Vec<_> = findings.iter().map(ToString::to_string).collect();
     let text = match lines.as_slice() {

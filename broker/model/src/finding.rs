@@ -14,6 +14,8 @@ pub struct Diagnosis {
     pub findings: Vec<ResourceFinding>,
     /// The number of further resources whose stats suggest a problem, but that were not examined.
     pub unexamined: u64,
+    /// Whether the caller may not read all resources, so that some are left out.
+    pub partial: bool,
     /// Totals over all resources.
     pub summary: Summary,
 }
@@ -118,6 +120,10 @@ pub enum Cause {
     PluginFails,
     /// A subscription is paused.
     SubscriptionPaused,
+    /// A link is paused.
+    LinkPaused,
+    /// A link has moved rejected events to its dead-letter queue.
+    LinkRejected,
     /// A subscription is throttled.
     SubscriptionSlowed,
     /// The credentials of a link expire soon.

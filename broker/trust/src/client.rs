@@ -19,6 +19,7 @@ use crate::certificate;
 use crate::named::Named;
 
 /// The servers that a client trusts, and the certificate that it shows.
+#[derive(Clone)]
 pub struct ClientTls(Arc<ClientConfig>);
 
 impl ClientTls {

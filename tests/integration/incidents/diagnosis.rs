@@ -1,10 +1,10 @@
 //! The diagnosis of all resources, and lists that cover all of them.
 
-use millrace_tests::{Client, Cluster, Endpoint, closed_address};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, closed_address};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, assert_has, cli};
-use crate::growth::{get, three_groups};
+use crate::growth::{get, numbered, post_all, three_groups};
 use crate::scene::{eventually, publish, queue, queue_with, send, subscribe, topic};
 
 /// Waits until the first finding is this one, and returns it.
@@ -15,6 +15,54 @@ fn first(client: &Client, name: &str, code: &str) -> Value {
         found["name"] == name && found["code"] == code
     });
     found
+}
+
+/// Runs the command in the advice of a finding.
+fn run_advice(server: &str, fix: &Value) {
+    let command = fix.as_str().unwrap().split('`').nth(1).unwrap();
+    cli(server, &Vec::from_iter(command.split(' ').skip(1))).unwrap();
+}
+
+#[test]
+fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
+    let (broker, remote) = (three_groups(), Broker::start());
+    let (client, endpoint) = (broker.client(), Endpoint::answering(500));
+    let config =
+        |paused| json!({"push": {"url": endpoint.url(), "paused": paused}, "retry_seconds": [600]});
+    queue_with(&client, "hook", &config(false));
+    send(&client, "hook", &json!(1));
+    first(&client, "hook", "push_fails");
+    client.put("/v1/queues/hook", &config(true)).expect(200);
+    run_advice(broker.url(), &first(&client, "hook", "push_paused")["fix"]);
+    client.delete("/v1/queues/hook").expect(204);
+
+    remote
+        .client()
+        .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
+        .expect(201);
+    topic(&client, "t");
+    queue(&client, "dead");
+    let link = [
+        "link",
+        "create",
+        "l",
+        "--from-topic",
+        "t",
+        "--url",
+        remote.url(),
+        "--dead-letter",
+        "dead",
+    ];
+    cli(broker.url(), &link).unwrap();
+    publish(&client, "t", &json!(1));
+    assert_has(
+        &first(&client, "l", "link_rejected")["text"].to_string(),
+        "schema_violation",
+    );
+    assert_eq!(get(&client, "diagnosis")["summary"]["dead_letters"], 1);
+    cli(broker.url(), &["link", "pause", "l"]).unwrap();
+    publish(&client, "t", &json!("waits"));
+    run_advice(broker.url(), &first(&client, "l", "link_paused")["fix"]);
 }
 
 #[test]
@@ -85,8 +133,19 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
                 .expect(200);
             get(&client, "diagnosis")["findings"][0]["code"] == code
         });
-        first(&client, name, code);
+        let fix = first(&client, name, code)["fix"].take();
+        run_advice(broker.url(), &fix);
     }
+    cli(
+        broker.url(),
+        &["subscription", "update", "stop", "s", "--paused"],
+    )
+    .unwrap();
+    let findings = get(&client, "diagnosis")["findings"].take();
+    let mut findings = findings.as_array().unwrap().iter();
+    let paused = findings.find(|it| it["code"] == "subscription_paused");
+    run_advice(broker.url(), &paused.unwrap()["fix"]);
+    first(&client, "stop/s", "subscription_blocked");
     client.delete("/v1/topics/stop?cascade=true").expect(204);
     let remote = format!("http://{}", closed_address());
     cli(
@@ -158,6 +217,9 @@ fn lists_and_the_diagnosis_reach_beyond_one_page() {
         });
     }
     client.get("/v1/queues?sort=ready&after=a").expect(400);
+    queue_with(&client, "nearly", &json!({"max_entries": 50}));
+    post_all(&client, "queues/nearly", None, (0..49).map(numbered));
+    first(&client, "nearly", "nearly_full");
     for number in 0..30 {
         let name = format!("full-{number}");
         queue_with(&client, &name, &json!({"max_entries": 1}));

@@ -244,7 +244,7 @@ async fn references_that_cannot_be_followed_are_refused_with_their_place() {
         (json!({"$dynamicRef": "#name"}), "/schema/$dynamicRef"),
         (
             json!({"$defs": {"default": inner, "b": {}}}),
-            "/schema/$defs/default/$id",
+            "/schema/$defs/default/$ref",
         ),
     ] {
         let problem = topic(&door, &schema).await.expect(422).json();

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use hyper::{Method, StatusCode};
-use tokio::time::{Instant, sleep};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Answer, Client, Endpoint, Payload};
 use crate::failure::{Problem, Usage};
@@ -103,9 +104,50 @@ impl Client {
     /// Selects a node, and sends all later requests to it. A diagnosis describes one node's view, and
     /// must not wait for an election on every request.
     pub(crate) async fn keep_node(&mut self) -> Result<()> {
-        self.select_node().await?;
+        if let Some(authority) = self.probe_all().await? {
+            self.authority = authority;
+        } else {
+            self.select_node().await?;
+        }
         self.alternatives.clear();
         Ok(())
+    }
+
+    /// Probes all nodes at once. Returns the first in the list that is ready, or else responds.
+    async fn probe_all(&self) -> Result<Option<String>> {
+        if self.alternatives.is_empty() {
+            return Ok(Some(self.authority.clone()));
+        }
+        let mut probes = JoinSet::new();
+        for (place, authority) in [&self.authority]
+            .into_iter()
+            .chain(&self.alternatives)
+            .enumerate()
+        {
+            let mut node = Self {
+                tls: self.tls.clone(),
+                proxy: self.proxy.clone(),
+                ..Self::new(authority)?
+            };
+            let probe = node.request(
+                Method::GET,
+                &Endpoint::of(["readyz"]),
+                &[],
+                Payload::empty(),
+            )?;
+            probes.spawn(async move {
+                let response = node.round_trip(probe, PROBE_MAX).await.ok()?;
+                Some((!response.status.is_success(), place, node.authority))
+            });
+        }
+        let (mut responses, mut deadline) = (Vec::new(), Instant::now() + PROBE_MAX);
+        while let Ok(Some(response)) = timeout_at(deadline, probes.join_next()).await {
+            if let Ok(Some(response)) = response {
+                responses.push(response);
+                deadline = deadline.min(Instant::now() + RETRY_INTERVAL);
+            }
+        }
+        Ok(responses.into_iter().min().map(|(.., authority)| authority))
     }
 
     fn rotate(&mut self) {

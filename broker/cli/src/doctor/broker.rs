@@ -12,6 +12,7 @@ use crate::response::decode;
 struct Diagnosis {
     findings: Vec<ResourceFinding>,
     unexamined: u64,
+    partial: bool,
 }
 
 #[derive(Deserialize)]
@@ -39,6 +40,11 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
         );
         let fix = "`millrace top` shows the busiest queues, and `millrace queue diagnose` any one.";
         findings.push(Finding::new(Severity::Info, "unexamined", text, fix));
+    }
+    if diagnosis.partial {
+        let text = "the resources that you may not read were not checked";
+        let fix = "Run the doctor with `get` on all of them.";
+        findings.push(Finding::new(Severity::Info, "partial", text, fix));
     }
     findings
 }

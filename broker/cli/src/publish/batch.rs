@@ -158,8 +158,8 @@ impl Tally {
         format!(
             "the first {start} of {total} events are done ({accepted} accepted and {failed} rejected \
              in this run)\nevents {} to {end} may have been stored; the later ones were not sent\n\
-             resume with `--skip {start}`, which can store those twice unless both runs have the \
-             same --idempotency-key",
+             resume with `--skip {start}`, which stores those twice unless both runs have the same \
+             --idempotency-key; with another number, the key does not protect them",
             start + 1
         )
     }

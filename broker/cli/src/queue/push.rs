@@ -128,6 +128,12 @@ fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
             return Err(wrong("this header is given twice"));
         }
     }
+    if headers.is_empty() {
+        crate::failure::note(&format!(
+            "{} has no headers, so pushes will have none of their own",
+            file.display()
+        ));
+    }
     Ok(headers)
 }
 

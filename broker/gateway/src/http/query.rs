@@ -79,7 +79,7 @@ pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 6] {
     let sort = Param {
         name: "sort",
         kind: Kind::Word(orders),
-        about: "Return the first `limit` items in this order, without `next`. Numbers come largest \
+        about: "The order; only `name` has a `next` page. Numbers come largest \
                 first; a leading `-` reverses the order.",
     };
     [PREFIX, LIMIT, AFTER, USAGE, contains, sort]

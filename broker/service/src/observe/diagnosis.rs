@@ -6,6 +6,7 @@ mod attention;
 mod cluster;
 mod findings;
 mod links;
+mod plugins;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
@@ -102,7 +103,9 @@ impl Observe<'_> {
             counters.add(&own);
             partitions.push(own);
         }
-        let has_letters = !relations.sources.is_empty();
+        let mut links = catalog.links.values();
+        let has_letters = !relations.sources.is_empty()
+            || links.any(|it| it.settings.config.dead_letter.as_ref() == Some(&queue.name));
         let letters_of = reader.map_or_else(Vec::new, |it| self.seen(it, relations.sources));
         let feeds = match reader.filter(|_| relations.has_feeds) {
             Some(reader) => self.feeds(reader, &catalog, queue).await,

@@ -43,6 +43,7 @@ pub struct ObserveState {
     watch: Arc<dyn Watch>,
     cluster: Arc<dyn ClusterAdmin>,
     surveys: survey::Surveys,
+    plugin_runs: reports::plugin_runs::RecentRuns,
     live_streams: Arc<LiveStreams>,
     /// Limits the requests that wait for plugin log lines.
     log_followers: Semaphore,
@@ -72,6 +73,7 @@ impl ObserveState {
             watch: Arc::clone(watch),
             cluster: Arc::clone(cluster),
             surveys: survey::Surveys::default(),
+            plugin_runs: reports::plugin_runs::RecentRuns::default(),
             live_streams: Arc::default(),
             log_followers: Semaphore::new(plugin_log::FOLLOWERS_MAX),
             alarm_checks: Semaphore::new(1),

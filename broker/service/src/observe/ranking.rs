@@ -55,8 +55,8 @@ impl Ranking<'_> {
             name.starts_with(span.prefix) && name > span.after && has_text(name)
         });
         let (all, limit) = (all.map(|(_, it)| it), span.limit as usize);
-        let Some(sort) = self.sort.filter(|it| *it != "name") else {
-            return all.take(limit + usize::from(self.sort.is_none())).collect();
+        let Some(sort) = self.sort else {
+            return all.take(limit + 1).collect();
         };
         let rank = |(place, it): (usize, &'c T)| match sort {
             "-name" => ((0, usize::MAX - place), it),

@@ -5,6 +5,7 @@
 //! at 0, and an unreachable one keeps counting.
 
 mod links;
+pub(super) mod plugin_runs;
 mod receivers;
 mod topics;
 
@@ -42,6 +43,8 @@ impl Observe<'_> {
                 &groups,
                 (&self.context.log().catalog(), &*self.state.watch),
             );
+            let losing = std::mem::take(&mut aggregator.losing);
+            self.state.plugin_runs.add(at, &aggregator.recent, losing);
             links.collect(self, &mut aggregator.writer).await;
             tokio::time::sleep(EVERY).await;
         }
@@ -71,6 +74,8 @@ struct Aggregator {
     plugins: BTreeMap<String, PluginFigures>,
     /// What plugins did between the last two looks.
     recent: BTreeMap<String, PluginFigures>,
+    /// The subscriptions that dropped or rejected events meanwhile.
+    losing: BTreeSet<SubscriptionId>,
     receivers: Receivers,
     topics: Topics,
     /// The revision of the catalog at which deleted things were last forgotten.
@@ -90,6 +95,7 @@ impl Aggregator {
             subscriptions: BTreeMap::new(),
             plugins: BTreeMap::new(),
             recent: BTreeMap::new(),
+            losing: BTreeSet::new(),
             receivers: Receivers::default(),
             topics: Topics::default(),
             revision: None,
@@ -234,6 +240,8 @@ impl Aggregator {
             for (id, now) in &report.counts.subscriptions {
                 let before = before.and_then(|it| it.counts.subscriptions.get(id));
                 let more = now.since(&before.copied().unwrap_or_default());
+                self.losing
+                    .extend((more.dropped + more.rejected > 0).then_some(*id));
                 let sum = self.subscriptions.entry(*id).or_default();
                 *sum = sum.with(more);
             }
@@ -356,142 +364,4 @@ fn with_shares(
 }
 
 #[cfg(test)]
-mod tests {
-    use millrace_model::metric::{QueueFigures, ReceiverFigures};
-    use millrace_model::report::Counts;
-    use millrace_model::watch::{Past, Range};
-    use millrace_model::{QueueId, Timestamp};
-
-    use super::*;
-
-    /// Remembers what is on the board.
-    struct Remembers(Arc<Board>);
-
-    impl Watch for Remembers {
-        fn now(&self, thing: Thing) -> Option<Vec<u64>> {
-            self.0.get(thing)
-        }
-
-        fn past(&self, _: Thing, _: Range) -> Past {
-            Past::default()
-        }
-    }
-
-    fn report(started_at: u64, events: u64, failures: u64) -> Option<Report> {
-        let figures = PluginFigures {
-            events,
-            failures,
-            ..PluginFigures::default()
-        };
-        Some(Report {
-            started_at: Timestamp(started_at),
-            node: NodeFigures {
-                up: 1,
-                disk_used: 7,
-                ..NodeFigures::default()
-            },
-            groups: vec![(
-                GroupId::DATA,
-                GroupFigures {
-                    has_leader: 1,
-                    lag_entries: 3,
-                    ..GroupFigures::default()
-                },
-            )],
-            counts: Counts {
-                plugins: BTreeMap::from([("router@1".to_owned(), figures)]),
-                ..Counts::default()
-            },
-            ..Report::default()
-        })
-    }
-
-    #[test]
-    fn what_nodes_count_grows_whoever_restarts_or_is_silent() {
-        let board = Arc::new(Board::default());
-        let (mut aggregator, watch) = (
-            Aggregator::new(Arc::clone(&board)),
-            Remembers(Arc::clone(&board)),
-        );
-        let mut look = |reports: [Option<Report>; 2]| {
-            let reports = BTreeMap::from_iter((1..).zip(reports));
-            // The revision stays, so that nothing is sought that is gone.
-            aggregator.revision = Some(Revision(0));
-            let known = (&Catalog::default(), &watch as &dyn Watch);
-            aggregator.add((0, reports), &[GroupId::DATA], known);
-            let read = |thing| board.get(thing);
-            let plugin = read(Thing::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
-            let node = read(Thing::Node(2)).and_then(|it| NodeFigures::read(&it));
-            let group = read(Thing::Group(GroupId::DATA)).and_then(|it| GroupFigures::read(&it));
-            let (plugin, node) = (plugin.expect("one"), node.expect("one"));
-            let group = group.expect("one");
-            (
-                plugin.events,
-                plugin.failure_ratio,
-                node.up,
-                node.disk_used,
-                group.has_leader,
-                group.lag_entries,
-            )
-        };
-        // Node 2 has run for long when this one begins to ask.
-        assert_eq!(
-            look([report(1, 0, 0), report(1, 100, 50)]),
-            (0, 0, 1, 7, 1, 3)
-        );
-        assert_eq!(
-            look([report(1, 10, 0), report(1, 110, 55)]),
-            (20, 250_000, 1, 7, 1, 3)
-        );
-        assert_eq!(look([report(1, 10, 0), None]), (20, 250_000, 0, 7, 1, 3));
-        assert_eq!(look([None, None]), (20, 0, 0, 7, 0, 3));
-        // It was away for a moment, and restarts then.
-        assert_eq!(look([report(1, 10, 0), report(1, 130, 55)]).0, 40);
-        assert_eq!(look([report(1, 10, 0), report(2, 5, 0)]).0, 45);
-    }
-
-    #[test]
-    fn the_figures_of_a_plugin_go_on_after_any_number_of_calls() {
-        let figures = |calls, fuel| PluginFigures {
-            calls,
-            fuel,
-            ..PluginFigures::default()
-        };
-        let before = figures(20_000_000_000, u64::MAX);
-        let more = figures(4, limit::PLUGIN_CALL_FUEL_MAX);
-        let now = with_shares(before, more, PluginFigures::default());
-        assert_eq!((now.calls, now.fuel_ratio), (20_000_000_004, 250_000));
-    }
-
-    #[test]
-    fn those_who_receive_at_any_node_receive_from_the_queue() {
-        let board = Arc::new(Board::default());
-        let (mut aggregator, watch) = (
-            Aggregator::new(Arc::clone(&board)),
-            Remembers(Arc::clone(&board)),
-        );
-        let reported = |receives, waiting| {
-            let figures = ReceiverFigures {
-                receives,
-                waiting,
-                ..ReceiverFigures::default()
-            };
-            Some(Report {
-                receivers: BTreeMap::from([(QueueId(7), figures)]),
-                ..Report::default()
-            })
-        };
-        let mut look = |at, reports: [Option<Report>; 2]| {
-            let reports = BTreeMap::from_iter((1..).zip(reports));
-            aggregator.revision = Some(Revision(0));
-            let known = (&Catalog::default(), &watch as &dyn Watch);
-            aggregator.add((at, reports), &[], known);
-            let figures = board.get(Thing::Queue(QueueId(7))).expect("a queue");
-            let receivers = QueueFigures::read(&figures).expect("figures").receivers;
-            (receivers.receives, receivers.waiting, receivers.received_at)
-        };
-        assert_eq!(look(5, [reported(10, 1), reported(5, 2)]), (0, 3, 0));
-        assert_eq!(look(10, [reported(12, 0), reported(6, 2)]), (3, 2, 10));
-        assert_eq!(look(15, [reported(12, 1), None]), (3, 1, 10));
-    }
-}
+mod tests;

@@ -107,6 +107,11 @@ impl Survey {
             let row = QueueRow::read(queue, watch, now);
             survey.queues.extend(row.map(|it| (queue.id, it)));
         }
+        for link in catalog.links.values() {
+            if let Some(queue) = &link.settings.config.dead_letter {
+                survey.letter_sources.entry(queue.clone()).or_default();
+            }
+        }
         for (topic, route) in &catalog.topics {
             let mut row = TopicRow::default();
             let figures = recent::<TopicFigures>(watch, Thing::Topic(route.topic.id), now);
@@ -156,7 +161,7 @@ impl QueueRow {
 }
 
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
-pub(super) fn recent<F: Figures>(watch: &dyn Watch, thing: Thing, now: u64) -> Option<(F, F)> {
+fn recent<F: Figures>(watch: &dyn Watch, thing: Thing, now: u64) -> Option<(F, F)> {
     let last = watch.now(thing).filter(|it| !is_blank(it))?;
     let range = Range {
         from: now.saturating_sub(RECENT),

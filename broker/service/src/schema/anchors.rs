@@ -20,8 +20,8 @@ const URI_BYTES_MAX: usize = 2_048;
 struct Declarations {
     /// The base URI of each subschema with an id.
     bases: BTreeMap<String, String>,
-    /// The subschema of each id, and of each anchor as `BASE#NAME`.
-    targets: BTreeMap<String, String>,
+    /// The subschema of each id, and of each anchor as `BASE#NAME`; `None` if there are two.
+    targets: BTreeMap<String, Option<String>>,
     /// Each `$ref`, with its base.
     references: Vec<(String, String, String)>,
 }
@@ -43,7 +43,9 @@ pub(super) fn rewrite(schema: &mut Value) {
         .references
         .iter()
         .map(|(pointer, base, to)| (pointer, found.resolve(base, to), to));
-    let resolved = Vec::from_iter(resolved);
+    let exists = |target: &String| schema.pointer(target).is_some();
+    let resolved =
+        Vec::from_iter(resolved.map(|(pointer, target, to)| (pointer, target.filter(exists), to)));
     if let Some((pointer, _, to)) = resolved.iter().find(|it| it.1.is_none()) {
         // Only this one is left wrong, so that the error names it.
         let others = resolved.iter().filter(|it| it.0 != *pointer);
@@ -73,14 +75,11 @@ impl Declarations {
         if !own.is_empty() || pointer.is_empty() {
             base = join(&base, own).unwrap_or(base);
             self.bases.insert(pointer.to_owned(), base.clone());
-            self.targets
-                .entry(base.clone())
-                .or_insert_with(|| pointer.to_owned());
+            self.declare(base.clone(), pointer);
         }
         let anchors = [text("$anchor"), text("$dynamicAnchor"), Some(old_anchor)];
         for anchor in anchors.into_iter().flatten().filter(|it| !it.is_empty()) {
-            let entry = self.targets.entry(format!("{base}#{anchor}"));
-            entry.or_insert_with(|| pointer.to_owned());
+            self.declare(format!("{base}#{anchor}"), pointer);
         }
         if let Some(to) = text("$ref") {
             self.references
@@ -88,14 +87,22 @@ impl Declarations {
         }
     }
 
+    fn declare(&mut self, uri: String, pointer: &str) {
+        let target = self
+            .targets
+            .entry(uri)
+            .or_insert_with(|| Some(pointer.to_owned()));
+        target.take_if(|it| it != pointer);
+    }
+
     /// The JSON Pointer that a reference leads to.
     fn resolve(&self, base: &str, reference: &str) -> Option<String> {
         let (resource, within) = split(reference);
         let resource = join(base, resource)?;
         if !within.is_empty() && !within.starts_with('/') {
-            return self.targets.get(&format!("{resource}#{within}")).cloned();
+            return self.targets.get(&format!("{resource}#{within}"))?.clone();
         }
-        Some(self.targets.get(&resource)?.clone() + &place(&format!("#{within}"))?)
+        Some(self.targets.get(&resource)?.clone()? + &place(&format!("#{within}"))?)
     }
 }
 
@@ -162,10 +169,11 @@ mod tests {
 
     #[test]
     fn the_error_names_the_reference_that_leads_elsewhere() {
-        for outside in ["https://other.example/s", "#cents", "#missing"] {
+        for outside in ["https://other.example/s", "#cents", "#missing", "#twice"] {
             let schema = json!({
                 "allOf": [{"$ref": "urn:money"}, {"$ref": outside}],
                 "$defs": {"m": {"$id": "urn:money", "$anchor": "cents"}},
+                "anyOf": [{"$anchor": "twice"}, {"$anchor": "twice"}],
             });
             assert_eq!(rewritten(schema), Err("/allOf/1/$ref".to_owned()));
         }

@@ -40,7 +40,7 @@ fn unknown(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
         return Some(invalid(pointer, keyword, detail));
     }
     let to = text(keywords, "$ref")?;
-    let detail = "must point to a location, anchor or id in the same schema, as in `#/$defs/name`";
+    let detail = "must point to a location, or a unique anchor or id, in the same schema, as in `#/$defs/name`";
     if to != "#" && !to.starts_with("#/") {
         return Some(invalid(pointer, "$ref", detail));
     }

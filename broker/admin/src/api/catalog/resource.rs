@@ -144,7 +144,8 @@ async fn list<R: Endpoint>(call: Call) -> Reply {
         views.push(view.counted(counters.next().flatten()));
     }
     let mut page = page::by_name(&views, span.limit, |view| view.name, |view| view);
-    page.next.take_if(|_| query.get("sort").is_some());
+    page.next
+        .take_if(|_| query.get("sort").is_some_and(|it| it != "name"));
     Ok(ok(&page))
 }
 
@@ -160,6 +161,7 @@ pub(super) async fn by_name<R: Endpoint>(
 /// The search and order that a list asks for, if any.
 pub(super) fn ranking(query: &Query) -> Option<Ranking<'_>> {
     let (contains, sort) = (query.get("contains").unwrap_or(""), query.get("sort"));
+    let sort = sort.filter(|it| *it != "name");
     (sort.is_some() || !contains.is_empty()).then_some(Ranking { contains, sort })
 }
 

@@ -75,6 +75,10 @@ fn fired(state: &AlarmView) -> Option<ResourceFinding> {
         "`millrace link show`",
         &format!("`millrace link show {name}`"),
     );
+    let note = note.replace(
+        "`millrace plugin logs`",
+        &format!("`millrace plugin logs {name}`"),
+    );
     found.fix = Some(note).filter(|it| !it.is_empty());
     Some(found.about(kind, name))
 }

@@ -45,11 +45,13 @@ impl Observe<'_> {
     /// `forbidden`, unless the caller may list all queues or read the cluster.
     pub async fn diagnose_account(self, principal: Principal) -> Result<Diagnosis, ServiceError> {
         let auth = self.auth();
-        let listing = auth.authorize(principal, Action::List, Resource::Queue(""));
-        let (listing, sees_cluster) = (listing.await, auth.may_get(principal, Resource::Cluster));
-        if !sees_cluster {
-            listing?;
-        }
+        let sees_cluster = auth.may_get(principal, Resource::Cluster);
+        // A refusal waits for the catalog's leader, so ask for a right that the caller has.
+        let (action, resource) = match sees_cluster {
+            true => (Action::Get, Resource::Cluster),
+            false => (Action::List, Resource::Queue("")),
+        };
+        auth.authorize(principal, action, resource).await?;
         let status = self.state.cluster.cluster_status().await;
         let leaderless = status.groups.iter().filter(|it| it.leader.is_none());
         let leaderless: BTreeSet<_> = leaderless.map(|it| it.id).collect();
@@ -87,6 +89,15 @@ impl Observe<'_> {
         Ok(Diagnosis {
             findings,
             unexamined: unexamined as u64,
+            partial: [
+                Resource::Queue("*"),
+                Resource::Subscription("*", "*"),
+                Resource::Link("*"),
+                Resource::Plugin("*"),
+                Resource::Alarm("*"),
+            ]
+            .into_iter()
+            .any(|it| !auth.may_get(principal, it)),
             summary: self.summary(scope),
         })
     }
@@ -189,7 +200,7 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
         is_unattended && !has_letters || state.leased >= limit::QUEUE_LEASED_MAX,
         has_letters && state.ready > 0,
         row.recent.dead_lettered > 0 || receivers.again > 0 || state.fill >= NEARLY_FULL,
-        age >= BEHIND_MIN || is_push && state.ready > 0,
+        age >= BEHIND_MIN || is_push && has_entries,
         is_stuck && (has_entries && totals.redelivered > 0 || is_push),
     ];
     let level = (0..).zip(levels).find(|(_, holds)| *holds)?.0;

@@ -26,7 +26,7 @@ const RECEIVES_MIN: u32 = 5;
 /// Leases seem too short when redeliveries reach both this share of receives and this count.
 const AGAIN: (f64, u64) = (0.2, 10);
 
-/// A queue is nearly full from this share on, and full from the second.
+/// A queue is nearly full from this share on, and its bytes are full from the second.
 const FULL: (f64, f64) = (0.8, 0.98);
 
 const MAKE_SPACE: &str = "Consume messages, or raise `max_entries` or `max_bytes` of the queue.";
@@ -98,7 +98,7 @@ impl Facts<'_> {
             self.moving(),
         ];
         let mut found: Vec<_> = all.into_iter().flatten().chain(delivery).collect();
-        found.sort_by_key(|finding| finding.code);
+        found.sort_by_key(|finding| (finding.severity, finding.code));
         if found.is_empty() {
             found.push(self.calm());
         }
@@ -123,11 +123,12 @@ impl Facts<'_> {
     /// A partition has only its share of the limits, so it can be full while the queue is not.
     fn full_partition(&self) -> Option<Finding> {
         let (config, count) = (&self.queue.settings.config, self.partitions.len() as u64);
-        let reaches = |has: u64, most: Option<u64>| {
-            most.is_some_and(|it| number(has) >= FULL.1 * number(it.div_ceil(count)))
+        let reaches = |has: u64, most: Option<u64>, share: f64| {
+            most.is_some_and(|it| number(has) >= share * number(it.div_ceil(count)))
         };
         let is_full = |it: &QueueCounters| {
-            reaches(it.entries(), config.max_entries) || reaches(it.bytes, config.max_bytes)
+            reaches(it.entries(), config.max_entries, 1.0)
+                || reaches(it.bytes, config.max_bytes, FULL.1)
         };
         let index = self
             .partitions
@@ -148,10 +149,12 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let drops = config.overflow == Overflow::DropOldest;
-        let percent = (ratio * 100.0).round();
+        let percent = (ratio * 100.0).floor();
+        // The size of the next event is unknown, so a byte limit counts as reached a little early.
+        let is_full = entries >= 1.0 || share(self.counters.bytes, config.max_bytes) >= FULL.1;
         let (code, severity, text) = match ratio {
             ratio if ratio < FULL.0 => return None,
-            ratio if ratio < FULL.1 => (
+            _ if !is_full => (
                 Cause::NearlyFull,
                 Severity::Warn,
                 format!("The queue is {percent} % full."),
@@ -325,7 +328,14 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let found = finding(Cause::FeedStalled, Severity::Warn, text, evidence);
-        Some(found.with("`millrace subscription cursor` shows the backlog and the obstacle."))
+        let account = match self.account {
+            account if account.is_default() => String::new(),
+            account => format!(" --account {account}"),
+        };
+        let names = first.replacen('/', " ", 1);
+        Some(found.with(format!(
+            "`millrace subscription cursor{account} -- {names}` shows the backlog and the obstacle."
+        )))
     }
 
     fn jumped(&self) -> Option<Finding> {

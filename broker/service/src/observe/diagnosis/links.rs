@@ -9,7 +9,7 @@ use millrace_model::link::{LinkCounters, LinkState};
 use millrace_model::metric::{Figures, LinkFigures, Object};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
-use super::findings::{Fix, finding};
+use super::findings::{Fix, counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
 
@@ -19,7 +19,10 @@ impl Observe<'_> {
         if !scope.leaderless.is_empty() {
             return Examined::default();
         }
-        let is_failing = |link: &Arc<Link>| {
+        let is_suspect = |link: &Arc<Link>| {
+            if link.settings.config.paused || has_dead_letters(scope, link) {
+                return true;
+            }
             let stats = self
                 .state
                 .watch
@@ -34,9 +37,9 @@ impl Observe<'_> {
         };
         let mut links = Vec::from_iter(scope.catalog.links.values().filter(visible).cloned());
         let expires = |it: &Arc<Link>| it.settings.config.remote.credentials_expire_at;
-        links.sort_by_cached_key(|it| (!is_failing(it), expires(it).is_none(), expires(it)));
+        links.sort_by_cached_key(|it| (!is_suspect(it), expires(it).is_none(), expires(it)));
         let rest = links.split_off(links.len().min(EXAMINED_MAX));
-        let left = rest.iter().filter(|it| is_failing(it)).count();
+        let left = rest.iter().filter(|it| is_suspect(it)).count();
         let Ok(counters) =
             tokio::time::timeout(WAIT_MAX, self.count_links(scope.principal, &links)).await
         else {
@@ -47,6 +50,8 @@ impl Observe<'_> {
             let found = [
                 self.link_failure(name, &counters),
                 self.link_expiry(link, &counters),
+                self.link_rejections(scope, link, &counters),
+                self.link_pause(name, &counters),
             ];
             found
                 .into_iter()
@@ -75,6 +80,49 @@ impl Observe<'_> {
         Some(finding(Cause::LinkFails, Severity::Warn, text, evidence).with(fix))
     }
 
+    /// The last rejection, as long as dead letters wait.
+    fn link_rejections(
+        self,
+        scope: Scope<'_>,
+        link: &Link,
+        counters: &LinkCounters,
+    ) -> Option<Finding> {
+        let last = counters
+            .incidents
+            .iter()
+            .find(|it| it.code == "dead_lettered")?;
+        let queue = link
+            .settings
+            .config
+            .dead_letter
+            .as_ref()
+            .filter(|_| has_dead_letters(scope, link))?;
+        let (name, detail) = (&link.name, last.detail.split(" (").next()?);
+        let text = format!("link {name} has moved rejected events to {queue}: {detail}");
+        let evidence = Evidence {
+            cause: Some(detail.to_owned()),
+            ..Evidence::default()
+        };
+        let fix = format!(
+            "Run `millrace link show {}`.",
+            self.arguments(name.as_str())
+        );
+        Some(finding(Cause::LinkRejected, Severity::Warn, text, evidence).with(fix))
+    }
+
+    fn link_pause(self, name: &str, counters: &LinkCounters) -> Option<Finding> {
+        let lag = (counters.state == LinkState::Paused).then(|| counters.lag.unwrap_or(0))?;
+        let (severity, text) = match lag {
+            0 => (Severity::Info, format!("link {name} is paused")),
+            _ => (
+                Severity::Warn,
+                format!("link {name} is paused, and events wait: {lag}"),
+            ),
+        };
+        let fix = format!("Run `millrace link resume {}`.", self.arguments(name));
+        Some(finding(Cause::LinkPaused, severity, text, counted(lag)).with(fix))
+    }
+
     fn link_expiry(self, link: &Link, counters: &LinkCounters) -> Option<Finding> {
         counters
             .incidents
@@ -99,4 +147,11 @@ impl Observe<'_> {
             .with(fix),
         )
     }
+}
+
+fn has_dead_letters(scope: Scope<'_>, link: &Link) -> bool {
+    let name = link.settings.config.dead_letter.as_ref();
+    let queue = name.and_then(|it| scope.catalog.queues.get(it));
+    let row = queue.and_then(|it| scope.survey.queues.get(&it.id));
+    row.is_some_and(|it| it.now.state.ready > 0)
 }

@@ -1,26 +1,21 @@
-//! The findings for subscriptions and their plugins.
+//! The findings for subscriptions.
 
 use std::cmp::Reverse;
 
 use futures::future::join_all;
-use millrace_model::board::Thing;
 use millrace_model::cursor::Obstacle;
-use millrace_model::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
-use millrace_model::metric::{Object, PluginFigures};
+use millrace_model::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::metric::Object;
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::findings::{Fix, counted, finding};
-use super::throughput::number;
 use crate::auth::access::Resource;
 use crate::base::lookup;
-use crate::observe::survey::{RECENT, SubscriptionRow, recent};
+use crate::observe::survey::SubscriptionRow;
 use crate::{Observe, ParkedSelection};
 
 /// Obstacles under which a subscription still makes progress.
 const SLOWING: [&str; 3] = ["plugin_overloaded", "plugin_slow", "overloaded"];
-
-/// A plugin is reported from this share of failures on.
-const FAILURE_RATIO_MIN: f64 = 0.05;
 
 impl Observe<'_> {
     pub(super) fn visible_subscriptions<'s>(self, scope: Scope<'s>) -> Vec<&'s SubscriptionRow> {
@@ -60,7 +55,9 @@ impl Observe<'_> {
             return Vec::new();
         };
         let (mut all, on) = (Vec::new(), self.arguments(&format!("{topic} {name}")));
-        if own.settings.config.paused {
+        // The findings of its link cover a pause or a block.
+        let is_link = scope.catalog.subscription_owner(topic, name).is_some();
+        if own.settings.config.paused && !is_link {
             let waiting = row.parked + row.lag;
             let severity = if waiting > 0 {
                 Severity::Warn
@@ -69,9 +66,12 @@ impl Observe<'_> {
             };
             let text = format!("The subscription is paused. Events that wait: {waiting}.");
             let paused = finding(Cause::SubscriptionPaused, severity, text, counted(waiting));
-            return vec![paused.with(format!("Run `millrace subscription resume {on}`."))];
+            return vec![paused.with(format!(
+                "Run `millrace subscription update --paused=false {on}`."
+            ))];
         }
         if row.lag > 0
+            && !is_link
             && let Some((_, obstacle)) = self.obstacle(scope.principal, topic, &row.name).await
         {
             let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
@@ -100,57 +100,11 @@ impl Observe<'_> {
             names: Vec::from_iter(plugin),
             ..counted(row.parked)
         };
+        let on = self.arguments(&format!("{topic}/{name}"));
         let fix =
             format!("`millrace parked list {on}` shows why. Fix the cause, then redrive them.");
         all.push(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix));
         all
-    }
-
-    /// Plugins that fail without a trace in `known`: their events are skipped or rejected.
-    pub(super) fn failing_plugins(
-        self,
-        scope: Scope<'_>,
-        known: &[ResourceFinding],
-    ) -> Vec<ResourceFinding> {
-        let failing = scope
-            .catalog
-            .plugins
-            .keys()
-            .filter_map(|(plugin, version)| {
-                let name = format!("{plugin}@{version}");
-                let full = self.context.account().full(&name);
-                let stats =
-                    recent::<PluginFigures>(&*self.state.watch, Thing::plugin(&full), scope.now);
-                let (before, now) = stats?;
-                let failures = now.failures.saturating_sub(before.failures);
-                let events = now
-                    .events
-                    .saturating_sub(before.events)
-                    .max(failures)
-                    .max(1);
-                let ratio = number(failures) / number(events);
-                let mut named = known.iter().flat_map(|it| &it.finding.evidence.names);
-                if ratio < FAILURE_RATIO_MIN
-                    || named.any(|it| *it == name || *it == full)
-                    || !self
-                        .auth()
-                        .may_get(scope.principal, Resource::Plugin(plugin.as_str()))
-                {
-                    return None;
-                }
-                let text = format!(
-                    "The plugin failed on {failures} of {events} events within {RECENT} s."
-                );
-                let evidence = Evidence {
-                    ratio: Some(ratio),
-                    seconds: Some(RECENT),
-                    ..counted(failures)
-                };
-                let fix = "`millrace explain TOPIC EVENT` shows the error for one event.";
-                let found = finding(Cause::PluginFails, Severity::Warn, text, evidence);
-                Some(found.with(fix).about(Object::Plugin, &name))
-            });
-        failing.take(EXAMINED_MAX).collect()
     }
 
     /// The arguments of a command, with the account that they belong to.

@@ -46,7 +46,7 @@ impl Facts<'_> {
     }
 
     fn paused(&self) -> Option<Finding> {
-        let ready = self.counters.ready;
+        let ready = self.counters.entries();
         let is_gone = self.pushes.failing_since.is_some()
             && self
                 .pushes
@@ -64,8 +64,12 @@ impl Facts<'_> {
             ..counted(ready)
         };
         let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
-        (ready > 0)
-            .then(|| found.with("Resume push delivery: set `push.paused` of the queue to false."))
+        (ready > 0).then(|| {
+            found.with(format!(
+                "Resume it with {}.",
+                self.command("update --push-paused=false", &self.queue.name)
+            ))
+        })
     }
 
     fn outage(&self) -> Option<Finding> {

@@ -1,0 +1,82 @@
+//! What plugins did in the last minute, for the diagnosis. The history cannot tell: it has no
+//! sample from before a plugin's first run.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Mutex, PoisonError};
+
+use millrace_model::SubscriptionId;
+use millrace_model::metric::PluginFigures;
+
+use crate::observe::survey::RECENT;
+
+/// The runs of a period.
+#[derive(Default)]
+pub(in crate::observe) struct Runs {
+    /// The events and failures of each plugin version, by its full name.
+    pub(in crate::observe) plugins: BTreeMap<String, (u64, u64)>,
+    /// The subscriptions that dropped or rejected events while a plugin failed.
+    pub(in crate::observe) losing: BTreeSet<SubscriptionId>,
+}
+
+/// The runs of the last rounds of reports, each with its time in seconds since 1970.
+#[derive(Default)]
+pub(in crate::observe) struct RecentRuns(Mutex<VecDeque<(u64, Runs)>>);
+
+impl RecentRuns {
+    pub(super) fn add(
+        &self,
+        at: u64,
+        plugins: &BTreeMap<String, PluginFigures>,
+        mut losing: BTreeSet<SubscriptionId>,
+    ) {
+        if plugins.values().all(|it| it.failures == 0) {
+            losing.clear();
+        }
+        let called = plugins
+            .iter()
+            .filter(|(_, it)| it.events > 0 || it.failures > 0);
+        let plugins = called
+            .map(|(name, it)| (name.clone(), (it.events, it.failures)))
+            .collect();
+        let mut rounds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        rounds.retain(|(then, _)| then + RECENT > at);
+        rounds.push_back((at, Runs { plugins, losing }));
+    }
+
+    pub(in crate::observe) fn sum(&self) -> Runs {
+        let mut sum = Runs::default();
+        for (_, round) in &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            sum.losing.extend(&round.losing);
+            for (name, (events, failures)) in &round.plugins {
+                let own = sum.plugins.entry(name.clone()).or_default();
+                *own = (own.0 + events, own.1 + failures);
+            }
+        }
+        sum
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_burst_of_failures_is_remembered_for_a_minute() {
+        let burst = PluginFigures {
+            events: 20,
+            failures: 20,
+            ..PluginFigures::default()
+        };
+        let runs = RecentRuns::default();
+        runs.add(
+            100,
+            &[("p@1".to_owned(), burst)].into(),
+            [SubscriptionId(7)].into(),
+        );
+        runs.add(155, &BTreeMap::new(), [SubscriptionId(8)].into());
+        assert_eq!(runs.sum().plugins["p@1"], (20, 20));
+        assert_eq!(runs.sum().losing, [SubscriptionId(7)].into());
+        runs.add(160, &BTreeMap::new(), BTreeSet::new());
+        assert!(runs.sum().plugins.is_empty());
+    }
+}
