@@ -45,8 +45,8 @@ fn listed(client: &Client) -> Value {
     client.get("/v1/plugins?prefix=content").with(200).json()["shipped"][0].clone()
 }
 
-/// The shipped components: the name and the bytes of each, sorted by name and with older ones first.
-fn components() -> Vec<(String, Vec<u8>)> {
+/// The shipped components: name, version and bytes, sorted by name and with older ones first.
+fn components() -> Vec<(String, String, Vec<u8>)> {
     let files = ["released", "dist"].into_iter().flat_map(|folder| {
         let files = fs::read_dir(repository().join("plugins/guests").join(folder)).unwrap();
         let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
@@ -55,7 +55,13 @@ fn components() -> Vec<(String, Vec<u8>)> {
     });
     let components = files.filter_map(|path| {
         let file = path.file_name()?.to_str()?.strip_suffix(".wasm")?;
-        Some((file.split('@').next()?.to_owned(), fs::read(&path).unwrap()))
+        let newest = if file == "jq" { "1.1.0" } else { "1.0.0" };
+        let (name, version) = file.split_once('@').unwrap_or((file, newest));
+        Some((
+            name.to_owned(),
+            version.to_owned(),
+            fs::read(&path).unwrap(),
+        ))
     });
     let mut all: Vec<_> = components
         .filter(|it| !NOT_SHIPPED.contains(&&*it.0))
@@ -71,11 +77,10 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
     let reader = pages::Reader::new();
     let client = patient(reader.broker.url());
     let (mut entries, mut checks) = (Vec::new(), Vec::new());
-    for (name, component) in components() {
+    for (name, version, component) in components() {
         let wasm = [("content-type", "application/wasm")];
         let checked = client.send("POST", "/v1/plugins/check", &wasm, &component);
         let mut checked = checked.with(200).json();
-        let version = checked["version"].as_str().unwrap().to_owned();
         let fields = checked.as_object_mut().unwrap();
         fields.retain(|field, _| !matches!(field.as_str(), "name" | "version"));
         let mut description = fields.clone();

@@ -188,7 +188,7 @@ fn queue_that_drops<'c>(
             match to {
                 DestinationRef::Queue(name) => queues.extend(catalog.queues.get(name)),
                 DestinationRef::Topic(name) if seen.insert(name) => {
-                    topics.extend(catalog.topics.get(name))
+                    topics.extend(catalog.topics.get(name));
                 }
                 DestinationRef::Topic(_) => {}
             }

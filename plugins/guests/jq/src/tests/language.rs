@@ -182,6 +182,7 @@ fn dates_are_in_utc_and_now_is_the_time_of_acceptance() {
             r#""2040-02-29T01:02:03Z""#,
             "[2040,1,29,1,2,3,3,59]",
         ),
+        (r#"strptime("%Y-%m")[7]"#, r#""1970-01""#, "-1"),
         (
             r#"strptime("%d.%m.%Y") | .[2] += 1 | mktime | strftime("%F %Z")"#,
             r#""31.12.2025""#,
