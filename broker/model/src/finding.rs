@@ -43,7 +43,7 @@ pub struct Summary {
 /// A finding with the resource that it is about.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub struct ResourceFinding {
-    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `group` or `node`.
+    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `group`, `node` or `account`.
     pub kind: &'static str,
     /// The name of the resource, as in `GET /v1/history`.
     pub name: String,
@@ -92,6 +92,8 @@ pub enum Cause {
     DiskFull,
     /// A node is unreachable.
     NodeAway,
+    /// The account refuses events because it has reached its storage quota.
+    AccountFull,
     /// The cluster is on hold after a restore.
     OnHold,
     /// All pushes to the queue's endpoint fail.

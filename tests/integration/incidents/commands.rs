@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{assert_has, cli};
 use crate::growth::numbered;
-use crate::scene::{counter, queue, topic};
+use crate::scene::{counter, publish, queue, subscribe, topic};
 
 #[test]
 fn inputs_are_understood_or_their_effect_is_named() {
@@ -47,6 +47,15 @@ fn inputs_are_understood_or_their_effect_is_named() {
     ];
     let created = cli(url, &[&["queue", "create", "hook"], &push[..]].concat());
     assert_has(&created.unwrap(), "will not be signed");
+
+    let filter = json!({"scope": "message", "match": {"region": [{"exists": false}]}});
+    subscribe(
+        &client,
+        "t",
+        "s",
+        &json!({"filter": filter, "to": {"queue": "q"}}),
+    );
+    assert_eq!(publish(&client, "t", &json!("bare"))["deliveries"], 0);
 
     let schema = json!({"properties": {"total": {"$ref": "#n"}}, "$defs": {"a": {"$anchor": "n", "type": "number"}}});
     client

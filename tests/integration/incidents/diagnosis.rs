@@ -220,6 +220,7 @@ fn lists_and_the_diagnosis_reach_beyond_one_page() {
     queue_with(&client, "nearly", &json!({"max_entries": 50}));
     post_all(&client, "queues/nearly", None, (0..49).map(numbered));
     first(&client, "nearly", "nearly_full");
+    client.delete("/v1/queues/nearly").expect(204);
     for number in 0..30 {
         let name = format!("full-{number}");
         queue_with(&client, &name, &json!({"max_entries": 1}));

@@ -18,7 +18,7 @@ use futures::future::join_all;
 use millrace_model::board::Thing;
 use millrace_model::catalog::Queue;
 use millrace_model::cursor::Obstacle;
-use millrace_model::finding::Finding;
+use millrace_model::finding::{Finding, Severity};
 use millrace_model::push_status::PushHistory;
 use millrace_model::query::{Peeked, States};
 use millrace_model::queue::QueueCounters;
@@ -61,7 +61,13 @@ impl Observe<'_> {
         name: &str,
     ) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.catalog().get::<Queue>(principal, name).await?;
-        Ok(self.findings_for(Some(principal), &queue).await)
+        let mut findings = self.findings_for(Some(principal), &queue).await;
+        let hold = cluster::hold(&self.context.log().status());
+        if let Some(hold) = hold.filter(|_| queue.settings.config.push.is_some()) {
+            findings.retain(|it| it.severity != Severity::Good);
+            findings.insert(0, hold);
+        }
+        Ok(findings)
     }
 
     /// The same for readers who are not known yet, as those of an alarm: without the names of the

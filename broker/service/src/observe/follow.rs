@@ -91,14 +91,10 @@ impl Observe<'_> {
                 });
                 for trace in Vec::from_iter(letters.skip(1).take(QUEUES_MAX as usize).chain([own]))
                 {
-                    let name = trace.queue.name.clone();
-                    let may_search = budget > 0
-                        && Instant::now() < end
-                        && self
-                            .auth()
-                            .authorize(principal, Action::Peek, Resource::Queue(name.as_str()))
-                            .await
-                            .is_ok();
+                    let (name, auth) = (trace.queue.name.clone(), self.auth());
+                    let peek =
+                        auth.authorize(principal, Action::Peek, Resource::Queue(name.as_str()));
+                    let may_search = budget > 0 && Instant::now() < end && peek.await.is_ok();
                     budget = budget.saturating_sub(1);
                     let search = self
                         .messaging()
@@ -106,7 +102,7 @@ impl Observe<'_> {
                     match if may_search { search.await.ok() } else { None } {
                         Some((Some(entry), _)) => {
                             (place.found, place.is_search_incomplete) =
-                                (Some((name, entry)), false);
+                                (Some((name.clone(), entry)), false);
                             break;
                         }
                         Some((None, true)) => {}

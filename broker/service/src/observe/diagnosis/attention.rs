@@ -69,6 +69,7 @@ impl Observe<'_> {
             now: self.context.clock().now().0 / 1_000,
         };
         let mut findings = cluster::findings(&status, &*self.state.watch, sees_cluster);
+        findings.extend(self.account_full());
         let parts = tokio::join!(
             self.examine_queues(scope),
             self.examine_subscriptions(scope),

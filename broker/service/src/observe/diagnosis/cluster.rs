@@ -1,15 +1,16 @@
-//! The findings for groups and nodes.
+//! The findings for groups, nodes and the account as a whole.
 
 use std::collections::BTreeSet;
 
 use millrace_model::Watch;
 use millrace_model::board::Thing;
-use millrace_model::finding::{Cause, Evidence, ResourceFinding, Severity};
+use millrace_model::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::metric::{Figures, NodeFigures, Object};
 use millrace_model::ports::Status;
 
 use super::findings::{Fix, finding};
 use super::throughput::number;
+use crate::Observe;
 
 /// With a larger share of its disk in use, in millionths, a node soon refuses events.
 const DISK_USED_MAX: u64 = 950_000;
@@ -28,17 +29,7 @@ pub(super) fn findings(
         let full = finding(Cause::DiskFull, Severity::Bad, text, Evidence::default());
         all.push(full.with(fix).about(Object::Node, &own));
     }
-    if status.is_held {
-        let text = "the cluster is on hold: nothing expires, and pushes, schedules and links wait";
-        let held = finding(
-            Cause::OnHold,
-            Severity::Warn,
-            text.to_owned(),
-            Evidence::default(),
-        );
-        let held = held.with("Run `millrace cluster end-hold` to resume.");
-        all.push(held.about(Object::Group, "0"));
-    }
+    all.extend(hold(status).map(|it| it.about(Object::Group, "0")));
     if !sees_cluster {
         return all;
     }
@@ -60,6 +51,37 @@ pub(super) fn findings(
         }
     }
     all
+}
+
+pub(super) fn hold(status: &Status) -> Option<Finding> {
+    let text = "the cluster is on hold: nothing expires, and pushes, schedules and links wait";
+    let held = finding(
+        Cause::OnHold,
+        Severity::Warn,
+        text.to_owned(),
+        Evidence::default(),
+    );
+    status
+        .is_held
+        .then(|| held.with("Run `millrace cluster end-hold` to resume."))
+}
+
+impl Observe<'_> {
+    pub(super) fn account_full(self) -> Option<ResourceFinding> {
+        let refusal = self.messaging().check_storage().err();
+        let refusal = refusal.filter(|it| it.code() == "account_full")?;
+        let name = self.context.account().to_string();
+        let text = format!("account {name} refuses new events: {refusal}");
+        let fix = "Consume or purge queues, reduce topic retention, or ask an operator to raise \
+                   the account's `stored_bytes`.";
+        let finding =
+            finding(Cause::AccountFull, Severity::Bad, text, Evidence::default()).with(fix);
+        Some(ResourceFinding {
+            kind: "account",
+            name,
+            finding,
+        })
+    }
 }
 
 fn leaderless(status: &Status) -> Option<ResourceFinding> {

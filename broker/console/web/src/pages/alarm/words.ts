@@ -29,6 +29,7 @@ export function href({ metric, object }: Pick<Schemas['AlarmState'], 'metric' | 
   const kind = metric.split('.')[0]
   const [first, second] = object.split(/[/@]/) as [string, string?]
   if (kind === 'subscription') return link(['topics', first, second!])
+  if (kind === 'account') return link(['queues'], { sort: 'bytes' })
   if (kind === 'link') return link(['links', object])
   if (kind === 'plugin') return link(['plugins', first])
   if (kind === 'group' || kind === 'node') return link(['cluster'])

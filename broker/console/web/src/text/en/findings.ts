@@ -25,6 +25,10 @@ export const findings: Record<Cause, Words> = {
     title: `Node ${names(it)} is unreachable`,
     why: 'Every group has a leader without it. Another failure may cause an outage.',
   }),
+  account_full: () => ({
+    title: 'The account is full',
+    why: 'It rejects new events. Consume or purge queues, or have its quota raised.',
+  }),
   on_hold: () => ({
     title: 'The cluster is on hold',
     why: 'Nothing expires, and pushes, schedules and links wait.',

@@ -21,6 +21,10 @@ export const findings: Record<Cause, Words> = {
     title: `节点 ${names(it)} 没有响应`,
     why: '每个组仍有领导者。再失去一个节点可能导致停止。',
   }),
+  account_full: () => ({
+    title: '账户已满',
+    why: '新事件被拒绝。请消费或清空队列，或请求提高配额。',
+  }),
   on_hold: () => ({
     title: '集群处于保持状态',
     why: '消息不会过期，推送、定时任务和链接都在等待。',
