@@ -110,7 +110,16 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
         client
             .put(&path, &json!({"plugin": version(2), "to": to}))
             .expect(200);
-        end(client, &path, "rollback");
+        if name == "renamed" {
+            deploy(
+                client,
+                &path,
+                &json!({"plugin": version(3), "to": both(name)}),
+            );
+        }
+        client
+            .post(&format!("{path}/deployments/2/rollback"), &json!({}))
+            .expect(200);
         assert_eq!(get(client, &path)["plugin"], version(1));
         assert_eq!(route(client, name), routed, "{name}");
     }

@@ -171,13 +171,15 @@ impl Rollout<'_> {
         let present = self.changeable(principal, target).await?;
         let all = present.history();
         let (pipeline, to) = before(&all, which)?;
-        let is_deployed = all[history::place(&all, which)?..]
+        // Deployments of destinations are undone, and updates before them are kept.
+        let moved = all[history::place(&all, which)?..]
             .iter()
-            .any(|it| it.to.is_some());
+            .find(|it| it.to.is_some());
+        let now = moved.map_or(present.destinations(), |it| it.previous_to.as_ref());
         let mut next = present.with((pipeline.clone(), to), None);
         // What an update removed stays removed, unless the restored version needs it.
-        for keeps_removed in [false, true].into_iter().filter(|_| !is_deployed) {
-            let Some(to) = updated(to, present.destinations(), keeps_removed) else {
+        for keeps_removed in [false, true] {
+            let Some(to) = updated(to, now, keeps_removed) else {
                 continue;
             };
             next = present.with((pipeline.clone(), Some(&to)), None);
