@@ -27,6 +27,7 @@ export default defineConfig({
           groups: [
             { name: 'shell', tags: ['$initial'] },
             { name: 'shared', minShareCount: 2 },
+            { name: 'pages', test: /pages\/(link|plugin|schedule|subscription|topics|queues)/i },
           ],
         },
       },

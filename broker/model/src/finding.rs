@@ -116,6 +116,8 @@ pub enum Cause {
     PushPaused,
     /// A subscription that delivers to the queue is blocked or throttled.
     FeedStalled,
+    /// A topic refuses at least half of its events.
+    PublishesRefused,
     /// A subscription has parked events.
     Parked,
     /// A plugin fails on events that are skipped or rejected.

@@ -11,7 +11,7 @@ use crate::scene::{eventually, publish, queue, queue_with, send, subscribe, topi
 fn first(client: &Client, name: &str, code: &str) -> Value {
     let mut found = Value::Null;
     eventually(&format!("{code} for {name}"), PATIENCE, || {
-        found = get(client, "diagnosis")["findings"][0].take();
+        found = get(client, "diagnosis")["findings"][0].clone();
         found["name"] == name && found["code"] == code
     });
     found
@@ -234,4 +234,21 @@ fn lists_and_the_diagnosis_reach_beyond_one_page() {
         .filter(|it| it["code"] == "full");
     assert_eq!(examined.count(), 25);
     assert!(diagnosis["unexamined"].as_u64() >= Some(5), "{diagnosis}");
+}
+
+#[test]
+fn a_topic_that_refuses_its_publishes_is_not_healthy() {
+    let broker = Broker::start();
+    let client = broker.client();
+    client
+        .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
+        .expect(201);
+    eventually("the finding", PATIENCE, || {
+        client.post("/v1/topics/t/messages", &json!(1)).expect(422);
+        get(&client, "diagnosis")["findings"][0]["code"] == "publishes_refused"
+    });
+    assert_has(
+        &cli(broker.url(), &["doctor"]).unwrap_err(),
+        "`schema` of t",
+    );
 }

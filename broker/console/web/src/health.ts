@@ -1,6 +1,6 @@
 // The worst problem of each resource. All pages use this, so that they agree.
 import { call, type Schemas } from './api/client'
-import { diagnose, isSuspect, type Cause } from './diagnosis'
+import { diagnose, isSuspect } from './diagnosis'
 import {
   queues,
   sample,
@@ -11,15 +11,9 @@ import {
   type Ranking,
   type Subscription,
 } from './figures'
+import { alarmTrouble, type Trouble } from './findings'
 import { firing } from './firing.svelte'
 import { language } from './language.svelte'
-import { measured } from './pages/alarm/words'
-
-export interface Trouble {
-  severity: 'warn' | 'bad'
-  title: string
-  why: string
-}
 
 /** A subscription with the obstacle of its cursor, if it has one. */
 export type Checked = Subscription & Pick<Schemas['CursorView'], 'obstacle'>
@@ -29,19 +23,6 @@ const [SUSPECTS_MAX, CURSORS_MAX] = [200, 10]
 
 /** Obstacles under which a subscription still makes progress. */
 export const SLOWING = ['plugin_overloaded', 'plugin_slow', 'overloaded']
-
-const ALARM_CAUSES: Record<string, Cause> = {
-  'queue.unattended_seconds': 'no_receivers',
-  'queue.push_fails': 'push_fails',
-  'queue.redelivery_ratio': 'leases_end_too_soon',
-  'queue.dead_lettered': 'dead_letters_grow',
-}
-
-/** A push queue has neither consumers nor leases. */
-const PUSH_CAUSES: Partial<Record<Cause, Cause>> = {
-  no_receivers: 'push_fails',
-  leases_end_too_soon: 'push_retries',
-}
 
 // A user may be allowed to list a resource but not to read it, or it may just have been deleted.
 const ignore = () => undefined
@@ -83,38 +64,6 @@ export async function withObstacles(
       return { ...one, obstacle: cursor?.obstacle }
     }),
   )
-}
-
-/** What the broker says needs attention, over all resources. */
-export const diagnosis = (signal: AbortSignal) => call('get', '/v1/diagnosis', { signal })
-
-/** Describes a finding of the broker. A newer broker may report a code that is not known here. */
-export function findingTrouble(one: Schemas['ResourceFinding']): Pick<Trouble, 'title' | 'why'> {
-  const { kind, name, code, evidence, text, fix } = one
-  const isAlarm = (it: Schemas['AlarmState']) =>
-    it.alarm === evidence.names?.[0] && it.object === name
-  const alarm = code === 'alarm_fires' && firing.items.find(isAlarm)
-  if (alarm) return alarmTrouble(alarm)
-  const about = ['node', 'group'].includes(kind) ? { names: [name], ...evidence } : evidence
-  return language.text.findings[code]?.(about) ?? { title: text, why: fix ?? '' }
-}
-
-/** The groups that lack a leader for another reason than a halt. */
-export const leaderless = (cluster?: Schemas['Cluster']) =>
-  cluster?.groups.filter((one) => one.leader == null && !one.halted).map((one) => one.id) ?? []
-
-/** Describes a firing alarm. */
-export function alarmTrouble(one: Schemas['AlarmState'], isPush = false): Trouble {
-  const { findings, overview } = language.text
-  const usual = ALARM_CAUSES[one.metric]
-  const cause = (isPush && usual && PUSH_CAUSES[usual]) || usual
-  const alarm = overview.alarm(one.alarm)
-  const value = overview.whenNotified(measured(one))
-  return {
-    severity: one.severity === 'critical' ? 'bad' : 'warn',
-    title: cause ? findings[cause]({}).title : alarm,
-    why: cause ? `${alarm}: ${value}` : value,
-  }
 }
 
 /** The worst of a resource's own problem and its firing alarms. */
@@ -159,11 +108,4 @@ function deliveryTrouble({ obstacle, paused, counters }: Checked): Trouble | und
   if (!paused && !counters?.parked) return undefined
   const title = counters?.parked ? text.parkedEvents(counters.parked) : nav.paused
   return { severity: 'warn', title, why: paused ? text.pausedWhy : text.parkedWhy }
-}
-
-/** Whether group leaders reach a node. Without a leader, only the serving node is known to be up. */
-export function nodeState(cluster: Schemas['Cluster'], node: number): 'up' | 'silent' | 'unknown' {
-  const own = cluster.groups.flatMap((group) => group.members).filter((one) => one.node === node)
-  if (own.some((one) => one.reachable === false)) return 'silent'
-  return node === cluster.node || own.some((one) => one.reachable) ? 'up' : 'unknown'
 }

@@ -11,6 +11,7 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod throughput;
+mod topics;
 
 use std::time::Duration;
 

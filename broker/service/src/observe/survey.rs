@@ -61,6 +61,9 @@ pub(super) struct TopicRow {
     pub(super) retained: u64,
     /// Events published within [`RECENT`].
     pub(super) recent: u64,
+    /// Events refused within [`RECENT`], and the topic's name if there are any.
+    pub(super) refused: u64,
+    pub(super) name: Option<Name>,
     pub(super) parked: u64,
 }
 
@@ -118,6 +121,8 @@ impl Survey {
             if let Some((before, now)) = figures {
                 (row.published, row.retained) = (now.state.published, now.state.retained);
                 row.recent = row.published.saturating_sub(before.state.published);
+                row.refused = now.arrivals.refused.saturating_sub(before.arrivals.refused);
+                row.name = (row.refused > 0).then(|| topic.clone());
             }
             for one in route.subscriptions.values() {
                 let figures = watch.now(Thing::Subscription(one.id));
@@ -135,7 +140,7 @@ impl Survey {
                     });
                 }
             }
-            if row.published > 0 || row.parked > 0 {
+            if row.published + row.parked + row.refused > 0 {
                 survey.topics.insert(route.topic.id, row);
             }
         }

@@ -3,7 +3,7 @@
   import { call, Problem, type Schemas } from '../api/client'
   import { Deed } from '../deed.svelte'
   import { SHOWN_MAX } from '../figures'
-  import { leaderless } from '../health'
+  import { leaderless } from '../findings'
   import { language, whole } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { link } from '../route.svelte'

@@ -2,7 +2,7 @@
   import { call } from '../api/client'
   import { isExample } from '../example'
   import { look, queues, topics } from '../figures'
-  import { diagnosis, leaderless } from '../health'
+  import { diagnosis, leaderless } from '../findings'
   import { duration, language, pace, short } from '../language.svelte'
   import { live, ONCE, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'

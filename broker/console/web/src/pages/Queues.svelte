@@ -1,7 +1,8 @@
 <script lang="ts">
   import { letterSources } from '../diagnosis'
   import { look, type Queue } from '../figures'
-  import { checkedQueues, diagnosis, findingTrouble, queueTrouble } from '../health'
+  import { diagnosis, findingTrouble } from '../findings'
+  import { checkedQueues, queueTrouble } from '../health'
   import { bytes, duration, language, pace, short, signed, whole } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { curve, reach, speed } from '../past.svelte'

@@ -1,7 +1,7 @@
 <script lang="ts">
   // The state of a node, by shape as well as by colour.
   import type { Schemas } from '../api/client'
-  import { nodeState } from '../health'
+  import { nodeState } from '../findings'
   import { language } from '../language.svelte'
 
   let { cluster, node }: { cluster: Schemas['Cluster']; node: number } = $props()

@@ -1,7 +1,7 @@
 <script lang="ts">
   // The banner for a cluster that has lost its majority.
   import type { Schemas } from '../api/client'
-  import { leaderless, nodeState } from '../health'
+  import { leaderless, nodeState } from '../findings'
   import { language } from '../language.svelte'
   import Icon from './Icon.svelte'
 

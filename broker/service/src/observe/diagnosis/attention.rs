@@ -14,7 +14,7 @@ use crate::auth::access::{Action, Resource};
 use crate::observe::survey::{QueueRow, Survey};
 use crate::{Observe, Principal, ServiceError};
 
-/// Most queues, subscriptions, links and alarms, each, that one diagnosis examines.
+/// Most resources of each kind that one diagnosis examines.
 pub(super) const EXAMINED_MAX: usize = 25;
 
 /// Most full queues whose findings name the topics that they block: each needs a catalog scan.
@@ -76,7 +76,10 @@ impl Observe<'_> {
             self.examine_links(scope),
         );
         let mut unexamined = 0;
-        for (found, left) in <[Examined; 3]>::from(parts) {
+        for (found, left) in <[Examined; 3]>::from(parts)
+            .into_iter()
+            .chain([self.examine_topics(scope)])
+        {
             findings.extend(found);
             unexamined += left;
         }

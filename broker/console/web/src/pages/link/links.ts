@@ -1,7 +1,8 @@
 // How the pages load and describe links.
 import { call, type Schemas } from '../../api/client'
 import { SHOWN_MAX } from '../../figures'
-import { worst, type Trouble } from '../../health'
+import { type Trouble } from '../../findings'
+import { worst } from '../../health'
 import { link } from '../../route.svelte'
 import { linkText } from '../../text/links'
 

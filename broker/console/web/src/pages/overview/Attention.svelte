@@ -1,7 +1,7 @@
 <script lang="ts">
   // What somebody should look at, the worst first; else that all is well.
   import type { Schemas } from '../../api/client'
-  import { findingTrouble } from '../../health'
+  import { findingTrouble } from '../../findings'
   import { language } from '../../language.svelte'
   import type { Live } from '../../live.svelte'
   import Icon from '../../ui/Icon.svelte'

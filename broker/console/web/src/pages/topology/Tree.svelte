@@ -2,7 +2,8 @@
   // The same as the picture, as lists in lists: for narrow pages, and for whoever reads better so.
   import { destinations } from '../../figures'
   import { brief, wayOf } from '../../filter'
-  import { queueTrouble, subscriptionTrouble, topicTrouble, type Trouble } from '../../health'
+  import { type Trouble } from '../../findings'
+  import { queueTrouble, subscriptionTrouble, topicTrouble } from '../../health'
   import { language, pace, short } from '../../language.svelte'
   import { speed } from '../../past.svelte'
   import { inForce, label, toInForce } from '../../pipeline'

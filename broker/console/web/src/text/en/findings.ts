@@ -39,6 +39,10 @@ export const findings: Record<Cause, Words> = {
     title: 'Paused',
     why: `${some(it.messages ?? 0, 'event')} waiting.`,
   }),
+  publishes_refused: (it) => ({
+    title: 'Publishes are refused',
+    why: `${some(it.messages ?? 0, 'event')} within ${age(it)}.${names(it) && ` Check ${names(it).replaceAll('`', '')}.`}`,
+  }),
   parked: (it) => ({
     title: `${some(it.messages ?? 0, 'event')} parked${it.cause ? `: ${it.cause}` : ''}`,
     why: 'Fix the cause, then redrive them.',

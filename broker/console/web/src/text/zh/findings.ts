@@ -32,6 +32,10 @@ export const findings: Record<Cause, Words> = {
   subscription_blocked: (it) => ({ title: '受阻', why: it.cause ?? '' }),
   subscription_slowed: (it) => ({ title: '变慢', why: it.cause ?? '' }),
   subscription_paused: (it) => ({ title: '已暂停', why: `${count(it)} 个事件在等待。` }),
+  publishes_refused: (it) => ({
+    title: '发布被拒绝',
+    why: `最近拒绝了 ${count(it)} 个事件。${names(it) && `请检查 ${names(it).replaceAll('`', '')}。`}`,
+  }),
   parked: (it) => ({
     title: `搁置了 ${count(it)} 个事件${it.cause ? `：${it.cause}` : ''}`,
     why: '排除原因后再重新投递。',

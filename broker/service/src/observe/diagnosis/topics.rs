@@ -1,0 +1,81 @@
+//! The findings for topics that refuse most publishes.
+
+use std::cmp::Reverse;
+
+use millrace_model::catalog::TopicRoute;
+use millrace_model::finding::{Cause, Evidence, Severity};
+use millrace_model::metric::Object;
+use millrace_model::subscription::OnFailure;
+
+use super::attention::{EXAMINED_MAX, Examined, Scope};
+use super::findings::{Fix, counted, finding};
+use crate::Observe;
+use crate::auth::access::Resource;
+use crate::observe::survey::RECENT;
+
+/// Fewer refusals are a producer's occasional mistake.
+const REFUSED_MIN: u64 = 5;
+
+/// Most settings that a finding names.
+const NAMED_MAX: usize = 5;
+
+impl Observe<'_> {
+    pub(super) fn examine_topics(self, scope: Scope<'_>) -> Examined {
+        let refusing = scope
+            .survey
+            .topics
+            .values()
+            .filter(|it| it.refused >= it.recent.max(REFUSED_MIN));
+        let refusing =
+            refusing.filter_map(|row| Some((row, scope.catalog.topics.get(row.name.as_ref()?)?)));
+        let mut refusing = Vec::from_iter(refusing.filter(|(_, route)| {
+            self.auth()
+                .may_get(scope.principal, Resource::Topic(route.topic.name.as_str()))
+        }));
+        refusing.sort_by_key(|(row, route)| (Reverse(row.refused), &route.topic.name));
+        let found = refusing.iter().take(EXAMINED_MAX).map(|(row, route)| {
+            let (name, all) = (&route.topic.name, row.refused + row.recent);
+            let text = format!(
+                "topic {name} refused {} of {all} events within {RECENT} s",
+                row.refused
+            );
+            let names = self.refusing_settings(scope, route);
+            let fix = match names.join(", ") {
+                list if list.is_empty() => "Producers get the error code.".to_owned(),
+                list => format!("Producers get the error code. Check {list}."),
+            };
+            let evidence = Evidence {
+                seconds: Some(RECENT),
+                names,
+                ..counted(row.refused)
+            };
+            let found = finding(Cause::PublishesRefused, Severity::Warn, text, evidence);
+            found.with(fix).about(Object::Topic, name.as_str())
+        });
+        (found.collect(), refusing.len().saturating_sub(EXAMINED_MAX))
+    }
+
+    /// The settings by which a topic can refuse events.
+    fn refusing_settings(self, scope: Scope<'_>, route: &TopicRoute) -> Vec<String> {
+        let (topic, config) = (route.topic.name.as_str(), &route.topic.settings.config);
+        let own = [
+            (config.admission.is_some(), "admission"),
+            (config.schema.is_some(), "schema"),
+        ];
+        let own = own
+            .into_iter()
+            .filter(|it| it.0)
+            .map(|(_, it)| format!("`{it}` of {topic}"));
+        let others = route.subscriptions.values().filter_map(|one| {
+            let (name, config) = (one.name.as_str(), &one.settings.config);
+            let limit = config.fuel_per_second.map(|_| "fuel_per_second");
+            let setting =
+                limit.or((config.on_failure == OnFailure::Reject).then_some("on_failure"))?;
+            let is_seen = self
+                .auth()
+                .may_get(scope.principal, Resource::Subscription(topic, name));
+            (is_seen && !one.is_follower()).then(|| format!("`{setting}` of {topic}/{name}"))
+        });
+        own.chain(others).take(NAMED_MAX).collect()
+    }
+}
