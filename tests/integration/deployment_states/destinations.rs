@@ -102,6 +102,14 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
         let path = set_up(client, name, "{v: 1}", &json!({}));
         queue(client, &format!("{name}-large"));
         deploy(client, &path, &json!({"plugin": version(2)}));
+        if name == "replaced" {
+            deploy(
+                client,
+                &path,
+                &json!({"plugin": version(3), "to": both(name)}),
+            );
+            end(client, &path, "rollback");
+        }
         let to = match name {
             "added" => both(name),
             "renamed" => json!({"destinations": {"new": {"queue": "renamed-large"}}}),
@@ -110,7 +118,7 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
         client
             .put(&path, &json!({"plugin": version(2), "to": to}))
             .expect(200);
-        if name == "renamed" {
+        if name != "added" {
             deploy(
                 client,
                 &path,

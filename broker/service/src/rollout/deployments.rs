@@ -171,11 +171,7 @@ impl Rollout<'_> {
         let present = self.changeable(principal, target).await?;
         let all = present.history();
         let (pipeline, to) = before(&all, which)?;
-        // Deployments of destinations are undone, and updates before them are kept.
-        let moved = all[history::place(&all, which)?..]
-            .iter()
-            .find(|it| it.to.is_some());
-        let now = moved.map_or(present.destinations(), |it| it.previous_to.as_ref());
+        let now = undeployed(&all[history::place(&all, which)?..]).or(present.destinations());
         let mut next = present.with((pipeline.clone(), to), None);
         // What an update removed stays removed, unless the restored version needs it.
         for keeps_removed in [false, true] {
@@ -351,6 +347,21 @@ fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result
     };
     let detail = format!("{version} is being tried{how}: promote it or roll it back first");
     Err(ServiceError::problem("", "deployment_open", detail))
+}
+
+/// The destinations from before those of these deployments that changed them. A change and its
+/// rollback cancel out; `None` if all do, so that only updates remain.
+fn undeployed(since: &[Deployment]) -> Option<&Destinations> {
+    let mut in_force: Vec<&Deployment> = Vec::new();
+    for next in since.iter().filter(|it| it.to.is_some()) {
+        if in_force
+            .pop_if(|last| last.previous_to == next.to)
+            .is_none()
+        {
+            in_force.push(next);
+        }
+    }
+    in_force.first()?.previous_to.as_ref()
 }
 
 /// The destinations with the `previous` names, and the queues that these names have `now`.
