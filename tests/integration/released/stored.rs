@@ -62,6 +62,9 @@ fn a_changed_value_is_a_difference_and_an_added_field_is_not() {
         "a value, a type and a missing field"
     );
     assert_eq!(compare(json!([])), ["/items has 0 items, not 1"]);
+    let shipped = |versions: &[u8]| json!({"shipped": Value::from_iter(versions.iter().map(|it| json!({"name": "p", "version": it})))});
+    assert!(differences(&shipped(&[1]), &shipped(&[1, 2])).is_empty());
+    assert_eq!(differences(&shipped(&[1]), &shipped(&[2])).len(), 1);
 }
 
 #[derive(Clone, Copy, Debug)]

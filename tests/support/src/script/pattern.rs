@@ -27,6 +27,18 @@ fn compare(at: &str, expected: &Value, actual: &Value, found: &mut Vec<String>) 
                 }
             }
         }
+        // A later release may ship more plugins, and must keep those of this one.
+        (Value::Array(expected), Value::Array(actual)) if at == "/shipped" => {
+            for (index, expected) in expected.iter().enumerate() {
+                let is_same = |it: &&Value| {
+                    ["name", "version"]
+                        .iter()
+                        .all(|key| it[key] == expected[key])
+                };
+                let actual = actual.iter().find(is_same).unwrap_or(&Value::Null);
+                compare(&format!("{at}/{index}"), expected, actual, found);
+            }
+        }
         (Value::Array(expected), Value::Array(actual)) if expected.len() == actual.len() => {
             for (index, (expected, actual)) in expected.iter().zip(actual).enumerate() {
                 compare(&format!("{at}/{index}"), expected, actual, found);
