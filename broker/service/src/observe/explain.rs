@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::decision::Verdict;
+use millrace_model::decision::{Status, Verdict};
 use millrace_model::pipeline::{self, NO_PLUGIN};
 use millrace_model::plugin_log::{LogPosition, LogQuery};
 use millrace_model::query::KeptEvent;
@@ -321,10 +321,19 @@ impl Explainer<'_> {
         (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
     ) -> Result<(), ServiceError> {
         let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
-        for message in made.messages(entries.into_iter()) {
+        let messages = Vec::from_iter(made.messages(entries.into_iter()));
+        let replayed = Vec::from_iter(
+            messages
+                .iter()
+                .filter(|it| it.detail.status == Status::Replayed),
+        );
+        for &message in &messages {
             let entry = (message.queue, message.sequence);
             let mut place = self.entry(subscription, entry).await?;
-            place.record = Some(message);
+            let copies = replayed
+                .iter()
+                .filter(|it| (it.queue, it.detail.piece) == (message.queue, message.detail.piece));
+            place.records = copies.map(|it| **it).chain([message]).collect();
             // The messages of earlier decisions are shown while their queue has them.
             let is_absent = matches!(
                 place.state,

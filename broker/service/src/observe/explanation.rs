@@ -65,8 +65,9 @@ pub struct DeliveryStatus {
     pub found: Option<(Name, Peeked)>,
     /// Whether a queue that could have it was not searched to its end.
     pub is_search_incomplete: bool,
-    /// What the topic recorded of the message, which identifies it in a search.
-    pub(crate) record: Option<millrace_model::delivered::Message>,
+    /// What the topic recorded of the message, and of its copies from before a replay. A search
+    /// identifies it by these.
+    pub(crate) records: Vec<millrace_model::delivered::Message>,
 }
 
 /// Where a delivery or parked event is now.

@@ -34,7 +34,7 @@ struct Trace {
     /// Its payload, which an unedited message shares with the topic within one group.
     payload: Option<(GroupId, PayloadRef)>,
     event: Arc<Event>,
-    record: Option<Message>,
+    records: Vec<Message>,
 }
 
 impl Observe<'_> {
@@ -76,7 +76,7 @@ impl Observe<'_> {
                     accepted_at: kept.accepted_at,
                     payload,
                     event: Arc::clone(&event),
-                    record: place.record,
+                    records: place.records.clone(),
                 };
                 let letters = std::iter::successors(Some(own.clone()), |it| {
                     let next = catalog
@@ -128,18 +128,17 @@ impl Trace {
         else {
             return false;
         };
-        let (form, detail) = self
-            .record
-            .map(|it| (it.form, it.detail))
-            .unwrap_or_default();
-        let piece = format!("/{}", detail.piece);
-        let is_piece = detail.piece == 0 || suffix.split('#').any(|it| it.ends_with(&piece));
-        is_piece
-            && match form {
-                UNTOUCHED => found.source == self.event.source,
-                hash if detail.is_format_1 => hash == output::byte_hash(stored),
-                hash => hash == output::content(&found),
-            }
+        let content = output::content(&found);
+        self.records.iter().any(|Message { form, detail, .. }| {
+            let piece = format!("/{}", detail.piece);
+            let is_piece = detail.piece == 0 || suffix.split('#').any(|it| it.ends_with(&piece));
+            is_piece
+                && match *form {
+                    UNTOUCHED => found.source == self.event.source,
+                    hash if detail.is_format_1 => hash == output::byte_hash(stored),
+                    hash => hash == content,
+                }
+        })
     }
 
     /// Returns the message if it was found, and whether the whole queue was searched.
