@@ -237,6 +237,7 @@ test('a queue without consumers is reported from the first sample', async () => 
   await page.goto('about:blank')
   // With a stopped clock, the page cannot find this out by watching.
   await page.clock.setFixedTime(Date.now())
+  await page.setViewportSize({ width: 1280, height: 900 })
   await go('queues')
   await page.getByRole('row', { name: /^eu No active consumers.*18 min/ }).waitFor()
 })

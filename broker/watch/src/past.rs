@@ -194,6 +194,18 @@ impl Past {
         known.any(|(first, last)| (first / TIERS[0].step * TIERS[0].step..=*last).contains(&at))
     }
 
+    /// Whether a thing's first sample is later than `at`, and follows a sample without it.
+    pub(crate) fn was_unused(&self, thing: Thing, at: u64) -> bool {
+        let first_tick = |tier| Some(self.rings.get(&thing)?.stretches(tier).last()?.from);
+        first_tick(0).is_some_and(|first| {
+            let first = u64::from(first) * TIERS[0].step;
+            // The finest tier also begins anew when memory is short.
+            first > at
+                && first_tick(2) == Some(tick(2, first))
+                && self.knows(first.saturating_sub(TIERS[0].step))
+        })
+    }
+
     /// The history of a thing, which is marked as viewed at `now`, the present time.
     pub(crate) fn look(&mut self, thing: Thing, range: watch::Range, now: u64) -> watch::Past {
         if let Some(ring) = self.rings.get_mut(&thing) {

@@ -231,6 +231,10 @@ impl Watch for Watcher {
         self.lock().look(thing, range, now)
     }
 
+    fn was_unused(&self, thing: Thing, at: u64) -> bool {
+        self.lock().was_unused(thing, at)
+    }
+
     fn glance(&self, thing: Thing, range: watch::Range) -> watch::Past {
         self.lock().glance(thing, range, seconds(SystemTime::now()))
     }

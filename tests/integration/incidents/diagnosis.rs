@@ -243,8 +243,15 @@ fn a_topic_that_refuses_its_publishes_is_not_healthy() {
     client
         .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
         .expect(201);
-    eventually("the finding", PATIENCE, || {
+    eventually("a sample of the history", PATIENCE, || {
+        let past = get(&client, "history?object=topics&series=published&step=10");
+        let points = past["objects"]["topics"]["published"].as_array().unwrap();
+        points.iter().any(Value::is_number)
+    });
+    for _ in 0..5 {
         client.post("/v1/topics/t/messages", &json!(1)).expect(422);
+    }
+    eventually("the finding", PATIENCE, || {
         get(&client, "diagnosis")["findings"][0]["code"] == "publishes_refused"
     });
     assert_has(

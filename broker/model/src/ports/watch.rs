@@ -23,6 +23,12 @@ pub trait Watch: Send + Sync + 'static {
     fn glance(&self, thing: Thing, range: Range) -> Past {
         self.past(thing, range)
     }
+
+    /// Whether a thing had only zeros at a time in the last hour. The history cannot show that: it
+    /// begins with a thing's first use.
+    fn was_unused(&self, _thing: Thing, _at: u64) -> bool {
+        false
+    }
 }
 
 /// A range of the history, in seconds since 1970.

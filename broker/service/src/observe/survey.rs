@@ -173,6 +173,9 @@ fn recent<F: Figures>(watch: &dyn Watch, thing: Thing, now: u64) -> Option<(F, F
         until: now,
         step: 10,
     };
+    if watch.was_unused(thing, range.from) {
+        return Some((F::default(), F::read(&last)?));
+    }
     let first = watch
         .glance(thing, range)
         .points

@@ -21,7 +21,7 @@
         <li><strong>{text.silentNode(node)}</strong> <code>{address ?? ''}</code></li>
       {/each}
     </ul>
-    <a class="button small" href="../docs/operate/recovery#lost-majority">{text.runbook}</a>
+    <a class="button small" href="../docs/recovery#lost-majority">{text.runbook}</a>
   </div>
 {/if}
 

@@ -36,7 +36,7 @@ impl Observe<'_> {
         let found = refusing.iter().take(EXAMINED_MAX).map(|(row, route)| {
             let (name, all) = (&route.topic.name, row.refused + row.recent);
             let text = format!(
-                "topic {name} refused {} of {all} events within {RECENT} s",
+                "topic {name} refused {} of its last {all} events",
                 row.refused
             );
             let names = self.refusing_settings(scope, route);
