@@ -73,7 +73,8 @@ fn agree(left: &Value, right: &Value) -> bool {
             let mut pairs = left.iter().zip(right);
             left.len() == right.len() && pairs.all(|(a, b)| a.0 == b.0 && agree(a.1, b.1))
         }
-        _ => left == right,
+        // The guide lists this difference: a calculated `-0` is `0`, also as text.
+        _ => left == right || (*left == "-0".into() && *right == "0".into()),
     }
 }
 
