@@ -108,7 +108,14 @@ fn a_rollback_keeps_a_replaced_queue_but_no_added_one(client: &Client) {
                 &path,
                 &json!({"plugin": version(3), "to": both(name)}),
             );
-            end(client, &path, "rollback");
+            deploy(
+                client,
+                &path,
+                &json!({"plugin": version(3), "to": {"queue": "replaced-large"}}),
+            );
+            client
+                .post(&format!("{path}/deployments/3/rollback"), &json!({}))
+                .expect(200);
         }
         let to = match name {
             "added" => both(name),

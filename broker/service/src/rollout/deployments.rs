@@ -349,16 +349,14 @@ fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result
     Err(ServiceError::problem("", "deployment_open", detail))
 }
 
-/// The destinations from before those of these deployments that changed them. A change and its
+/// The destinations from before those of these deployments that changed them. Changes and their
 /// rollback cancel out; `None` if all do, so that only updates remain.
 fn undeployed(since: &[Deployment]) -> Option<&Destinations> {
     let mut in_force: Vec<&Deployment> = Vec::new();
     for next in since.iter().filter(|it| it.to.is_some()) {
-        if in_force
-            .pop_if(|last| last.previous_to == next.to)
-            .is_none()
-        {
-            in_force.push(next);
+        match in_force.iter().position(|it| it.previous_to == next.to) {
+            Some(undone) => in_force.truncate(undone),
+            None => in_force.push(next),
         }
     }
     in_force.first()?.previous_to.as_ref()
