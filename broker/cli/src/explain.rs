@@ -152,9 +152,14 @@ fn place(place: &Place) -> String {
     if let Some(topic) = &place.topic {
         return format!("topic {topic}");
     }
+    let doubt = if place.search_incomplete {
+        "; not searched fully"
+    } else {
+        ""
+    };
     if let Some(found) = &place.found {
         let Some(letter) = &found.dead_letter else {
-            return self::place(found);
+            return self::place(found) + doubt;
         };
         let why = letter
             .detail
@@ -163,13 +168,8 @@ fn place(place: &Place) -> String {
                 "receives" => "too many receives",
                 other => other,
             });
-        return format!("a dead letter in {}: {why}", self::place(found));
+        return format!("a dead letter in {}: {why}{doubt}", self::place(found));
     }
-    let doubt = if place.search_incomplete {
-        "; not searched fully"
-    } else {
-        ""
-    };
     let (queue, state, sequence) = (
         place.queue.as_deref(),
         place.state.as_deref(),

@@ -38,7 +38,8 @@ struct Trace {
 }
 
 impl Observe<'_> {
-    /// Sets `found` or `is_search_incomplete` for the deliveries that are gone or carried.
+    /// Sets `found` or `is_search_incomplete` for the deliveries that are gone or carried. After a
+    /// replay it sets both: the search ends at the first copy.
     pub(super) async fn find_messages(
         self,
         principal: Principal,
@@ -102,7 +103,7 @@ impl Observe<'_> {
                     match if may_search { search.await.ok() } else { None } {
                         Some((Some(entry), _)) => {
                             (place.found, place.is_search_incomplete) =
-                                (Some((name.clone(), entry)), false);
+                                (Some((name.clone(), entry)), place.records.len() > 1);
                             break;
                         }
                         Some((None, true)) => {}
