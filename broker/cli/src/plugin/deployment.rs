@@ -327,7 +327,11 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
     } else if deployment.share_percent != 100 {
         said += &format!(" for {} % of the events", deployment.share_percent);
     }
-    if let Some(to) = &deployment.destinations {
+    if let Some(to) = deployment
+        .destinations
+        .as_ref()
+        .filter(|_| !deployment.unchanged)
+    {
         let is_shadow = deployment.mode == "shadow" && deployment.state == "running";
         let verb = if is_shadow { "would send" } else { "sends" };
         said += &format!(", and {verb} to {}", destination::text(to));

@@ -195,9 +195,13 @@ impl Rollout<'_> {
         let mut done = self
             .change_plugins(principal, &next, cause, precondition)
             .await?;
-        // After a trial was rolled back, the latest deployment has nothing to undo.
-        done.is_unchanged |=
-            matches!(which, DeploymentRef::Latest) && done.version == present.revision();
+        // After a trial was rolled back, the latest deployment has nothing to undo. After an update
+        // of destinations, a repeat must not pass for the first request.
+        let is_updated = all
+            .last()
+            .is_some_and(|it| it.to.is_some() && it.to.as_ref() != present.destinations());
+        done.is_unchanged |= done.version == present.revision()
+            && (matches!(which, DeploymentRef::Latest) || is_updated);
         Ok(done)
     }
 
