@@ -280,7 +280,7 @@ fn a_long_delay_fails_only_its_subscription(client: &Client) {
     let parked = get(client, &format!("{path}/parked"));
     assert_eq!(parked["items"][0]["code"], "out_of_range", "{parked}");
 
-    // Behind a topic it is the plugin's failure, unless a filter could keep the event from the queue.
+    // Through a topic, the delay fails the plugin too, unless a filter may exclude the event.
     let filter = json!({"match": {"type": [{"exists": true}]}});
     for (name, filter, fails) in [("plain", Value::Null, 0), ("filtered", filter, 1)] {
         let earlier = format!("to-{name}");

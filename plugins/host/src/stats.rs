@@ -33,7 +33,7 @@ type Labels = [String; 3];
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     batches: AtomicU64,
-    /// How many times the calls got the limit of instructions.
+    /// The total instruction budget of all calls, in multiples of the per-call limit.
     units: AtomicU64,
     events: AtomicU64,
     run_ns: AtomicU64,

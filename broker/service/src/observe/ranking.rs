@@ -1,4 +1,4 @@
-//! Lists of queues and topics that are searched by name and sorted by their stats, over all of them.
+//! Searches all queues or topics by name, and sorts them by their stats.
 
 use std::sync::Arc;
 

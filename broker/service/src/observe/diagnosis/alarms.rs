@@ -42,7 +42,7 @@ impl Observe<'_> {
         let mut found = Vec::from_iter(found.filter(|it| !is_known(it)));
         found.sort_by_key(|it| it.finding.severity);
         let rest = found.split_off(found.len().min(EXAMINED_MAX));
-        // Queues and subscriptions beyond the limit are mostly counted as suspects already.
+        // Avoid counting a queue or subscription twice: most are already in `unexamined`.
         let is_counted = |it: &&ResourceFinding| ["queue", "subscription"].contains(&it.kind);
         (found, rest.iter().filter(|it| !is_counted(it)).count())
     }

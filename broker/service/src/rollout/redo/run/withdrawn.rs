@@ -39,7 +39,7 @@ pub(super) fn overtaken(subscription: &Subscription, task: &RedoTask) -> Option<
     Some(obstacle(&failure))
 }
 
-/// The deployment of the redo's version that has been rolled back since the redo began.
+/// If the redo's version was rolled back after the redo began, returns its deployment number.
 fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
     let is_withdrawn = |place: &usize| {
         let (state, end) = Deployment::fate(all, *place);

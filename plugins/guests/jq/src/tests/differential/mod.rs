@@ -58,7 +58,7 @@ fn actual(case: &Case) -> Result<String, String> {
     }
 }
 
-/// Equality with the order of keys. Two math libraries can differ in the last digits.
+/// Compares values, including key order. Numbers may differ by the rounding of math libraries.
 fn agree(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(left), Value::Number(right)) => {
