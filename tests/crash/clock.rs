@@ -149,13 +149,13 @@ fn hour(url: &str) -> String {
 }
 
 /// The clocks of three nodes, each to be set by a file.
-struct Clocks {
+pub(crate) struct Clocks {
     folder: TempDir,
 }
 
 impl Clocks {
     /// All show the time of day.
-    fn set() -> Self {
+    pub(crate) fn set() -> Self {
         let folder = TempDir::new().expect("a temporary folder");
         let clocks = Self { folder };
         (1..=3).for_each(|node| clocks.show(node, "+0"));
@@ -168,14 +168,14 @@ impl Clocks {
 
     /// From now on the clock of a node shows this, in the words of faketime. The monotonic clock
     /// never shows anything else.
-    fn show(&self, node: u64, time: &str) {
+    pub(crate) fn show(&self, node: u64, time: &str) {
         // Renamed, so that nobody reads half of it.
         let beside = self.folder.path().join("new");
         std::fs::write(&beside, format!("{time}\n")).expect("written");
         std::fs::rename(&beside, self.file(node)).expect("renamed");
     }
 
-    fn cluster(&self) -> Cluster {
+    pub(crate) fn cluster(&self) -> Cluster {
         let environment = (1..=3).map(|node| (node, self.variables(node)));
         let environment = environment.collect();
         Cluster::start_on(

@@ -14,6 +14,7 @@ mod checker;
 mod clock;
 mod cursors;
 mod damage;
+mod diagnosis;
 mod expired;
 mod first_start;
 mod flipped;

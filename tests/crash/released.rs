@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::trial::Trial;
-use crate::{alone, seed};
+use crate::{alone, diagnosis, seed};
 
 /// With the catalog: the scripts need three data groups.
 const GROUPS: u64 = 4;
@@ -41,6 +41,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     upgrade.use_stored_data(3);
     upgrade.lead(3);
     upgrade.assert_gate_closed();
+    diagnosis::names(&upgrade.trial.cluster.url(1), &["versions_differ"], 3);
 
     upgrade.restart(3, Version::New);
     let newest = upgrade.status(3)["nodes"][2]["format_version_max"].clone();

@@ -128,10 +128,10 @@ fn a_node_alone_whose_disk_hangs_says_what_became_of_each() {
 }
 
 /// A disk that hangs as long as this lives: a broker on it cannot end before.
-struct Frozen<'d>(&'d LoopDisk);
+pub(crate) struct Frozen<'d>(&'d LoopDisk);
 
 impl<'d> Frozen<'d> {
-    fn new(disk: &'d LoopDisk) -> Self {
+    pub(crate) fn new(disk: &'d LoopDisk) -> Self {
         disk.freeze();
         Self(disk)
     }

@@ -4,7 +4,6 @@ mod broker;
 mod bundle;
 mod cluster;
 mod finding;
-mod member;
 mod node;
 mod picture;
 mod placement;
@@ -90,15 +89,25 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     own.retain(|it| {
         let is_listed = findings.iter().any(|listed| listed.code == it.code);
         match it.code.as_str() {
-            "push_fails" => !is_listed,
-            "disk_full" => !(is_listed && it.text.starts_with(nodes[0].authority())),
+            "push_fails" | "disk_slow" => !is_listed,
+            "versions_differ" => !(is_listed && it.text.starts_with("some nodes")),
+            "disk_full" | "certificate_ends" => {
+                !(is_listed && it.text.starts_with(nodes[0].authority()))
+            }
             // Scripts may still look for this code.
             "not_ready" => out.is_json() || !(is_down && it.text.contains("group ")),
             _ => true,
         }
     });
     // A sick node explains more than a sick queue does.
-    let cluster_codes = ["group_halted", "no_leader", "disk_full", "node_away"];
+    let cluster_codes = [
+        "group_halted",
+        "disk_stalled",
+        "certificate_ends",
+        "no_leader",
+        "disk_full",
+        "node_away",
+    ];
     let after_cluster = findings
         .iter()
         .take_while(|it| cluster_codes.contains(&it.code.as_str()))

@@ -125,8 +125,6 @@ pub(crate) struct Live<T> {
 
 #[derive(Deserialize)]
 pub(crate) struct Cluster {
-    /// The node that responded.
-    pub(crate) node: u64,
     pub(crate) format_version: u16,
     #[serde(default)]
     pub(crate) on_hold: bool,

@@ -181,6 +181,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
     let ends = certificates.and_then(|certificates| certificates.first_end());
     let scores = node.options().scores.as_ref();
     let usage = usage(node);
+    let writing = node.log().metrics().writing_for();
     let commits = node.groups();
     let commits = commits.map(|group| (group.id(), group.load().commits.spent()));
     let mut report = Report {
@@ -189,8 +190,13 @@ pub(crate) async fn own_report(node: &Node) -> Report {
         node: NodeFigures {
             up: 1,
             ready: node.reasons(&groups).is_empty().into(),
-            disk_used: node.log().disk_used().unwrap_or_default(),
+            // What is left of a full disk is reserved for acks, however large its share is.
+            disk_used: match node.is_full() {
+                true => NodeFigures::DISK_FULL,
+                false => node.log().disk_used().unwrap_or_default(),
+            },
             certificate_ends: ends.unwrap_or_default(),
+            sync_micros: u64::try_from(writing.as_micros()).unwrap_or(u64::MAX),
             memory: usage.memory_bytes,
             files: usage.open_files * 1_000_000 / usage.open_files_max.max(1),
             ..NodeFigures::default()

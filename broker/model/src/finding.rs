@@ -86,6 +86,10 @@ pub struct Finding {
 pub enum Cause {
     /// A group has stopped applying its log.
     GroupHalted,
+    /// The disk of a node does not complete its writes.
+    DiskStalled,
+    /// A certificate of a node has expired, or expires soon.
+    CertificateEnds,
     /// A group has no leader.
     NoLeader,
     /// A node refuses events because its disk is full.
@@ -148,6 +152,16 @@ pub enum Cause {
     FeedJumped,
     /// The queue is nearly full.
     NearlyFull,
+    /// A running node does not respond to another one, or not always.
+    NodeUnsteady,
+    /// The disk of a node syncs slowly.
+    DiskSlow,
+    /// A replica lacks many log entries.
+    MemberBehind,
+    /// The clocks of two nodes differ.
+    ClockOffset,
+    /// A node runs an older release than others.
+    VersionsDiffer,
     /// An alarm is firing.
     AlarmFires,
     /// The queue is moving to another group.

@@ -21,7 +21,8 @@ pub struct Report {
     /// When it started: what it counts began at 0 then.
     pub started_at: Timestamp,
     /// The figures of the node. The receiver of the report computes those that need two readings:
-    /// the clock offset and the recent activity.
+    /// the clock offset and the recent activity. Until then, `sync_micros` is the duration of the
+    /// write in progress.
     pub node: NodeFigures,
     /// The processor time, memory and files that the node has taken of its machine.
     pub usage: Usage,

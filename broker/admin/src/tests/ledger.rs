@@ -452,6 +452,7 @@ impl ReplicatedLog for MemoryLedger {
             node: 1,
             reasons: outage.iter().map(ToString::to_string).collect(),
             storage_full: false,
+            writing_for: std::time::Duration::ZERO,
             groups: ids.map(group).collect(),
             ..Status::default()
         }

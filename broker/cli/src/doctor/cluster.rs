@@ -1,36 +1,19 @@
-//! Checks of replication and formats, beyond the broker's diagnosis.
+//! Checks of the voters, and of the formats, which a node of an older release does not diagnose.
 
 use anyhow::Result;
 
 use super::finding::{Finding, Severity};
-use super::member;
 use crate::client::{Client, Endpoint};
-use crate::response::{Cluster, Group, Member, decode};
-
-/// Entries that a member may lack: a busy one lacks some at any time.
-const LAG_MAX: u64 = 10_000;
+use crate::response::{Cluster, Group, decode};
 
 /// Asks a node for the cluster.
 pub(super) async fn look(client: &mut Client) -> Result<Vec<Finding>> {
     let cluster = decode(&client.get(Endpoint::of(["v1", "cluster"])).await?)?;
-    let mut findings = judge(&cluster);
-    findings.extend(member::look(client, &cluster).await?);
-    Ok(findings)
+    Ok(judge(&cluster))
 }
 
 fn judge(cluster: &Cluster) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for group in &cluster.groups {
-        let index = |member: &Member| member.match_index.unwrap_or(0);
-        let last = group.members.iter().map(index).max().unwrap_or(0);
-        findings.extend(
-            group
-                .members
-                .iter()
-                .filter_map(|it| judge_member(group.id, it, last - index(it))),
-        );
-    }
-    findings.extend(formats(cluster));
+    let mut findings = Vec::from_iter(formats(cluster));
     findings.extend(cluster.groups.first().and_then(even_voters));
     findings
 }
@@ -46,15 +29,6 @@ fn even_voters(group: &Group) -> Option<Finding> {
         voters.checked_sub(1)?
     );
     (voters % 2 == 0).then(|| Finding::new(Severity::Info, "even_voters", text, "Add a node."))
-}
-
-fn judge_member(group: u32, member: &Member, lag: u64) -> Option<Finding> {
-    let node = member.node;
-    let text = format!("node {node} is {lag} entries behind in group {group}");
-    let fix = "Wait for it to catch up; if it does not, check its disk and load. Until then the \
-               cluster may not survive the loss of another node.";
-    (lag > LAG_MAX && member.reachable != Some(false))
-        .then(|| Finding::new(Severity::Warn, "member_behind", text, fix))
 }
 
 /// An upgrade that has not come to its end.
@@ -80,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_member_and_an_unfinished_upgrade_are_found() {
+    fn an_unfinished_upgrade_and_even_voters_are_found() {
         let member = |node: u64, index: u64, reachable: bool| {
             json!({
                 "node": node, "state": "follower", "match_index": index, "reachable": reachable,
@@ -103,7 +77,7 @@ mod tests {
         let nodes = json!([node(1, Some(1)), node(2, Some(2))]);
         let alone = [member(1, 0, true), member(3, 0, false)];
         let groups = [group(0, None, &alone), group(1, Some(1), &late)];
-        let expected = ["member_behind", "versions_differ", "even_voters"];
+        let expected = ["versions_differ", "even_voters"];
         assert_eq!(codes(&nodes, &groups), expected);
     }
 }

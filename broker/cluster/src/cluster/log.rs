@@ -135,6 +135,7 @@ impl ReplicatedLog for Cluster {
             reasons: self.node.reasons(&groups),
             is_removed: self.membership.members.is_removed(),
             storage_full: self.node.is_full(),
+            writing_for: self.node.log().metrics().writing_for(),
             is_held: self.catalog().recovery.is_held(),
             awaits_hold: self.node.awaits_hold.load(Ordering::Relaxed),
             groups,

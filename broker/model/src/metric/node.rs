@@ -31,6 +31,11 @@ numbers! {
     }
 }
 
+impl NodeFigures {
+    /// The value of `disk_used` while a node refuses events for lack of space.
+    pub const DISK_FULL: u64 = 1_000_000;
+}
+
 type Row = Metric<NodeFigures>;
 
 counted! { NodeFigures, "node", [

@@ -6,6 +6,7 @@ mod attention;
 mod cluster;
 mod findings;
 mod links;
+mod nodes;
 mod plugins;
 mod subscriptions;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod tests;
 mod throughput;
 mod topics;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -63,10 +65,19 @@ impl Observe<'_> {
     ) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.catalog().get::<Queue>(principal, name).await?;
         let mut findings = self.findings_for(Some(principal), &queue).await;
-        let hold = cluster::hold(&self.context.log().status());
-        if let Some(hold) = hold.filter(|_| queue.settings.config.push.is_some()) {
+        let status = self.context.log().status();
+        let hold = cluster::hold(&status).filter(|_| queue.settings.config.push.is_some());
+        let groups = status.groups.iter();
+        let own = groups.filter(|group| queue.partitions().any(|it| it.group == group.id));
+        let leaders = BTreeSet::from_iter(own.filter_map(|it| it.leader));
+        let full = leaders
+            .into_iter()
+            .filter(|it| *it != status.node && self.is_disk_full(*it));
+        let outer = nodes::own_disk(&status).chain(full.map(nodes::disk_full));
+        let outer = Vec::from_iter(outer.chain(hold));
+        if !outer.is_empty() {
             findings.retain(|it| it.severity != Severity::Good);
-            findings.insert(0, hold);
+            findings.splice(..0, outer);
         }
         Ok(findings)
     }

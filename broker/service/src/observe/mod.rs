@@ -44,6 +44,7 @@ pub struct ObserveState {
     cluster: Arc<dyn ClusterAdmin>,
     surveys: survey::Surveys,
     plugin_runs: reports::plugin_runs::RecentRuns,
+    node_health: reports::node_health::NodeHealth,
     live_streams: Arc<LiveStreams>,
     /// Limits the requests that wait for plugin log lines.
     log_followers: Semaphore,
@@ -74,6 +75,7 @@ impl ObserveState {
             cluster: Arc::clone(cluster),
             surveys: survey::Surveys::default(),
             plugin_runs: reports::plugin_runs::RecentRuns::default(),
+            node_health: reports::node_health::NodeHealth::default(),
             live_streams: Arc::default(),
             log_followers: Semaphore::new(plugin_log::FOLLOWERS_MAX),
             alarm_checks: Semaphore::new(1),

@@ -5,6 +5,7 @@
 //! at 0, and an unreachable one keeps counting.
 
 mod links;
+pub(super) mod node_health;
 pub(super) mod plugin_runs;
 mod receivers;
 mod topics;
@@ -35,6 +36,7 @@ impl Observe<'_> {
         let mut aggregator = Aggregator::new(board);
         loop {
             let reports = self.state.reports.reports().await;
+            self.state.node_health.add(&reports);
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
             let reports = (at, reports);

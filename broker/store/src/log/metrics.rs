@@ -1,13 +1,18 @@
 //! What the log counts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use millrace_model::histogram::Histogram;
+
+use crate::clock::Instant;
 
 /// Counters and gauges of one log; read them with [`LogMetrics::read`].
 #[derive(Debug, Default)]
 pub struct LogMetrics {
     pub(crate) syncs: Histogram,
+    writing_since: Mutex<Option<Instant>>,
     pub(crate) batches: AtomicU64,
     pub(crate) records: AtomicU64,
     pub(crate) bytes_written: AtomicU64,
@@ -49,6 +54,18 @@ impl LogMetrics {
     /// fdatasync calls on segments.
     pub fn syncs(&self) -> &Histogram {
         &self.syncs
+    }
+
+    /// How long the current write has taken so far; zero while the writer is idle.
+    pub fn writing_for(&self) -> Duration {
+        let since = self.writing_since.lock();
+        let since = *since.unwrap_or_else(PoisonError::into_inner);
+        since.map(|it| it.elapsed()).unwrap_or_default()
+    }
+
+    pub(crate) fn set_writing(&self, is_writing: bool) {
+        let since = self.writing_since.lock();
+        *since.unwrap_or_else(PoisonError::into_inner) = is_writing.then(Instant::now);
     }
 
     /// Every metric now. Each is exact; together they are not one moment's.

@@ -77,6 +77,7 @@ impl Writer {
     /// Does `work`. Returns the writer's final result if the log has closed or failed.
     pub(crate) fn perform(&mut self, work: Work) -> Option<Result<(), Arc<LogError>>> {
         let closes = matches!(work, Work::Close);
+        self.shared.metrics.set_writing(true);
         let done = match work {
             Work::Batch {
                 ops,
@@ -86,6 +87,7 @@ impl Writer {
             Work::Seal { committed } => self.seal(committed),
             Work::Close => self.close(),
         };
+        self.shared.metrics.set_writing(false);
         match done {
             Ok(()) => closes.then_some(Ok(())),
             Err(error) => Some(Err(self.fail(error))),

@@ -8,8 +8,8 @@ use millrace_model::finding::{Diagnosis, Finding, ResourceFinding, Severity, Sum
 use millrace_model::metric::Object;
 use millrace_model::{Catalog, GroupId, limit};
 
+use super::Relations;
 use super::findings::{BEHIND_MIN, WAITED_MIN};
-use super::{Relations, cluster};
 use crate::auth::access::{Action, Resource};
 use crate::observe::survey::{QueueRow, Survey};
 use crate::{Observe, Principal, ServiceError};
@@ -68,7 +68,7 @@ impl Observe<'_> {
             leaderless: &leaderless,
             now: self.context.clock().now().0 / 1_000,
         };
-        let mut findings = cluster::findings(&status, &*self.state.watch, sees_cluster);
+        let mut findings = self.examine_cluster(&status, sees_cluster).await;
         findings.extend(self.account_full());
         let parts = tokio::join!(
             self.examine_queues(scope),

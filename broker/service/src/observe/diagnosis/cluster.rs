@@ -1,56 +1,92 @@
 //! The findings for groups, nodes and the account as a whole.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use millrace_model::Watch;
 use millrace_model::board::Thing;
 use millrace_model::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::metric::{Figures, NodeFigures, Object};
 use millrace_model::ports::Status;
 
 use super::findings::{Fix, finding};
-use super::throughput::number;
+use super::nodes::{NodeFacts, disk_full, own_disk};
 use crate::Observe;
 
-/// With a larger share of its disk in use, in millionths, a node soon refuses events.
-const DISK_USED_MAX: u64 = 950_000;
+/// How long fresh reports may take. This node's own can wait for a stalled disk.
+const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
-/// A caller who may not read the cluster learns only what stops their own resources.
-pub(super) fn findings(
-    status: &Status,
-    watch: &dyn Watch,
-    sees_cluster: bool,
-) -> Vec<ResourceFinding> {
-    let mut all = Vec::from_iter(leaderless(status));
-    let own = status.node.to_string();
-    if status.storage_full {
-        let text = format!("node {own} is rejecting events because its disk is full");
-        let fix = "Consume or purge queues, reduce topic retention, or add disk space.";
-        let full = finding(Cause::DiskFull, Severity::Bad, text, Evidence::default());
-        all.push(full.with(fix).about(Object::Node, &own));
-    }
-    all.extend(hold(status).map(|it| it.about(Object::Group, "0")));
-    if !sees_cluster {
-        return all;
-    }
-    for (group, why) in &status.halted {
-        let halted = finding(
-            Cause::GroupHalted,
-            Severity::Bad,
-            why.clone(),
-            Evidence::default(),
-        );
-        all.push(halted.about(Object::Group, &group.to_string()));
-    }
-    let members = || status.groups.iter().flat_map(|it| &it.members);
-    for node in BTreeSet::from_iter(members().map(|it| it.node)) {
-        if members().any(|it| it.node == node && it.reachable == Some(false)) {
-            all.push(away(status, node));
-        } else if !(status.storage_full && node == status.node) {
-            all.extend(disk_low(watch, node));
+impl Observe<'_> {
+    /// The findings for groups and nodes. The last reports are seconds old, so those that call a
+    /// node silent or stalled are confirmed first: it may just have come back.
+    pub(super) async fn examine_cluster(
+        self,
+        status: &Status,
+        sees_all: bool,
+    ) -> Vec<ResourceFinding> {
+        let findings = self.cluster_findings(status, sees_all);
+        let is_doubtful = |it: &ResourceFinding| {
+            matches!(it.finding.code, Cause::NodeUnsteady | Cause::DiskStalled)
+                && it.finding.severity <= Severity::Warn
+        };
+        if !findings.iter().any(is_doubtful) {
+            return findings;
         }
+        if let Ok(reports) = tokio::time::timeout(CONFIRM_MAX, self.state.reports.reports()).await {
+            self.state.node_health.add(&reports);
+        }
+        self.cluster_findings(status, sees_all)
     }
-    all
+
+    fn node_stats(self, node: u64) -> NodeFigures {
+        let stats = self.state.watch.now(Thing::Node(node));
+        stats
+            .and_then(|it| NodeFigures::read(&it))
+            .unwrap_or_default()
+    }
+
+    pub(super) fn is_disk_full(self, node: u64) -> bool {
+        let stats = self.node_stats(node);
+        stats.up == 1 && stats.disk_used >= NodeFigures::DISK_FULL
+    }
+
+    /// A caller who may not read the cluster learns only what stops their own resources.
+    fn cluster_findings(self, status: &Status, sees_all: bool) -> Vec<ResourceFinding> {
+        let mut all = Vec::from_iter(leaderless(status));
+        let own = own_disk(status);
+        all.extend(own.map(|it| it.about(Object::Node, &status.node.to_string())));
+        all.extend(hold(status).map(|it| it.about(Object::Group, "0")));
+        if !sees_all {
+            let leaders = BTreeSet::from_iter(status.groups.iter().filter_map(|it| it.leader));
+            let full = leaders
+                .into_iter()
+                .filter(|it| *it != status.node && self.is_disk_full(*it));
+            all.extend(full.map(|it| disk_full(it).about(Object::Node, &it.to_string())));
+            return all;
+        }
+        for (group, why) in &status.halted {
+            let (text, evidence) = (why.clone(), Evidence::default());
+            let halted = finding(Cause::GroupHalted, Severity::Bad, text, evidence);
+            all.push(halted.about(Object::Group, &group.to_string()));
+        }
+        let members = || status.groups.iter().flat_map(|it| &it.members);
+        for node in BTreeSet::from_iter(members().map(|it| it.node)) {
+            let facts = NodeFacts {
+                node,
+                status,
+                stats: self.node_stats(node),
+                health: self.state.node_health.of(node),
+                now: self.context.clock().now().0 / 1_000,
+            };
+            let about = |it: Finding| it.about(Object::Node, &node.to_string());
+            all.extend(facts.causes().map(about));
+            if members().any(|it| it.node == node && it.reachable == Some(false)) {
+                all.push(away(status, node));
+            } else {
+                all.extend(facts.findings().map(about));
+            }
+        }
+        all
+    }
 }
 
 pub(super) fn hold(status: &Status) -> Option<Finding> {
@@ -120,18 +156,4 @@ fn away(status: &Status, node: u64) -> ResourceFinding {
         ));
     }
     found.about(Object::Node, &node.to_string())
-}
-
-fn disk_low(watch: &dyn Watch, node: u64) -> Option<ResourceFinding> {
-    let stats = NodeFigures::read(&watch.now(Thing::Node(node))?)?;
-    let free = 1.0 - number(stats.disk_used) / 1e6;
-    let text = format!("{:.1} % of the disk of node {node} is free", free * 100.0);
-    let fix = "Events are refused once the disk is full. `millrace top` shows what grows.";
-    let evidence = Evidence {
-        ratio: Some(free),
-        ..Evidence::default()
-    };
-    let found = finding(Cause::DiskLow, Severity::Warn, text, evidence).with(fix);
-    (stats.up == 1 && stats.disk_used > DISK_USED_MAX)
-        .then(|| found.about(Object::Node, &node.to_string()))
 }

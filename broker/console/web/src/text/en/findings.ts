@@ -25,6 +25,25 @@ export const findings: Record<Cause, Words> = {
     title: `Node ${names(it)} is unreachable`,
     why: 'Every group has a leader without it. Another failure may cause an outage.',
   }),
+  disk_stalled: (it) => ({
+    title: `The disk of node ${names(it)} is stalled`,
+    why: `No write has completed for ${age(it)}.`,
+  }),
+  disk_slow: (it) => ({ title: `The disk of node ${names(it)} is slow`, why: '' }),
+  certificate_ends: (it) => ({
+    title: `A certificate of node ${names(it)} ${it.seconds ? `expires in ${age(it)}` : 'has expired'}`,
+    why: '',
+  }),
+  node_unsteady: (it) => ({
+    title: `Node ${names(it)} does not always respond`,
+    why: 'Check the network and its load.',
+  }),
+  member_behind: (it) => ({ title: `Node ${names(it)} is falling behind`, why: '' }),
+  clock_offset: (it) => ({
+    title: `The clock of node ${names(it)} differs by ${age(it)}`,
+    why: '',
+  }),
+  versions_differ: (it) => ({ title: `Node ${names(it)} runs an older version`, why: '' }),
   account_full: () => ({
     title: 'The account is full',
     why: 'It rejects new events. Consume or purge queues, or have its quota raised.',

@@ -21,6 +21,22 @@ export const findings: Record<Cause, Words> = {
     title: `节点 ${names(it)} 没有响应`,
     why: '每个组仍有领导者。再失去一个节点可能导致停止。',
   }),
+  disk_stalled: (it) => ({
+    title: `节点 ${names(it)} 的磁盘没有响应`,
+    why: `已有 ${age(it)}没有完成写入。`,
+  }),
+  disk_slow: (it) => ({ title: `节点 ${names(it)} 的磁盘很慢`, why: '' }),
+  certificate_ends: (it) => ({
+    title: `节点 ${names(it)} 的证书${it.seconds ? `将在 ${age(it)}后过期` : '已过期'}`,
+    why: '',
+  }),
+  node_unsteady: (it) => ({
+    title: `节点 ${names(it)} 有时没有响应`,
+    why: '请检查网络和该节点的负载。',
+  }),
+  member_behind: (it) => ({ title: `节点 ${names(it)} 的复制落后`, why: '' }),
+  clock_offset: (it) => ({ title: `节点 ${names(it)} 的时钟相差 ${age(it)}`, why: '' }),
+  versions_differ: (it) => ({ title: `节点 ${names(it)} 运行的是旧版本`, why: '' }),
   account_full: () => ({
     title: '账户已满',
     why: '新事件被拒绝。请消费或清空队列，或请求提高配额。',
