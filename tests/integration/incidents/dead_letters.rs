@@ -17,7 +17,7 @@ fn source(kind: &str) -> Value {
         "dead_letter": {"queue": "dead", "max_receives": 9}})
 }
 
-fn queues(client: &Client, kind: &str) {
+pub(super) fn queues(client: &Client, kind: &str) {
     queue_with(
         client,
         "dead",
@@ -34,7 +34,7 @@ fn reject(client: &Client, mut count: usize, why: &str) {
     }
 }
 
-fn fail(client: &Client, events: std::ops::Range<u64>, why: &str) {
+pub(super) fn fail(client: &Client, events: std::ops::Range<u64>, why: &str) {
     post_all(client, "queues/work", None, events.clone().map(numbered));
     reject(client, events.count(), why);
 }
@@ -222,6 +222,53 @@ fn explain_follows_an_event_through_failures_and_redrives_in_any_group() {
         drain(&client, "work");
         found(&Value::is_null);
     }
+}
+
+#[test]
+fn explain_shows_a_dead_letter_beside_the_copy_of_a_replay() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    queues(&client, "standard");
+    topic(&client, "t");
+    let config = json!({"to": {"queue": "work"}, "run": "from_events"});
+    subscribe(&client, "t", "s", &config);
+    post_all(&client, "topics/t", None, [numbered(7)]);
+    reject(&client, 1, "first try");
+    let replay = json!({"from": {"sequence": 1}});
+    client
+        .post("/v1/topics/t/subscriptions/s/replay", &replay)
+        .expect(200);
+    eventually("the copy", PATIENCE, || ready(&client, "work") == 1);
+    let text = cli(broker.url(), &["explain", "t", "7"]).unwrap();
+    assert_has(&text, "a dead letter in dead 1");
+    assert_has(&text, "work 2");
+}
+
+#[test]
+fn explain_takes_no_namesake_and_doubts_after_the_dead_letter_queue_has_changed() {
+    let broker = three_groups();
+    let client = broker.client();
+    queues(&client, "standard");
+    topic(&client, "t");
+    relocate(&client, &json!({"topic": "t", "group": 1}));
+    relocate(&client, &json!({"queue": "dead", "group": 2}));
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "work"}}));
+    let mut namesake = numbered(7);
+    namesake["data"] = json!("other");
+    post_all(&client, "topics/t", None, [numbered(7)]);
+    eventually("the message", PATIENCE, || {
+        drain(&client, "work").len() == 1
+    });
+    post_all(&client, "topics/t", None, [namesake]);
+    reject(&client, 1, "invalid");
+    let place = |sequence: u64| {
+        let path = format!("topics/t/events/{sequence}?explain=true");
+        get(&client, &path)["subscriptions"][0]["to"][0].take()
+    };
+    assert_eq!(place(1)["found"], Value::Null);
+    assert_eq!(place(2)["found"]["queue"], "dead");
+    client.put("/v1/queues/work", &json!({})).expect(200);
+    assert_eq!(place(2)["search_incomplete"], true);
 }
 
 #[test]

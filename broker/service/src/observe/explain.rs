@@ -85,6 +85,7 @@ impl Observe<'_> {
         let home = route.topic.left.is_empty().then_some(route.topic.group);
         self.find_messages(principal, home, &event.items, &mut subscriptions)
             .await;
+        subscriptions.iter_mut().for_each(drop_superseded);
         let explained = subscriptions
             .iter()
             .map(SubscriptionDecision::bytes)
@@ -130,6 +131,16 @@ impl Observe<'_> {
             self.auth().may_get(principal, subscription)
         });
     }
+}
+
+/// Drops the copies from before a replay, unless they may still exist and are not shown already.
+fn drop_superseded(decision: &mut SubscriptionDecision) {
+    let found = |it: &DeliveryStatus| it.found.as_ref().map(|(q, it)| (q.clone(), it.sequence));
+    let current = decision.to.iter().filter(|it| !it.is_superseded);
+    let mut shown = BTreeSet::from_iter(current.filter_map(found));
+    decision.to.retain(|it| {
+        !it.is_superseded || found(it).map_or(it.is_search_incomplete, |it| shown.insert(it))
+    });
 }
 
 /// Puts decisions into words.
@@ -334,12 +345,15 @@ impl Explainer<'_> {
                 .iter()
                 .filter(|it| (it.queue, it.detail.piece) == (message.queue, message.detail.piece));
             place.records = copies.map(|it| **it).chain([message]).collect();
-            // The messages of earlier decisions are shown while their queue has them.
             let is_absent = matches!(
                 place.state,
                 None | Some(DeliveryState::Gone | DeliveryState::Carried)
             );
-            to.extend((message.is_current() || !is_absent).then_some(place));
+            place.is_superseded = is_absent && !message.is_current();
+            // One that is gone may be a dead letter; the search decides.
+            if !place.is_superseded || place.state == Some(DeliveryState::Gone) {
+                to.push(place);
+            }
         }
         to.extend(made.topics.iter().map(|topic| DeliveryStatus {
             topic: subscription.and_then(|one| onward(self.catalog, one, *topic).name),

@@ -34,6 +34,8 @@ struct Trace {
     /// Its payload, which an unedited message shares with the topic within one group.
     payload: Option<(GroupId, PayloadRef)>,
     event: Arc<Event>,
+    /// Whether the message has the event's own data: no plugin, envelope or earlier topic changed it.
+    is_unedited: bool,
     records: Vec<Message>,
 }
 
@@ -61,8 +63,12 @@ impl Observe<'_> {
                 let Some(first) = place.queue.as_ref().and_then(|it| catalog.queues.get(it)) else {
                     continue;
                 };
-                let can_return = place.state == Some(DeliveryState::Gone)
-                    && first.settings.config.dead_letter.is_some();
+                let is_gone = place.state == Some(DeliveryState::Gone);
+                // The queue may have had another dead-letter queue, of which no record remains.
+                place.is_search_incomplete = first.settings.updated_at > kept.accepted_at
+                    && !place.is_superseded
+                    && (is_gone || place.state == Some(DeliveryState::Carried));
+                let can_return = is_gone && first.settings.config.dead_letter.is_some();
                 if !can_return && place.state != Some(DeliveryState::Carried) {
                     continue;
                 }
@@ -77,6 +83,7 @@ impl Observe<'_> {
                     accepted_at: kept.accepted_at,
                     payload,
                     event: Arc::clone(&event),
+                    is_unedited: is_shared,
                     records: place.records.clone(),
                 };
                 let letters = std::iter::successors(Some(own.clone()), |it| {
@@ -130,12 +137,13 @@ impl Trace {
             return false;
         };
         let content = output::content(&found);
+        let has_its_data = !self.is_unedited || found.data.bytes() == self.event.data.bytes();
         self.records.iter().any(|Message { form, detail, .. }| {
             let piece = format!("/{}", detail.piece);
             let is_piece = detail.piece == 0 || suffix.split('#').any(|it| it.ends_with(&piece));
             is_piece
                 && match *form {
-                    UNTOUCHED => found.source == self.event.source,
+                    UNTOUCHED => found.source == self.event.source && has_its_data,
                     hash if detail.is_format_1 => hash == output::byte_hash(stored),
                     hash => hash == content,
                 }
