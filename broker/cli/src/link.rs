@@ -336,8 +336,8 @@ impl Verbs for LinkVerb {
         }
         let changes = |present: &Value| {
             let mut remote = present["remote"].clone();
-            if has_credentials {
-                add_credentials(&mut remote)?;
+            if has_credentials && !add_credentials(&mut remote)? && !links.all {
+                crate::failure::note("--credentials-from-env has no effect: it is for SQS and CMQ");
             }
             Ok(Fields::default()
                 .with("paused", Some(paused))

@@ -2,6 +2,7 @@
 
 mod early;
 mod help;
+mod ignored;
 mod mistakes;
 #[cfg(test)]
 mod reference;
@@ -112,6 +113,8 @@ fn read(words: &[OsString]) -> Result<Cli, clap::Error> {
     let mut command = definition();
     let words = &early::behind_the_command(&command, words);
     let matches = command.try_get_matches_from_mut(words);
+    let notes = matches.iter().flat_map(|it| ignored::notes(&command, it));
+    notes.for_each(|note| failure::note(&note));
     matches
         .and_then(|matches| Cli::from_arg_matches(&matches))
         .map_err(|error| mistakes::advise(error, &command, words))

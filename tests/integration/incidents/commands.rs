@@ -4,7 +4,7 @@ use millrace_tests::Broker;
 use serde_json::json;
 
 use super::{assert_has, cli};
-use crate::growth::numbered;
+use crate::growth::{get, numbered};
 use crate::scene::{counter, publish, queue, subscribe, topic};
 
 #[test]
@@ -31,6 +31,15 @@ fn inputs_are_understood_or_their_effect_is_named() {
         &cli(url, &["topic", "search", "t", "--to-time", "2020-01-31"]).unwrap(),
         "no match",
     );
+
+    publish(&client, "t", &json!(2));
+    for (year, expected) in [(2020, 1), (2999, 0)] {
+        let query = format!("topics/t/events?after=1&from_time={year}-01-01T00:00:00Z");
+        assert_eq!(
+            get(&client, &query)["items"].as_array().unwrap().len(),
+            expected
+        );
+    }
 
     let events = file("events", &json!([0, 1, 2].map(numbered)).to_string());
     cli(url, &["send", "q", "--batch-file", &events, "--skip", "2"]).unwrap();
@@ -67,4 +76,24 @@ fn inputs_are_understood_or_their_effect_is_named() {
     client
         .post("/v1/topics/t/messages", &json!({"total": "x"}))
         .expect(422);
+}
+
+#[test]
+fn half_an_emoji_fails_only_its_entry_of_an_sqs_batch() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    let entries = r#"[{"Id": "cut", "MessageBody": "\ud83c"}, {"Id": "ok", "MessageBody": "a"}]"#;
+    let url = format!("{}/000000000000/q", broker.url());
+    let body = format!(r#"{{"QueueUrl": "{url}", "Entries": {entries}}}"#);
+    let headers = [
+        ("x-amz-target", "AmazonSQS.SendMessageBatch"),
+        ("content-type", "application/x-amz-json-1.0"),
+    ];
+    let sent = client
+        .send("POST", "/", &headers, body.as_bytes())
+        .with(200)
+        .json();
+    assert_eq!(sent["Failed"][0]["Code"], "InvalidMessageContents");
+    assert_eq!(sent["Successful"][0]["Id"], "ok");
 }

@@ -57,6 +57,8 @@ impl TestArgs {
         let is_directory = self.plugin.is_dir();
         if is_directory {
             project::test(&self.plugin, &self.arguments)?;
+        } else if !self.arguments.is_empty() {
+            crate::failure::note("the arguments after `--` have no effect without a directory");
         }
         let files = match self.cases.as_slice() {
             [] if is_directory => found(&self.plugin.join(FOLDER))?,

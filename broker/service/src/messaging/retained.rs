@@ -28,7 +28,12 @@ pub enum EventSelection<'a> {
     /// From this sequence on, oldest first.
     From(u64),
     /// Accepted at this time or later, oldest first.
-    Since(Timestamp),
+    Since {
+        /// The earliest time of acceptance.
+        at: Timestamp,
+        /// The lowest sequence.
+        from: u64,
+    },
     /// The events with this id, newest first.
     WithId {
         /// The id.
@@ -72,7 +77,16 @@ impl Messaging<'_> {
         let topic = &lookup::topic(&catalog, topic)?.topic;
         let wanted = match wanted {
             EventSelection::From(sequence) => EventsWanted::From(sequence),
-            EventSelection::Since(at) => EventsWanted::Since(at),
+            EventSelection::Since { at, from: 0 } => EventsWanted::Since(at),
+            EventSelection::Since { at, from } => {
+                let first = self
+                    .read_retained(topic, EventsWanted::Since(at), 1)
+                    .await?;
+                match first.items.first() {
+                    Some((event, _)) => EventsWanted::From(from.max(event.sequence)),
+                    None => return Ok(first),
+                }
+            }
             EventSelection::WithId { id, before } => {
                 return self.search(topic, id, before, limit).await;
             }

@@ -116,11 +116,11 @@ fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
         return Ok(EventSelection::WithId { id, before });
     }
     let first = query.number("from_sequence").unwrap_or(0);
-    if let Some(after) = after {
-        return Ok(EventSelection::From(first.max(after + 1)));
-    }
-    let since = time(query, "from_time")?;
-    Ok(since.map_or(EventSelection::From(first), EventSelection::Since))
+    let from = first.max(after.map_or(0, |it| it + 1));
+    Ok(match time(query, "from_time")? {
+        Some(at) => EventSelection::Since { at, from },
+        None => EventSelection::From(from),
+    })
 }
 
 pub(super) fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'_>, Failure> {
