@@ -1,15 +1,8 @@
 //! What a newcomer sees at a terminal: the greeting, the first commands, and the first mistakes.
 
-use std::fs;
-use std::io::Write as _;
-use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
 
-use millrace_tests::{Broker, closed_address, millrace};
-
-/// Longest wait for what a program prints.
-const PRINT_MAX: Duration = Duration::from_secs(60);
+use millrace_tests::{Broker, Terminal, closed_address, millrace};
 
 /// Runs a client command against this broker.
 fn run(broker: &Broker, line: &[&str]) -> Output {
@@ -214,67 +207,13 @@ fn mistakes_are_answered_with_what_to_do() {
     assert!(note.contains("--kind fifo"), "{note}");
 }
 
-/// A broker at a pseudo-terminal, which `script` makes; what it prints is in a file.
-struct AtTerminal {
-    script: Child,
-    printed: tempfile::NamedTempFile,
-}
-
-impl AtTerminal {
-    fn start(data: &Path, flags: &str) -> Self {
-        let printed = tempfile::NamedTempFile::new().expect("a file");
-        let (program, data) = (millrace(), data.display());
-        let line = format!(
-            "exec {} serve --data {data} --peer-listen 127.0.0.1:0 {flags}",
-            program.display()
-        );
-        let mut script = Command::new("script");
-        script.args(["--quiet", "--flush", "--command", &line]);
-        script
-            .arg(printed.path())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null());
-        let script = script.spawn().expect("script is part of Debian");
-        Self { script, printed }
-    }
-
-    /// What was printed once `word` is among it, as lines.
-    fn wait_for(&self, word: &str) -> String {
-        let began = Instant::now();
-        loop {
-            let printed = fs::read(self.printed.path()).expect("readable");
-            let text = String::from_utf8_lossy(&printed).replace('\r', "");
-            if text.contains(word) {
-                return text;
-            }
-            assert!(began.elapsed() < PRINT_MAX, "no {word} in {text}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
-    }
-
-    /// Presses Ctrl-C and waits for the end.
-    fn interrupt(mut self) -> String {
-        let keys = self.script.stdin.as_mut().expect("piped");
-        keys.write_all(b"\x03").expect("typed");
-        let text = self.wait_for("stopped");
-        self.script.wait().expect("it ends");
-        text
-    }
-}
-
-impl Drop for AtTerminal {
-    fn drop(&mut self) {
-        let _ = self.script.kill();
-        let _ = self.script.wait();
-    }
-}
-
 #[test]
 #[ignore = "needs the program `script`; run by tests/run integration"]
 fn a_person_is_greeted_and_the_log_follows() {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");
-    let broker = AtTerminal::start(&data, "--listen localhost:0");
+    let flags = "--peer-listen 127.0.0.1:0 --listen localhost:0";
+    let mut broker = Terminal::start(&format!("serve --data {} {flags}", data.display()));
     let text = broker.wait_for("listening on http://127.0.0.1:");
     let greeting = format!("  data       {}\n", data.display());
     for part in [
@@ -302,7 +241,9 @@ fn a_person_is_greeted_and_the_log_follows() {
         typed.status.success() && printed.contains("{\"a\":1}"),
         "{script}: {typed:?}"
     );
-    let all = broker.interrupt();
+    broker.press("\x03");
+    let all = broker.wait_for("stopped");
+    assert!(broker.succeeds());
     let (before, after) = all.split_once("The log follows.").expect("a greeting");
     assert!(!before.contains("INFO") && after.contains("INFO"), "{all}");
 }

@@ -7,6 +7,7 @@ mod failover;
 mod offline_backups;
 mod pushes;
 mod search;
+mod terminal;
 
 use std::process::Command;
 use std::time::Duration;

@@ -22,6 +22,7 @@ pub use startup::{ApplyError, StartupConfig};
 
 use crate::client::Client;
 use crate::output::{self, Output};
+use crate::steps::Steps;
 use crate::{ClientArgs, failure, start};
 
 /// What can be done with the configuration of a running broker.
@@ -91,13 +92,27 @@ async fn run(verb: ConfigVerb) -> Result<()> {
             if dry_run {
                 check(&mut client, &changes).await?;
             } else {
-                let refused = attempt(&mut client, &changes).await?;
+                let refused = apply_all(&mut client, &changes).await?;
                 report(&changes, refused, "all other changes were applied")?;
             }
             changes.iter().for_each(note_missing_secrets);
             tell(out, &changes, dry_run)
         }
     }
+}
+
+async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
+    let total = changes.len();
+    let steps = Steps::new("applying", Some(total as u64));
+    let resumption = |done| {
+        format!(
+            "{done} of {total} changes were applied, and perhaps one more; repeat the command to \
+             finish"
+        )
+    };
+    steps
+        .run(attempt(client, changes, &|| steps.advance(1)), resumption)
+        .await
 }
 
 /// Fails if the broker would refuse one of the changes.

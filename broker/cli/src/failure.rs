@@ -202,7 +202,7 @@ pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
 }
 
 /// Whether the reader of our output went away, as in `millrace … | head`. That is no failure.
-fn is_closed_pipe(error: &anyhow::Error) -> bool {
+pub(crate) fn is_closed_pipe(error: &anyhow::Error) -> bool {
     let io = error.downcast_ref::<std::io::Error>();
     io.is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
 }

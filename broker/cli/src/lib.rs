@@ -51,6 +51,7 @@ mod settle;
 mod shipped;
 mod silence;
 mod stages;
+mod steps;
 mod subscription;
 mod team;
 #[cfg(test)]

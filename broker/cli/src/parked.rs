@@ -12,6 +12,7 @@ use crate::client_args::Group;
 use crate::output::{self, Output};
 use crate::resource::Fields;
 use crate::response::decode;
+use crate::steps::Steps;
 
 /// Which parked events are meant.
 #[derive(Debug, Default, Args, Serialize)]
@@ -225,23 +226,30 @@ impl RedriveArgs {
         let body = self.reasons.body(&self.sequences);
         let mut body = body.with("max", self.max).with("after", self.after);
         let endpoint = || self.on.endpoint("parked").then("redrive");
-        let (mut redriven, mut stay) = (0, 0);
-        loop {
-            let step: Redriven = decode(&client.post(endpoint(), &body).await?)?;
-            redriven += step.redriven;
-            stay += step.parked;
-            let next = step.next;
-            if next.is_none() || self.max.is_some() {
-                let events = output::count(redriven, "event");
-                let mut said = format!("{events} redriven, still parked: {stay}");
-                if let Some(next) = next {
-                    said += &format!("\nmore: --after {next}");
+        let (steps, mut stay) = (Steps::new("redriving", None), 0);
+        let redriving = async {
+            loop {
+                let step: Redriven = decode(&client.post(endpoint(), &body).await?)?;
+                steps.advance(step.redriven);
+                stay += step.parked;
+                if step.next.is_none() || self.max.is_some() {
+                    return Ok(step.next);
                 }
-                let done = json!({"redriven": redriven, "parked": stay, "next": next});
-                return out.done(&said, &done);
+                body = body.with("after", step.next);
             }
-            body = body.with("after", next);
+        };
+        let next = steps
+            .run(redriving, |it| resumption(it, "redriven"))
+            .await?;
+        let events = output::count(steps.done(), "event");
+        let mut said = format!("{events} redriven, still parked: {stay}");
+        if let Some(next) = next {
+            said += &format!("\nmore: --after {next}");
         }
+        out.done(
+            &said,
+            &json!({"redriven": steps.done(), "parked": stay, "next": next}),
+        )
     }
 }
 
@@ -249,15 +257,29 @@ impl DiscardArgs {
     async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let mut body = self.reasons.body(&self.sequences);
         let endpoint = || self.on.endpoint("parked").then("purge");
-        let mut purged = 0;
-        loop {
-            let step: Purged = decode(&client.post(endpoint(), &body).await?)?;
-            purged += step.purged;
-            body = body.with("after", step.next);
-            if step.next.is_none() {
-                let done = json!({"purged": purged});
-                return out.done(&format!("{purged} parked events discarded"), &done);
+        let steps = Steps::new("discarding", None);
+        let discarding = async {
+            loop {
+                let step: Purged = decode(&client.post(endpoint(), &body).await?)?;
+                steps.advance(step.purged);
+                if step.next.is_none() {
+                    return Ok(());
+                }
+                body = body.with("after", step.next);
             }
-        }
+        };
+        steps
+            .run(discarding, |it| resumption(it, "discarded"))
+            .await?;
+        let purged = steps.done();
+        out.done(
+            &format!("{purged} parked events discarded"),
+            &json!({"purged": purged}),
+        )
     }
+}
+
+fn resumption(count: u64, done: &str) -> String {
+    let events = output::count(count, "event");
+    format!("{events} {done}, and perhaps more by the last request; repeat the command to finish")
 }

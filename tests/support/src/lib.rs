@@ -32,6 +32,7 @@ pub mod raw;
 pub mod scene;
 mod script;
 mod shuffle;
+mod terminal;
 mod watch;
 
 pub use binary::{millrace, repository};
@@ -50,4 +51,5 @@ pub use mail_server::{Mail, MailServer};
 pub use memory::fast_temp_dir;
 pub use mount::{LoopDisk, SlowDisk, TmpDisk};
 pub use script::{Session, differences};
+pub use terminal::Terminal;
 pub use watch::Watch;

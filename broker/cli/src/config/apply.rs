@@ -53,13 +53,14 @@ impl Rounds {
 pub(crate) async fn attempt(
     client: &mut Client,
     changes: &[Change],
+    on_applied: &(dyn Fn() + Sync),
 ) -> Result<Vec<(usize, anyhow::Error)>> {
     let mut rounds = Rounds::new(changes);
     while !rounds.pending.is_empty() {
         let mut refusals = Vec::new();
         for &at in &rounds.pending {
             match send(client, &changes[at]).await {
-                Ok(()) => {}
+                Ok(()) => on_applied(),
                 Err(error) if error.is::<Problem>() => refusals.push((at, error)),
                 // The broker does not respond.
                 Err(error) => return Err(changes[at].failed(error)),

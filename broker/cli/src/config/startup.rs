@@ -64,7 +64,7 @@ impl StartupConfig {
                 let kept = numbered.filter(|(at, _)| effective.contains(at));
                 changes = kept.map(|(_, change)| change).collect();
             }
-            let refused = apply::attempt(client, &changes).await?;
+            let refused = apply::attempt(client, &changes, &|| ()).await?;
             check(&changes, refused)?;
             Ok(changes.iter().map(Change::to_string).collect())
         })

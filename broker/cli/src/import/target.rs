@@ -89,7 +89,7 @@ impl Target {
         changes: &[Change],
     ) -> Result<BTreeMap<usize, anyhow::Error>> {
         Ok(BTreeMap::from_iter(
-            config::attempt(&mut self.client, changes).await?,
+            config::attempt(&mut self.client, changes, &|| ()).await?,
         ))
     }
 

@@ -14,6 +14,7 @@ use crate::json_file;
 use crate::output::{self, Output};
 use crate::resource::ListArgs;
 use crate::response::{Page, Pages, decode};
+use crate::steps::Steps;
 
 /// Most keys of one request (the contract's limit).
 const REQUEST_KEYS_MAX: usize = 1_000;
@@ -93,11 +94,17 @@ fn endpoint(target: &Target) -> Endpoint {
 
 async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
     let mut pages = Pages::new(endpoint.clone());
-    while let Some(items) = pages.next(client).await? {
-        let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
-        output::write(output::safe_json(&lines).as_bytes())?;
-    }
-    Ok(())
+    let steps = Steps::new("exporting", None);
+    let exporting = async {
+        while let Some(items) = pages.next(client).await? {
+            let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
+            steps.print(output::safe_json(&lines).as_bytes())?;
+            steps.advance(items.len() as u64);
+        }
+        Ok(())
+    };
+    let resumption = |count| format!("the export is incomplete: it has {count} keys; repeat it");
+    steps.run(exporting, resumption).await
 }
 
 #[derive(Deserialize)]
@@ -114,19 +121,31 @@ async fn import(
     let (name, text) = (file.display().to_string(), text::read(file)?);
     let keys = json_file::values(&name, &text)?;
     let batches = json_file::batches(&keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |it| it);
-    let (mut count, mut answer) = (0, Value::Null);
-    // An empty file still resets the state.
-    for batch in batches.chain(keys.is_empty().then_some(&keys[..])) {
-        let mut items: Vec<Value> = Vec::new();
-        for key in batch {
-            count += 1;
-            let item = serde_json::from_str(key.get());
-            items.push(item.with_context(|| format!("{name}: key {count} is not valid"))?);
+    let steps = Steps::new("importing", Some(keys.len() as u64));
+    let mut answer = Value::Null;
+    let importing = async {
+        // An empty file still resets the state.
+        for batch in batches.chain(keys.is_empty().then_some(&keys[..])) {
+            let mut items: Vec<Value> = Vec::new();
+            for (number, key) in (steps.done() + 1..).zip(batch) {
+                let item = serde_json::from_str(key.get());
+                items.push(item.with_context(|| format!("{name}: key {number} is not valid"))?);
+            }
+            let body = json!({"items": items, "reset": resets});
+            answer = client.post(endpoint.clone(), &body).await?;
+            steps.advance(batch.len() as u64);
+            resets = false;
         }
-        let body = json!({"items": items, "reset": resets});
-        answer = client.post(endpoint.clone(), &body).await?;
-        resets = false;
-    }
+        Ok(())
+    };
+    let count = keys.len();
+    let resumption = |done| {
+        format!(
+            "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
+             the command to finish"
+        )
+    };
+    steps.run(importing, resumption).await?;
     let Size { keys } = decode(&answer)?;
     let sentence = format!("keys imported: {count}; keys in total: {keys}");
     out.done(&sentence, &answer)

@@ -34,6 +34,8 @@ struct Tally {
     failed: u64,
     /// The first errors, each with the index of its event.
     errors: Vec<(usize, Problem)>,
+    /// The indexes of all rejected events.
+    rejected: Vec<Range<usize>>,
 }
 
 /// Sends every event of the file, with a progress bar, and reports how many were accepted.
@@ -142,6 +144,11 @@ impl Tally {
 
     fn refused(&mut self, index: usize, count: u64, error: Problem) {
         self.failed += count;
+        let end = index + usize::try_from(count).expect("events of one request");
+        match self.rejected.last_mut().filter(|last| last.end == index) {
+            Some(last) => last.end = end,
+            None => self.rejected.push(index..end),
+        }
         if self.errors.len() < SHOWN_MAX {
             self.errors.push((index, error));
         }
@@ -155,11 +162,19 @@ impl Tally {
                 accepted, failed, ..
             },
         ) = (pending, self);
+        let rejected = match failed {
+            0 => String::new(),
+            _ => format!(
+                "\nresuming does not send these again:\n{}",
+                self.rejections()
+            ),
+        };
         format!(
             "the first {start} of {total} events are done ({accepted} accepted and {failed} rejected \
              in this run)\nevents {} to {end} may have been stored; the later ones were not sent\n\
              resume with `--skip {start}`, which stores those twice unless both runs have the same \
-             --idempotency-key; with another number, the key does not protect them",
+             --idempotency-key and the destination's `deduplication_seconds` have not passed; with \
+             another number, the key does not protect them{rejected}",
             start + 1
         )
     }
@@ -181,6 +196,11 @@ impl Tally {
         if self.failed == 0 {
             return Ok(());
         }
+        bail!(self.rejections())
+    }
+
+    /// The first errors, and the numbers of all rejected events if these do not cover them.
+    fn rejections(&self) -> String {
         let mut text = format!("rejected: {}", output::count(self.failed, "event"));
         for (index, error) in &self.errors {
             // People count from 1, and programs read the JSON.
@@ -193,7 +213,14 @@ impl Tally {
                 "\n  event {number} of the file{place}: {detail} ({code})"
             ));
         }
-        bail!(text)
+        if self.failed > self.errors.len() as u64 {
+            let ranges = Vec::from_iter(self.rejected.iter().map(|it| match it.len() {
+                1 => it.end.to_string(),
+                _ => format!("{} to {}", it.start + 1, it.end),
+            }));
+            text.push_str(&format!("\n  all of them: {}", ranges.join(", ")));
+        }
+        text
     }
 }
 
@@ -213,6 +240,16 @@ mod tests {
 
     use super::*;
     use crate::client::scripted::{Scripted, reply};
+
+    #[test]
+    fn the_advice_to_resume_names_all_rejected_events() {
+        let mut tally = Tally::default();
+        for (index, count) in [(4, 1), (1_500, 500), (2_000, 1)] {
+            tally.refused(index, count, Problem::default());
+        }
+        let text = tally.resumption(3_000..4_000, 5_000);
+        assert!(text.ends_with("all of them: 5, 1501 to 2001"), "{text}");
+    }
     use crate::output::OutputForm;
 
     fn split(text: &str) -> Result<Vec<&RawValue>> {

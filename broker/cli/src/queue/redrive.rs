@@ -11,6 +11,7 @@ use crate::job::{Task, TaskState, Wait, wait_for_task};
 use crate::output::{self, Output};
 use crate::resource::Fields;
 use crate::response::{Queue, decode};
+use crate::steps::Steps;
 
 /// Most events that one request moves.
 const STEP_MAX: u64 = 1_000;
@@ -58,21 +59,27 @@ impl RedriveArgs {
     /// Asks again and again, until nothing moves any more.
     async fn move_all(&self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = super::endpoint(&self.name).then("redrive");
-        let (mut moved, most) = (0, self.max.unwrap_or(u64::MAX));
+        let most = self.max.unwrap_or(u64::MAX);
         // Events that are rejected again come back during the redrive, although they were moved.
-        let before = self.ready(client).await.ok().flatten().unwrap_or(u64::MAX);
-        while moved < most {
-            let step = STEP_MAX.min(most - moved);
-            let body = Fields::default()
-                .with("to", self.to.as_ref())
-                .with("max", Some(step));
-            let answer = client.post(endpoint.clone(), &body).await?;
-            let now = decode::<Moved>(&answer)?.moved;
-            moved += now;
-            if now < step {
-                break;
+        let ready = self.ready(client).await.ok().flatten();
+        let before = ready.unwrap_or(u64::MAX);
+        let steps = Steps::new("moving", ready.map(|it| it.min(most)));
+        let moving = async {
+            while steps.done() < most {
+                let step = STEP_MAX.min(most - steps.done());
+                let body = Fields::default()
+                    .with("to", self.to.as_ref())
+                    .with("max", Some(step));
+                let Moved { moved } = decode(&client.post(endpoint.clone(), &body).await?)?;
+                steps.advance(moved);
+                if moved < step {
+                    break;
+                }
             }
-        }
+            Ok(())
+        };
+        steps.run(moving, |it| self.resumption(it)).await?;
+        let moved = steps.done();
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
         let left = self.ready(client).await?;
@@ -80,6 +87,21 @@ impl RedriveArgs {
             Some(left @ 1..) if moved < most => Err(stays(left)),
             _ => Ok(()),
         }
+    }
+
+    fn resumption(&self, moved: u64) -> String {
+        let left = self.max.map_or(u64::MAX, |it| it - moved);
+        let step = STEP_MAX.min(left);
+        let how = match self.max {
+            Some(_) if left == step => "check the counts before you move more".to_owned(),
+            Some(_) => format!(
+                "`--max {}` moves the rest without exceeding your limit",
+                left - step
+            ),
+            None => "repeat the command to finish".to_owned(),
+        };
+        let events = output::count(moved, "event");
+        format!("{events} moved, and perhaps up to {step} more by the last request; {how}")
     }
 
     async fn ready(&self, client: &mut Client) -> Result<Option<u64>> {
