@@ -1,0 +1,114 @@
+"""Starts brokers on free loopback ports and calls them, for the measuring scripts in `tests`."""
+
+import json
+import os
+import re
+import socket
+import ssl
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from http.client import HTTPConnection, HTTPSConnection
+from pathlib import Path
+from subprocess import DEVNULL, Popen, check_output
+from typing import Any
+
+HOST = "127.0.0.1"
+
+
+class Broker:
+    """A process that `stack` kills on exit. Without `data`, it gets a temporary directory."""
+
+    def __init__(self, stack: ExitStack, binary: str, port: int, *flags: str, data: str = ""):
+        self.port, self.peer, self.ca = port, "", ""
+        self.data = data or stack.enter_context(tempfile.TemporaryDirectory())
+        command = [binary, "serve", "--data", self.data, "--listen", f"{HOST}:{port}", *flags]
+        self.process = stack.enter_context(Popen(command, stdout=DEVNULL, stderr=DEVNULL))
+        stack.callback(self.process.kill)
+
+    def connect(self) -> HTTPConnection:
+        if not self.ca:
+            return HTTPConnection(HOST, self.port, timeout=30)
+        tls = ssl.create_default_context(cadata=self.ca)
+        return HTTPSConnection(HOST, self.port, timeout=30, context=tls)
+
+    def call(self, method: str, path: str, body: object = None, media: str = "json") -> Any:
+        with closing(self.connect()) as connection:
+            return call(connection, method, path, body, media)
+
+    def bench(self, command: Sequence[str]) -> Any:
+        """Runs a `millrace bench` command against this broker, and returns its report."""
+        server = f"http://{HOST}:{self.port}"
+        return json.loads(check_output([*command, "--server", server, "--output=json"]))
+
+    def cpu_seconds(self) -> float:
+        """User and system time: fields 14 and 15 of `stat` in proc(5)."""
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def mebibytes(self, field: str) -> int:
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(re.findall(rf"{field}:\s+(\d+)", status)[0]) >> 10
+
+
+def call(via: HTTPConnection, method: str, path: str, body: object, media: str = "json") -> Any:
+    """Sends bytes as they are and other bodies as JSON. Returns parsed JSON, or else text."""
+    encoded = body if body is None or isinstance(body, bytes) else json.dumps(body)
+    via.request(method, path, encoded, {"content-type": f"application/{media}"})
+    response = via.getresponse()
+    text = response.read().decode()
+    if response.status >= 300:
+        raise ConnectionError(f"{method} {path}: {text}")
+    return json.loads(text) if "json" in response.getheader("content-type", "") else text
+
+
+def wait(attempt: Callable[[], Any], failure: str, seconds: float, pause: float) -> Any:
+    """Returns the first true result. Failed calls are retried, since nodes may be starting."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        with suppress(OSError):
+            if result := attempt():
+                return result
+        time.sleep(pause)
+    raise SystemExit(failure)
+
+
+def free_ports(count: int) -> list[int]:
+    with ExitStack() as stack:
+        taken = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(count)]
+        return [it.getsockname()[1] for it in taken]
+
+
+@contextmanager
+def single(binary: str, *flags: str, data: str = "") -> Iterator[Broker]:
+    """A single node that is ready. There is no deadline, since a large restart can take long."""
+    with ExitStack() as stack:
+        broker = Broker(stack, binary, free_ports(1)[0], *flags, data=data)
+        while broker.process.poll() is None:
+            with suppress(OSError):
+                if "--tls-self-signed" in flags:
+                    broker.ca = Path(broker.data, "tls/certificate.pem").read_text()
+                broker.call("GET", "/readyz")
+                break
+            time.sleep(0.02)
+        else:
+            raise SystemExit("the broker did not start")
+        yield broker
+
+
+@contextmanager
+def cluster(
+    binary: str, flags: dict[int, list[str]], join: str = ""
+) -> Iterator[dict[int, Broker]]:
+    """The nodes of `flags`, not yet ready. They form a cluster, or join that of a peer address."""
+    ports, brokers = free_ports(2 * len(flags)), {}
+    peers = {node: f"{HOST}:{ports.pop()}" for node in flags}
+    members = ",".join(f"{node}={peer}" for node, peer in peers.items())
+    shared = ["--join", join] if join else ["--cluster", members] if len(flags) > 1 else []
+    with ExitStack() as stack:
+        for node, peer in peers.items():
+            line = ["--node", str(node), "--peer-listen", peer, *shared, *flags[node]]
+            brokers[node] = Broker(stack, binary, ports.pop(), *line)
+            brokers[node].peer = peer
+        yield brokers
