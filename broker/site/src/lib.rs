@@ -21,6 +21,14 @@ pub struct File {
 /// Name, digest and bytes of all files, by name.
 const FILES: &[(&str, &str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
+/// Pages that earlier releases served, each with the page that has its content now.
+const MOVED: [(&str, &str); 4] = [
+    ("growing-queue", "troubleshooting"),
+    ("missing-event", "troubleshooting"),
+    ("operations", "troubleshooting"),
+    ("sick-node", "troubleshooting"),
+];
+
 /// All files, by name.
 pub fn files() -> impl Iterator<Item = File> {
     let file = |&(name, digest, bytes)| File {
@@ -32,8 +40,12 @@ pub fn files() -> impl Iterator<Item = File> {
 }
 
 /// The file of this name, or the page of this name without `.html`; `None` when there is neither.
+/// The name of a page that has moved gives its successor.
 #[must_use]
 pub fn file(name: &str) -> Option<File> {
+    let stem = name.strip_suffix(".html").unwrap_or(name);
+    let moved = MOVED.iter().find(|(old, _)| *old == stem);
+    let name = moved.map_or(name, |&(_, new)| new);
     let page = |file: &File| file.name.strip_suffix(".html") == Some(name);
     files().find(|file| file.name == name || page(file))
 }

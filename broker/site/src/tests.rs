@@ -15,6 +15,15 @@ fn a_page_is_found_with_and_without_its_ending() {
 }
 
 #[test]
+fn a_moved_page_is_found_by_its_old_name() {
+    for (old, new) in MOVED {
+        for name in [old.to_owned(), format!("{old}.html")] {
+            assert_eq!(file(&name).expect("a page").name, format!("{new}.html"));
+        }
+    }
+}
+
+#[test]
 fn every_page_is_in_the_contents() {
     let folders = fs::read_dir("../docs").expect("the documentation");
     let folders = folders.filter_map(|entry| fs::read_dir(entry.expect("an entry").path()).ok());
