@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use millrace_model::command::{Adopt, Change};
+use millrace_model::log::command::{Adopt, Change};
 use millrace_model::{Batch, GroupId, Name, Proposal, QueueConfig, QueueId, Revision, Timestamp};
 use millrace_store::log::{Log, LogEntry, LogOptions};
 use millrace_tests::{Broker, Client, Cluster, millrace};

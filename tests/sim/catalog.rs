@@ -1,10 +1,10 @@
 //! Makes the catalog, and changes it under load.
 
 use millrace_model::catalog::Catalog;
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::Cause;
-use millrace_model::queue::Overflow;
-use millrace_model::subscription::OnFailure;
+use millrace_model::config::queue::Overflow;
+use millrace_model::config::subscription::OnFailure;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Command, Feature, GroupId, Outcome, Proposal, ReplicatedLog as _, SubscriptionConfig,
     TopicConfig,

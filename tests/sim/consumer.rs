@@ -3,8 +3,8 @@
 use std::future::pending;
 
 use millrace_model::Refusal;
+use millrace_model::messaging::receipt::Receipt;
 use millrace_model::ports::Message;
-use millrace_model::receipt::Receipt;
 use millrace_service::{ReceiveRequest, Received, ServiceError, SettleAction};
 use millrace_tests::Fact;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::Subscription;
-use millrace_model::command::Park;
-use millrace_model::decision::Verdict;
-use millrace_model::memory::{Memory, Moved};
+use millrace_model::log::command::Park;
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::messaging::memory::{Memory, Moved};
+use millrace_model::messaging::state::{Value, Write};
 use millrace_model::router::{PlanError, Rejection};
-use millrace_model::state::{Value, Write};
 use millrace_model::{Event, Plan, PlanRequest, Timestamp};
 
 use crate::client::percent;

@@ -1,7 +1,7 @@
 //! Finite disks: they run out during a move near the end of the load, and nobody adds space. Every
 //! move must end all the same, and consumers must drain the queues.
 
-use millrace_model::command::CatalogCommand;
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Answer, Command, GroupId, Proposal, Query, ReplicatedLog as _};
 
 use crate::client::{Client, name, pause};

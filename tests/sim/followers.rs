@@ -2,12 +2,12 @@
 //! ([`crate::counter`]). Operators take them back into the past, and change their plugin.
 
 use bytes::Bytes;
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::cursor::{Cursor, Replaying, Start};
-use millrace_model::deployment::Cause;
+use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
-use millrace_model::plugin::{Description, World};
-use millrace_model::state::Wanted;
+use millrace_model::jobs::cursor::{Cursor, Replaying, Start};
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::messaging::state::Wanted;
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Command, GroupId, PluginVersion, Proposal, Refusal, ReplicatedLog as _, Timestamp, TopicConfig,
     Unavailable,

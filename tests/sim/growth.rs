@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::layout::{BalancingUpdate, ClusterPlan, LayoutChange, NodeHealth};
+use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange, NodeHealth};
 use millrace_model::{ClusterAdmin as _, Feature, ReplicatedLog as _};
 
 use crate::client::{Client, below, pause, percent};

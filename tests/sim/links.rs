@@ -12,9 +12,11 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use millrace_link::{ResponseBody, Transport};
 use millrace_model::catalog::{Link, Movable, Queue, Subscription, Topic};
-use millrace_model::command::Delivery;
-use millrace_model::decision::Verdict;
-use millrace_model::link::{BatchHead, BatchReceipt, BatchRefusal, ClusterTag, Mark, Record};
+use millrace_model::config::link::{
+    BatchHead, BatchReceipt, BatchRefusal, ClusterTag, Mark, Record,
+};
+use millrace_model::log::command::Delivery;
+use millrace_model::messaging::decision::Verdict;
 use millrace_model::{
     BoxFuture, Event, Plan, PlanRequest, QueueConfig, QueueKind, ReplicatedLog as _, Timestamp,
     TopicConfig,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::{Moving, Queue};
-use millrace_model::command::CatalogCommand;
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Command, GroupId, Outcome, Proposal, Refusal, ReplicatedLog as _};
 use tokio::time::Instant;
 

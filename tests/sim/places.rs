@@ -1,9 +1,9 @@
 //! The topic and the queues of a run. They are spread over the data groups, so that whatever leads
 //! from one to another crosses groups when there are several.
 
-use millrace_model::push::PushFormat;
-use millrace_model::queue::DeadLetter;
-use millrace_model::transaction::{OnSilence, Transactions};
+use millrace_model::config::push::PushFormat;
+use millrace_model::config::queue::DeadLetter;
+use millrace_model::messaging::transaction::{OnSilence, Transactions};
 use millrace_model::{GroupId, Push, QueueConfig, QueueKind};
 
 use crate::client::name;

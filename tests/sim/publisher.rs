@@ -1,7 +1,7 @@
 //! Publishes to the topic and sends to queues, with and without a key, until the load ends.
 
 use bytes::Bytes;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{DeduplicationKey, Event, Refusal, ReplicatedLog as _, Unavailable};
 use millrace_service::{Incoming, Options, Permit, Refused, ServiceError};
 use millrace_store::simulation;

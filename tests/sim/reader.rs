@@ -1,7 +1,7 @@
 //! Looks at what the topic keeps.
 
 use bytes::Bytes;
-use millrace_model::query::KeptEvent;
+use millrace_model::log::query::KeptEvent;
 use millrace_model::{Answer, Query, Refusal, ReplicatedLog as _};
 use millrace_service::{EventSelection, ServiceError};
 

@@ -5,7 +5,7 @@ use std::sync::Weak;
 
 use millrace_model::Receipt;
 use millrace_model::ports::Message;
-use millrace_model::{ReplicatedLog, partition};
+use millrace_model::{ReplicatedLog, messaging::partition};
 use millrace_store::simulation;
 use millrace_tests::{Fact, History};
 

@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use millrace_model::catalog::Subscription;
-use millrace_model::command::StartRedo;
-use millrace_model::decision::{Edited, Verdict};
+use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
-use millrace_model::job::JobState;
-use millrace_model::output::byte_hash;
-use millrace_model::subscription::PluginBinding;
+use millrace_model::jobs::job::JobState;
+use millrace_model::log::command::StartRedo;
+use millrace_model::messaging::decision::{Edited, Verdict};
+use millrace_model::messaging::output::byte_hash;
 use millrace_model::{
     Command, Decision, Event, GroupId, Plan, PlanRequest, Proposal, Refusal, ReplicatedLog as _,
 };
@@ -110,7 +110,7 @@ impl Client {
                 config: JsonDocument(serde_json::json!({})),
             }
             .into(),
-            mode: millrace_model::redo::RedoMode::Correct,
+            mode: millrace_model::rollout::redo::RedoMode::Correct,
             from,
             to,
         };

@@ -3,9 +3,9 @@
 
 use std::cell::RefMut;
 
+use millrace_model::auth::user::{KeyConfig, UserConfig};
 use millrace_model::catalog::User;
-use millrace_model::query::States;
-use millrace_model::user::{KeyConfig, UserConfig};
+use millrace_model::log::query::States;
 use millrace_service::{PeekRequest, Precondition, Principal, ServiceError, Tag};
 
 use crate::client::{CLIENT, Client, below, name, pause};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use millrace_cluster::Cluster;
-use millrace_model::digest::Digest;
+use millrace_model::base::digest::Digest;
 use millrace_model::ports::MemberChange;
 use millrace_model::{GroupId, Revision, Timestamp};
 use millrace_store::simulation;

@@ -1,7 +1,7 @@
 //! Schedules: each of their times brings one event, whoever leads the catalog. Each schedule says
 //! what becomes of the events that fall due while no node is on.
 
-use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, GroupId, Name, Proposal, ReplicatedLog as _, Timestamp};
 use millrace_tests::{Fact, Outcome};
 

@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::Cluster;
-use millrace_model::board::Thing;
 use millrace_model::catalog::Subscription;
-use millrace_model::command::Settle;
-use millrace_model::command::{Delivery, Park, Receive};
-use millrace_model::decision::Verdict;
-use millrace_model::link::ClusterTag;
-use millrace_model::plugin::{PluginVersion, Wishes};
+use millrace_model::config::link::ClusterTag;
+use millrace_model::config::plugin::{PluginVersion, Wishes};
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::log::command::Settle;
+use millrace_model::log::command::{Delivery, Park, Receive};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::observe::board::Thing;
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
+use millrace_model::rollout::trial::{TrialRequest, Tried};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent, PlanError,
     Rejection, Scope, TopicRules,
 };
-use millrace_model::subscription::PluginBinding;
-use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
     Answer, BoxFuture, Catalog, Decision, Event, GroupId, Marks, Outcome, PayloadRef, Plan,

@@ -1,7 +1,7 @@
 //! Moves topics and partitions, and raises partition counts, under load.
 
 use millrace_model::catalog::Movable;
-use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, Feature, GroupId, Outcome, Proposal, ReplicatedLog};
 
 use crate::client::{Client, below, name, pause};

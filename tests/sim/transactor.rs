@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use millrace_model::subscription::Destination;
+use millrace_model::config::subscription::Destination;
 use millrace_model::{Event, Refusal};
 use millrace_service::{Incoming, ReceiveRequest, ServiceError};
 

@@ -8,15 +8,15 @@ use millrace_gateway::http::query::{COUNTED_PAGE, PAGE};
 use millrace_gateway::http::route::{ASK, Route, VERB, delete, get, post, put};
 use millrace_gateway::http::router::Router;
 use millrace_model::SubscriptionConfig;
-use millrace_model::access::{PolicyConfig, ResourcePolicyConfig};
-use millrace_model::alarm::AlarmConfig;
-use millrace_model::backtest::Backtest;
+use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::catalog::{
     Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, Schedule, Silence, Team, Topic,
     User,
 };
-use millrace_model::deployment::{Candidate, Deploy, Permissions};
-use millrace_model::trial::Trial;
+use millrace_model::observe::alarm::AlarmConfig;
+use millrace_model::rollout::backtest::Backtest;
+use millrace_model::rollout::deployment::{Candidate, Deploy, Permissions};
+use millrace_model::rollout::trial::Trial;
 
 use crate::api::auth::audit::{self, RecordView};
 use crate::api::auth::policy::{self, ConvertBody};
@@ -99,7 +99,7 @@ fn table() -> Vec<Route> {
         get("/v1/queues/{queue}/attempts", "list_push_attempts", push_attempts::list).gives::<PushAttempts>(200).refuses(ASK),
         get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).gives::<Diagnosis>(200).refuses(ASK),
 
-        get("/v1/diagnosis", "diagnose_all", history::diagnose_all).gives::<millrace_model::finding::Diagnosis>(200).refuses(ASK),
+        get("/v1/diagnosis", "diagnose_all", history::diagnose_all).gives::<millrace_model::observe::finding::Diagnosis>(200).refuses(ASK),
         get("/v1/series", "list_series", history::series).gives::<SeriesList>(200).refuses(LOOK),
         get("/v1/history", "get_history", history::show).query(history::HISTORY).gives::<HistoryView>(200).refuses(PAST),
         get("/v1/live", "get_live", live::show).query(live::LIVE).gives::<LiveView>(200).or_gives_stream().refuses(READ),

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::FormatVersion;
-use millrace_model::backtest::LocalBacktests;
-use millrace_model::plugin_log::PluginLog;
-use millrace_model::push_status::PushStatus;
-use millrace_model::report::{Expiry, Usage};
-use millrace_model::score::Scores;
+use millrace_model::observe::plugin_log::PluginLog;
+use millrace_model::observe::push_status::PushStatus;
+use millrace_model::observe::report::{Expiry, Usage};
+use millrace_model::rollout::backtest::LocalBacktests;
+use millrace_model::rollout::score::Scores;
 use millrace_transport::Encryption;
 
 /// What can be set about the agreement. [`ClusterOptions::new`] is for production; tests make logs

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_gateway::AdapterRequest;
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::{Name, SubscriptionConfig, Timestamp};
 use millrace_service::{

@@ -15,7 +15,7 @@ use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use futures::future::{join_all, pending, select};
-use millrace_model::{Timestamp, digest};
+use millrace_model::{Timestamp, base::digest};
 use millrace_service::{Identity, Login, LoginId, Service, Subject};
 use millrace_trust::Proxy;
 use millrace_trust::jwt::{BadToken, Claims, alleged_issuer};

@@ -1,8 +1,8 @@
 //! Checks and encrypts the credentials of a push or link before they are stored.
 
-use millrace_model::link::Remote;
-use millrace_model::push::Headers;
-use millrace_model::push::Secret;
+use millrace_model::config::link::Remote;
+use millrace_model::config::push::Headers;
+use millrace_model::config::push::Secret;
 use millrace_model::{Push, limit};
 use millrace_service::{Service, ServiceError};
 use millrace_trust::{ClientTls, seal};

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use millrace_model::job::DutyCycle;
+use millrace_model::jobs::job::DutyCycle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::turns::{Tenant, Turn, Turns};

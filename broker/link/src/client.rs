@@ -13,7 +13,7 @@ use http::{Method, Request, Response, Uri};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use millrace_model::BoxFuture;
-use millrace_model::link::{ClusterTag, LINK_HEADER};
+use millrace_model::config::link::{ClusterTag, LINK_HEADER};
 use millrace_service::Charge;
 use millrace_trust::{HttpClient, cause};
 use serde::Deserialize;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_model::link::Cause;
+use millrace_model::config::link::Cause;
 use millrace_service::{Entropy, ServiceError, Stopped};
 
 const DELAY_MIN: Duration = Duration::from_millis(100);

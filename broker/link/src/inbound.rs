@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::link::{Cause, ClusterTag};
-use millrace_model::subscription::Destination;
+use millrace_model::config::link::{Cause, ClusterTag};
+use millrace_model::config::subscription::Destination;
 use millrace_service::{Capacity, Pace};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};

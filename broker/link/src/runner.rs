@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use millrace_model::Account;
 use millrace_model::catalog::Link;
-use millrace_model::link::Direction;
-use millrace_model::push_status::PushStatus;
+use millrace_model::config::link::Direction;
+use millrace_model::observe::push_status::PushStatus;
 use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
 use millrace_trust::{ClientTls, HttpClient, Route};
 

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_compat::PulledMessage;
-use millrace_model::link::{ClusterTag, RemoteKind};
-use millrace_model::{BoxFuture, Data, Event, FormatVersion, Timestamp, depth, digest, limit};
+use millrace_model::config::link::{ClusterTag, RemoteKind};
+use millrace_model::{
+    BoxFuture, Data, Event, FormatVersion, Timestamp, base::digest, depth, limit,
+};
 use millrace_service::{Charge, Past, Pulled, ServiceError};
 use serde::de::{DeserializeOwned, Error as _};
 use tokio::time::Instant;

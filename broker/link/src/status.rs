@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_model::Account;
 use millrace_model::catalog::Link;
-use millrace_model::link::{Activity, Cause};
-use millrace_model::push_status::PushStatus;
+use millrace_model::config::link::{Activity, Cause};
+use millrace_model::observe::push_status::PushStatus;
 use millrace_service::Context;
 
 /// The parts of a link that fail independently. The first error in this order is shown.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Link;
-use millrace_model::link::{Cause, LinkConfig};
-use millrace_model::subscription::Destination;
+use millrace_model::config::link::{Cause, LinkConfig};
+use millrace_model::config::subscription::Destination;
 use millrace_model::{Event, QueueKind};
 use millrace_service::{BatchResult, Pace, Refused, Service, Task};
 

@@ -1,7 +1,7 @@
 //! The subscriptions of this group that run over the events which their topic keeps.
 
 use millrace_model::SubscriptionId;
-use millrace_model::cursor::{Cursor, Replaying};
+use millrace_model::jobs::cursor::{Cursor, Replaying};
 
 use crate::keys;
 use crate::records::{Record, Records};

@@ -1,10 +1,10 @@
 //! Deduplication windows: a request with a key that was seen gets the outcome of the first one.
 
-use millrace_model::command::{Kept, Once};
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::{Kept, Once};
+use millrace_model::log::outcome::Accepted;
 use millrace_model::tables::Row;
 use millrace_model::{
-    Declined, DeduplicationKey, Fault, KeyScope, Refusal, Tables, Timestamp, limit, row,
+    Declined, DeduplicationKey, Fault, KeyScope, Refusal, Tables, Timestamp, base::row, limit,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ struct Remembered {
     /// When the window ends.
     expires: Timestamp,
     /// What was answered, for each event of the request.
-    #[serde(with = "millrace_model::row::list")]
+    #[serde(with = "millrace_model::base::row::list")]
     outcome: Vec<EventResult>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use millrace_model::query::Footprint;
+use millrace_model::log::query::Footprint;
 use millrace_model::{Fault, KeyScope, QueueId, SubscriptionId, Tables, TopicId};
 
 use crate::deduplication::Deduplications;

@@ -61,7 +61,7 @@
 //! ```
 //! All begin with an ASCII letter, `]`, `^` or `_`: other first bytes are free for the store.
 
-use millrace_model::id::KeyId;
+use millrace_model::base::id::KeyId;
 use millrace_model::tables::{SEQUENCE_KEY_BYTES, SEQUENCES};
 use millrace_model::{Lane, Name, QueueId, Revision, SubscriptionId, Timestamp, TopicId};
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use millrace_model::command::{Command, TopicStage};
-use millrace_model::intake::Vacancy;
-use millrace_model::metric::{QueueFigures, TopicFigures};
-use millrace_model::recovery::Recovery;
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::log::command::{Command, TopicStage};
+use millrace_model::messaging::intake::Vacancy;
+use millrace_model::observe::metric::{QueueFigures, TopicFigures};
 use millrace_model::{
     Batch, Catalog, Fault, FormatVersion, GroupId, Item, Outcome, QueueId, Revision,
     SubscriptionId, Tables, Timestamp, TopicId,

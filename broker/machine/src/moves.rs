@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::{Fault, GroupId, QueueId, Revision, Tables, row};
+use millrace_model::{Fault, GroupId, QueueId, Revision, Tables, base::row};
 use serde::{Deserialize, Serialize};
 
 use crate::keys;

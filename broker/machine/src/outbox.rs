@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::command::{Carried, CarriedTo, Deliver};
+use millrace_model::log::command::{Carried, CarriedTo, Deliver};
 use millrace_model::{
-    Fault, GroupId, PayloadRef, Refusal, Revision, Tables, Timestamp, limit, row,
+    Fault, GroupId, PayloadRef, Refusal, Revision, Tables, Timestamp, base::row, limit,
 };
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::query::EventsWanted;
+use millrace_model::log::query::EventsWanted;
 use millrace_model::{Fault, QueueId, Tables, Timestamp, TopicId};
 
 use crate::machine::Machine;

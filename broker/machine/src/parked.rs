@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use millrace_model::command::Park;
-use millrace_model::query::ParkedEvent;
+use millrace_model::log::command::Park;
+use millrace_model::log::query::ParkedEvent;
 use millrace_model::{
-    Fault, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp, TopicId, limit, row,
+    Fault, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp, TopicId, base::row, limit,
 };
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Questions: answered from what is applied, between two batches.
 
-use millrace_model::query::Audit;
-use millrace_model::state::Wanted;
+use millrace_model::log::query::Audit;
+use millrace_model::messaging::state::Wanted;
 use millrace_model::{
     Answer, DeduplicationKey, Fault, KeyScope, Query, QueueId, Receipt, Refusal, SubscriptionId,
     Tables, limit,

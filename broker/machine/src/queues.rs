@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use millrace_model::totals::Entrance;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, QueueId, Tables, Timestamp};
 
 use crate::keys;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::state::{Entry, Size, Value, Wanted, Write};
-use millrace_model::{Fault, Tables, Timestamp, limit, row};
+use millrace_model::messaging::state::{Entry, Size, Value, Wanted, Write};
+use millrace_model::{Fault, Tables, Timestamp, base::row, limit};
 
 use crate::gaps::Gaps;
 use crate::keys;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use millrace_model::{Fault, Tables, row};
+use millrace_model::{Fault, Tables, base::row};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! The row of a group's [`Recovery`], and what a restore changes in a group.
 
-use millrace_model::recovery::Recovery;
-use millrace_model::{Fault, Tables, Timestamp, row};
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::{Fault, Tables, Timestamp, base::row};
 
 use crate::keys;
 

@@ -1,7 +1,7 @@
 //! The last redo of each subscription.
 
 use millrace_model::SubscriptionId;
-use millrace_model::redo::RedoTask;
+use millrace_model::rollout::redo::RedoTask;
 use serde::{Deserialize, Serialize};
 
 use crate::keys;

@@ -1,8 +1,8 @@
 //! Redrives that go on by themselves: the last few of each dead-letter queue.
 
-use millrace_model::command::QueueHistory;
-use millrace_model::job::JobState;
-use millrace_model::redrive::{RedriveCursor, RedriveTask};
+use millrace_model::jobs::job::JobState;
+use millrace_model::jobs::redrive::{RedriveCursor, RedriveTask};
+use millrace_model::log::command::QueueHistory;
 use millrace_model::{QueueId, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::command::Change;
+use millrace_model::log::command::Change;
 use millrace_model::{Fault, GroupId, PayloadRef, Revision, Tables, limit};
 use serde::Serialize;
 

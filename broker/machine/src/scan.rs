@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::SharedMap;
-use millrace_model::{Fault, Tables, row};
+use millrace_model::{Fault, Tables, base::row};
 use serde::de::DeserializeOwned;
 
 use crate::keys;

@@ -1,6 +1,6 @@
 //! The state of a group that is no list: its time, its revision and the ids that it gave away.
 
-use millrace_model::{Fault, Revision, Tables, Timestamp, row};
+use millrace_model::{Fault, Revision, Tables, Timestamp, base::row};
 use serde::{Deserialize, Serialize};
 
 use crate::keys;

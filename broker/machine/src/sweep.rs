@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use millrace_model::{Fault, Lane, QueueId, SubscriptionId, Tables, TopicId, row};
+use millrace_model::{Fault, Lane, QueueId, SubscriptionId, Tables, TopicId, base::row};
 use serde::{Deserialize, Serialize};
 
 use crate::keys;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::command::{Change, TopicStage};
-use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, Timestamp, TopicId, row};
+use millrace_model::log::command::{Change, TopicStage};
+use millrace_model::{
+    Fault, GroupId, Revision, SubscriptionId, Tables, Timestamp, TopicId, base::row,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::keys;

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use serde_json::{Value, json};
 
-use millrace_model::access::{
+use millrace_model::auth::access::{
     Action, Asker, Deed, PolicyConfig, Resource, ResourcePolicyConfig, allows, decide,
     decide_across,
 };

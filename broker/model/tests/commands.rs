@@ -1,8 +1,8 @@
 //! Commands must stay readable for replicas.
 
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::Cause;
 use millrace_model::document::JsonDocument;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{Name, TopicConfig, limit};
 use serde_json::json;
 

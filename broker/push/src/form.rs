@@ -7,9 +7,9 @@ mod sns;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use millrace_model::Event;
+use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::event::Data;
 use millrace_model::ports::Message;
-use millrace_model::push::{Push, PushFormat};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 pub(crate) use sns::{signature_version, signed};
@@ -132,7 +132,7 @@ fn headers(event: &Event) -> HeaderMap {
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::outcome::Lease;
+    use millrace_model::log::outcome::Lease;
     use millrace_model::{PayloadRef, QueueId, Receipt, Stamp, Timestamp};
     use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! The `webhook-id` of a request: the same for the same messages, and different for all others.
 
-use millrace_model::digest::Digester;
+use millrace_model::base::digest::Digester;
 use millrace_model::ports::Message;
 
 /// The id of a request that carries one message in a format other than `batch`.

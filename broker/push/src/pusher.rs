@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::limit;
-use millrace_model::push_status::PushStatus;
+use millrace_model::observe::push_status::PushStatus;
 use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
 use prometheus_client::registry::Registry;
 

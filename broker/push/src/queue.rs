@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Uri};
 use millrace_model::catalog::Queue;
+use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::ports::Message;
-use millrace_model::push::{Push, PushFormat};
 use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;

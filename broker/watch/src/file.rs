@@ -8,8 +8,8 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
-use millrace_model::board::Thing;
-use millrace_model::metric::{Figures, Object, QueueFigures, TopicFigures};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, Object, QueueFigures, TopicFigures};
 use millrace_model::{GroupId, QueueId, SubscriptionId, TopicId, with_figures};
 
 use crate::bytes;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use millrace_model::QueueId;
-use millrace_model::board::{Block, Thing};
+use millrace_model::observe::board::{Block, Thing};
 use millrace_model::watch;
 
 use crate::ring::{Ring, TIERS, tick};

@@ -1,8 +1,8 @@
 //! The figures of many things together.
 
-use millrace_model::board::Thing;
-use millrace_model::board::is_blank;
-use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::is_blank;
+use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 
 /// All queues together, and all topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

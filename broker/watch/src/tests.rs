@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use millrace_model::QueueId;
-use millrace_model::board::Thing;
-use millrace_model::metric::{Figures, QueueFigures, QueueState};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, QueueFigures, QueueState};
 use millrace_model::watch::Range;
 use proptest::collection::vec;
 use proptest::prelude::*;

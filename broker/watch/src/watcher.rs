@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use millrace_model::QueueId;
 use millrace_model::Watch;
-use millrace_model::board::is_blank;
-use millrace_model::board::{Board, Thing};
 use millrace_model::catalog::SharedMap;
+use millrace_model::observe::board::is_blank;
+use millrace_model::observe::board::{Board, Thing};
 use millrace_model::watch;
 
 use crate::file;
@@ -264,8 +264,8 @@ fn until_next(now: SystemTime) -> Duration {
 #[cfg(test)]
 mod tests {
     use millrace_model::TopicId;
-    use millrace_model::board::BoardWriter;
-    use millrace_model::metric::{
+    use millrace_model::observe::board::BoardWriter;
+    use millrace_model::observe::metric::{
         ArrivalFigures, Figures as _, QueueFigures, QueueState, ReceiverFigures, TopicFigures,
         TopicState,
     };

@@ -3,21 +3,21 @@
 use std::iter;
 use std::sync::Arc;
 
-use millrace_model::decision::Verdict as Word;
+use millrace_model::messaging::decision::Verdict as Word;
 use millrace_model::router::{
     AdmissionBacktest, Admitted, Compared, Explained, Plan, PlanError, PlanRequest, Rejection,
     TopicRules,
 };
 use millrace_model::{Event, Name};
 
-use crate::admitted::{AdmissionCheck, follow, is_same_form};
-use crate::backtest::costs;
-use crate::chain::Chain;
-use crate::comparison::{Check, Comparison};
-use crate::planner::decide;
-use crate::ready_admission::bind;
-use crate::ready_route::Routes;
-use crate::shared::Shared;
+use crate::call::shared::Shared;
+use crate::pipeline::admitted::{AdmissionCheck, follow, is_same_form};
+use crate::pipeline::chain::Chain;
+use crate::pipeline::comparison::{Check, Comparison};
+use crate::plan::planner::decide;
+use crate::plan::ready_admission::bind;
+use crate::plan::ready_route::Routes;
+use crate::rollout::backtest::costs;
 
 /// Has each event decided by the topic's plugin, or by the version on trial.
 ///

@@ -5,37 +5,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use millrace_model::catalog::Catalog;
-use millrace_model::cursor::Obstacle;
-use millrace_model::plugin::{PluginVersion, Wishes};
+use millrace_model::config::plugin::{PluginVersion, Wishes};
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::rollout::trial::{TrialRequest, Tried};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
     InvalidComponent, MigrateRequest, Migrated, Plan, PlanError, PlanRequest, TopicRules,
 };
-use millrace_model::subscription::PluginBinding;
-use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::{BoxFuture, Fault, Router, TopicId, limit};
 
 use crate::admission;
-use crate::backtest;
-use crate::binding::Binding;
-use crate::compiled;
-use crate::compiler::Compiler;
-use crate::components::Components;
-use crate::failure::problem;
-use crate::inspect::{InspectError, inspect};
-use crate::instances::Instances;
-use crate::jobs::CompileError;
+use crate::call::binding::Binding;
+use crate::call::inspect::{InspectError, inspect};
+use crate::call::instance_metrics::Instances;
+use crate::call::shared::Shared;
+use crate::compile::compiler::Compiler;
+use crate::compile::components::Components;
+use crate::compile::jobs::CompileError;
+use crate::compile::prepared::Prepared;
+use crate::compile::process::Compilation;
 use crate::limits::Limits;
-use crate::log_ring::LogRing;
-use crate::migration;
-use crate::planner::Planner;
-use crate::prepared::Prepared;
-use crate::process::Compilation;
-use crate::ready_route::Routes;
-use crate::sandbox::Sandbox;
-use crate::score::ScoreBoard;
-use crate::shared::Shared;
-use crate::trial;
+use crate::observe::log_ring::LogRing;
+use crate::observe::score::ScoreBoard;
+use crate::plan::planner::Planner;
+use crate::plan::ready_route::Routes;
+use crate::rollout::backtest;
+use crate::rollout::migration;
+use crate::rollout::trial;
+use crate::runtime::compiled;
+use crate::runtime::failure::problem;
+use crate::runtime::sandbox::Sandbox;
 
 /// Runs filters and plugins; see the crate's documentation. Cheap to share behind an [`Arc`].
 pub struct Host {

@@ -15,7 +15,7 @@ use millrace_tests::{Broker, Client, repository};
 use serde_json::{Value, json};
 
 use super::{read, releases};
-use crate::markdown::{quoted, tables};
+use crate::docs::markdown::{quoted, tables};
 use crate::scene::{queue, subscribe, topic};
 
 type Facts = BTreeSet<String>;

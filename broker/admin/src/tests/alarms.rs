@@ -1,6 +1,6 @@
 //! Alarms that another version of the broker has left.
 
-use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, GroupId, Name, Outcome, Proposal, ReplicatedLog as _};
 use serde_json::json;
 

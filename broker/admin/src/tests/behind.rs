@@ -1,8 +1,8 @@
 //! A node whose catalog is behind: what was acknowledged through another node holds here at once.
 
 use millrace_gateway::GatewayConfig;
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::Cause;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{GroupId, Name, QueueConfig, TopicConfig};
 use serde::Deserialize as _;
 use serde_json::{Value, json};

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_machine::{Departure, Machine, MemoryTables};
-use millrace_model::board::Thing;
 use millrace_model::catalog::Moving;
-use millrace_model::command::{CatalogCommand, Delivered, Receive};
-use millrace_model::link::ClusterTag;
-use millrace_model::metric::Figures;
-use millrace_model::outcome::Taken;
+use millrace_model::config::link::ClusterTag;
+use millrace_model::log::command::{CatalogCommand, Delivered, Receive};
+use millrace_model::log::outcome::Taken;
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::Figures;
 use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{
@@ -192,7 +192,7 @@ impl MemoryLedger {
         let groups = self.groups();
         let bytes: u64 = leases.iter().map(|it| u64::from(it.payload.len)).sum();
         let along = bytes <= limit::RECEIVE_ALONG_BYTES_MAX;
-        let message = |lease: millrace_model::outcome::Lease| Message {
+        let message = |lease: millrace_model::log::outcome::Lease| Message {
             event: if along {
                 groups[group.0 as usize].payload(lease.payload)
             } else {

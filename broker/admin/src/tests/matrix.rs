@@ -1,13 +1,13 @@
 //! Every route, asked by everybody: nobody, whoever has a wrong token, users with each policy that
 //! every broker has, and restricted keys. What has to come follows from [`NEEDED`] and the policies.
 //!
-//! `tests/integration/effects/matrix.rs` continues this from routes to their effects.
+//! `tests/integration/auth/effects/matrix.rs` continues this from routes to their effects.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use millrace_gateway::http::route::Route;
-use millrace_model::access::{Deed, allows, shipped};
+use millrace_model::auth::access::{Deed, allows, shipped};
 use serde_json::json;
 use tokio::time::timeout;
 

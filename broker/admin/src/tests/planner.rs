@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription};
-use millrace_model::command::{Delivery, Park};
-use millrace_model::decision::{Decision, Verdict};
+use millrace_model::config::plugin::{Description, Wishes, World};
+use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::document::JsonDocument;
 use millrace_model::event::Attribute;
-use millrace_model::plugin::{Description, Wishes, World};
+use millrace_model::log::command::{Delivery, Park};
+use millrace_model::messaging::decision::{Decision, Verdict};
+use millrace_model::rollout::trial::{PluginAnswer, TrialRequest, Tried};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Explained, Inspection, InvalidComponent,
     Plan, PlanError, PlanRequest, Rejection, Scope, TopicRules,
 };
-use millrace_model::subscription::{DestinationRef, PluginBinding};
-use millrace_model::trial::{PluginAnswer, TrialRequest, Tried};
-use millrace_model::{BoxFuture, Event, Filter, PluginVersion, Problem, Router, digest};
+use millrace_model::{BoxFuture, Event, Filter, PluginVersion, Problem, Router, base::digest};
 use serde_json::json;
 
 /// Delivers to every destination. The configuration of a plugin may hold `"do": "park" | "reject" |

@@ -10,9 +10,9 @@ use millrace_store::snapshot::Chunks;
 use tokio::time::Instant;
 
 use super::{marks, view};
-use crate::forward::placement::PlacementReply;
 use crate::node::Node;
 use crate::platform;
+use crate::routing::forward::placement::PlacementReply;
 
 /// Most open snapshots: four backups, if this node leads every group.
 const OPEN_MAX: usize = 4 * (limit::DATA_GROUPS_MAX as usize + 1);
@@ -27,7 +27,7 @@ pub(crate) struct Exports(Mutex<BTreeMap<u64, Export>>);
 struct Export {
     began: Instant,
     chunks: Chunks,
-    /// See [`crate::route::Route::readers`].
+    /// See [`crate::routing::route::Route::readers`].
     _reader: Arc<()>,
 }
 

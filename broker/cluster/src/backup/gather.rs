@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use super::exports::Exports;
 use super::fit;
-use crate::forward::placement::{PlacementReply, PlacementRequest};
-use crate::forward::{self, Request};
 use crate::node::Node;
-use crate::request::at_leader;
-use crate::route::Route;
+use crate::node::request::at_leader;
+use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
+use crate::routing::forward::{self, Request};
+use crate::routing::route::Route;
 
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 

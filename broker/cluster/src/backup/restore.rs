@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use millrace_machine::Machine;
-use millrace_model::layout::NodeEntry;
-use millrace_model::recovery::Recovery;
+use millrace_model::admin::layout::NodeEntry;
+use millrace_model::admin::recovery::Recovery;
 use millrace_model::{Catalog, Fault, GroupId, Name, Timestamp};
 use millrace_store::log::Log;
 use millrace_store::snapshot::Incoming;
@@ -15,10 +15,10 @@ use millrace_store::tables::GroupTables;
 
 use super::folder::{BackupError, Manifest, each_chunk, make_empty, verify};
 use crate::group::check_whole;
-use crate::identity::{IdentityFile, RESTORE_MARKER};
+use crate::membership::identity::{IdentityFile, RESTORE_MARKER};
 use crate::options::ClusterOptions;
-use crate::types::{self, Incarnation, Member, Membership, StoredMembership};
-use crate::{codec, node, platform, position};
+use crate::raft::types::{self, Incarnation, Member, Membership, StoredMembership};
+use crate::{node, platform, raft::codec, raft::position};
 
 /// What a restore has found.
 #[derive(Debug)]

@@ -15,9 +15,9 @@ use millrace_model::{Catalog, GroupId, Name, Timestamp};
 use serde::Serialize;
 
 use super::folder::{BackupError, BackupWriter};
-use crate::bad_entry::BadEntry;
 use crate::node;
 use crate::options::ClusterOptions;
+use crate::raft::bad_entry::BadEntry;
 use replica::{Replica, Replicas};
 use source::Source;
 

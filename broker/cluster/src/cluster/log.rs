@@ -1,12 +1,12 @@
 //! The cluster as the replicated log of the service.
 
 use super::Cluster;
-use crate::{arrivals, relayed, request};
+use crate::{node::arrivals, node::request, transfer::delivery_wait};
 use bytes::Bytes;
 use millrace_machine::Machine;
-use millrace_model::command::Receive;
-use millrace_model::command::Settle;
-use millrace_model::link::ClusterTag;
+use millrace_model::config::link::ClusterTag;
+use millrace_model::log::command::Receive;
+use millrace_model::log::command::Settle;
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
 use millrace_model::{
     Answer, BoxFuture, Catalog, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
@@ -26,7 +26,7 @@ impl ReplicatedLog for Cluster {
     }
 
     fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(relayed::wait(&self.node, home, relay))
+        Box::pin(delivery_wait::wait(&self.node, home, relay))
     }
 
     fn receive(
@@ -45,7 +45,7 @@ impl ReplicatedLog for Cluster {
         receive: Receive,
         will_wait: bool,
     ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
-        Box::pin(crate::exchange::request(
+        Box::pin(crate::node::exchange::request(
             &self.node, group, settle, receive, will_wait,
         ))
     }

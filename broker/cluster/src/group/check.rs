@@ -6,7 +6,7 @@ use millrace_model::{Fault, GroupId};
 use millrace_store::log::{GroupLog, Log};
 use millrace_store::tables::GroupTables;
 
-use crate::position;
+use crate::raft::position;
 
 /// Openraft would take a log that ends before the tables, or begins after them, for a gap to be
 /// cleaned up. For us it is loss: payloads live in the log. So is a segment that is gone although
@@ -54,7 +54,7 @@ fn finish_install(tables: &GroupTables, log: &GroupLog) -> Result<(), Fault> {
     let Some(position) = position::applied(tables)? else {
         return Ok(());
     };
-    log.purge(crate::codec::to_log(&position))
+    log.purge(crate::raft::codec::to_log(&position))
         .map_err(|error| Fault::new("purge the log up to a snapshot", error))
 }
 

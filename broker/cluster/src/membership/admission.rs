@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::MembershipView;
 use super::handshake::{Hello, Purpose, Refused, Welcome, replaced};
-use crate::types::ClusterId;
+use crate::raft::types::ClusterId;
 
 /// Part of the refusal of a node that has yet to be added.
 pub(super) const NOT_ADDED: &str = "is not a member of this running cluster";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use millrace_model::ports::{ChangeError, NodeFormats};
-use millrace_model::{Fault, FormatVersion, version};
+use millrace_model::{Fault, FormatVersion, base::version};
 
 use super::handshake::Versions;
 use super::lock;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::handshake::Hello;
 use super::lock;
 use super::own::Own;
-use crate::types::{Incarnation, Member};
+use crate::raft::types::{Incarnation, Member};
 
 /// How long a node counts as present after it was heard, while there is no cluster yet. After that
 /// it may have restarted with other data.

@@ -13,7 +13,7 @@ use millrace_model::FormatVersion;
 use millrace_transport::{Encryption, Greeted, NoConnection};
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ClusterId, Incarnation};
+use crate::raft::types::{ClusterId, Incarnation};
 
 /// Begins every hello.
 const MAGIC: [u8; 8] = *b"MILLRACE";

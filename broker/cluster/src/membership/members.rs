@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 
-use crate::types::Member;
+use crate::raft::types::Member;
 
 /// Who the members of the cluster are, as this node knows them.
 #[derive(Default)]

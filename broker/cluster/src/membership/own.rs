@@ -7,9 +7,9 @@ use millrace_model::{Fault, FormatVersion};
 use tokio::sync::watch;
 
 use super::lock;
-use crate::identity::{Identity, IdentityFile};
+use crate::membership::identity::{Identity, IdentityFile};
 use crate::platform;
-use crate::types::{ClusterId, Incarnation, Member};
+use crate::raft::types::{ClusterId, Incarnation, Member};
 
 /// Who this node is, and to which cluster it belongs.
 pub(crate) struct Own {

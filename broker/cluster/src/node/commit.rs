@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use millrace_model::command::{CatalogCommand, Change};
+use millrace_model::log::command::{CatalogCommand, Change};
 use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable};
 
 use super::Node;
-use crate::catalog;
-use crate::route::Route;
+use crate::routing::catalog_follower;
+use crate::routing::route::Route;
 
 impl Node {
     /// Proposed at once, so that no future carries a command.
@@ -54,7 +54,7 @@ impl Node {
             it.halted_at().is_none()
                 && (self.objection(&it.status()).is_none() || self.concerns(it, after))
         });
-        catalog::adopted(routes, revision, self.options.commit_timeout).await
+        catalog_follower::adopted(routes, revision, self.options.commit_timeout).await
     }
 
     /// Whether a change after revision `after` affects a topic or queue of a group.

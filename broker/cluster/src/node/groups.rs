@@ -8,8 +8,8 @@ use millrace_model::{Feature, GroupId, Revision, Unavailable};
 
 use super::Node;
 use crate::group::Group;
-use crate::leadership::Leader;
-use crate::route::Route;
+use crate::raft::leadership::Leader;
+use crate::routing::route::Route;
 
 impl Node {
     /// The replicas of data groups on this node.

@@ -8,10 +8,10 @@ use millrace_model::{Fault, GroupId};
 use millrace_store::log::Log;
 use millrace_store::tables::TableStore;
 
-use crate::apply::ApplyLane;
 use crate::group::check_whole;
 use crate::platform;
-use crate::route::Route;
+use crate::raft::apply::ApplyLane;
+use crate::routing::route::Route;
 
 pub(crate) type Lanes = BTreeMap<GroupId, ApplyLane>;
 

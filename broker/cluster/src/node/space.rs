@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::command::{Part, TopicStage};
-use millrace_model::layout::Disk;
+use millrace_model::admin::layout::Disk;
+use millrace_model::log::command::{Part, TopicStage};
 use millrace_model::{Command, Feature, GroupId, Proposal};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
 
 use super::Node;
-use crate::forward::{self, Remainder, Reply, Request};
+use crate::routing::forward::{self, Remainder, Reply, Request};
 
 /// Short enough that a follower's last segment outlasts it.
 const ASK_EVERY: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::raft::AppendEntriesRequest;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::types::TypeConfig;
+use crate::raft::types::TypeConfig;
 
 /// How long an append without entries waits at most. Followers apply a batch so much later.
 const HOLD: Duration = Duration::from_millis(5);
@@ -78,7 +78,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::types::{Vote, position};
+    use crate::raft::types::{Vote, position};
 
     const STEP: Duration = Duration::from_millis(1);
 

@@ -15,8 +15,8 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
-use crate::types::{Position, TypeConfig, Vote};
+use crate::raft::codec;
+use crate::raft::types::{Position, TypeConfig, Vote};
 
 /// What one node asks another for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ fn at(position: &Position) -> At {
 }
 
 fn position((term, index): At) -> Position {
-    crate::types::position(term, index)
+    crate::raft::types::position(term, index)
 }
 
 /// A vote on the wire.
@@ -410,7 +410,7 @@ impl From<TransferAnswer> for TransferResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Body;
+    use crate::raft::types::Body;
     use openraft::{Entry, EntryPayload};
 
     #[test]

@@ -7,6 +7,8 @@
 //! held      news of what is committed, until entries go anyway
 //! snapshot  snapshots on their way to a peer
 //! ```
+//!
+//! This folder may use `membership` and `raft`.
 
 mod held;
 pub(crate) mod message;

@@ -34,8 +34,8 @@ use super::held::Held;
 use super::message::{self, AppendReply, Verb};
 use super::peers::{Links, Peers, count};
 use super::snapshot;
-use crate::snapshot::SnapshotData;
-use crate::types::{Member, Position, TypeConfig, Vote};
+use crate::raft::snapshot::SnapshotData;
+use crate::raft::types::{Member, Position, TypeConfig, Vote};
 
 /// Most appends of one stream without an answer.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;

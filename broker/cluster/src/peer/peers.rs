@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::membership::MembershipView;
 use crate::membership::handshake::{self, Purpose};
-use crate::types::Member;
+use crate::raft::types::Member;
 
 /// Most requests of clients that this node has forwarded and that are not answered yet, long polls
 /// included.

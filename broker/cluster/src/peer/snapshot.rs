@@ -1,9 +1,9 @@
-//! Snapshots on their way to another node; see [`crate::receiving`] for the other side.
+//! Snapshots on their way to another node; see [`crate::raft::incoming_snapshot`] for the other side.
 //!
 //! A begin names group and vote; opaque chunks follow, each answered when it is on the disk of the
 //! other side; an end is answered when the snapshot is installed. Each step has its own deadline,
 //! and while one chunk is written the next is read. Chunks check themselves, see
-//! [`crate::snapshot`].
+//! [`crate::raft::snapshot`].
 
 use std::io;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use tokio::time::Instant;
 
 use super::message::{self, Verb, VoteForm};
 use super::peers::Links;
-use crate::snapshot::{CHUNK_MAX, Snapshot};
-use crate::types::{TypeConfig, Vote};
+use crate::raft::snapshot::{CHUNK_MAX, Snapshot};
+use crate::raft::types::{TypeConfig, Vote};
 
 /// How long a chunk may go unanswered: it is on the disk of the other side then.
 const CHUNK_WAIT_MAX: Duration = Duration::from_secs(10);

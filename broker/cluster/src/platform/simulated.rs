@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 
-use millrace_model::command::Verb;
+use millrace_model::log::command::Verb;
 use millrace_model::{Batch, Command, GroupId};
 
 use millrace_store::simulation;

@@ -15,8 +15,8 @@ use super::life::queue;
 use super::nodes::try_send;
 use super::rig::{PATIENCE, Rig, pause, undisturbed};
 use crate::group::Group;
-use crate::types::Membership;
-use crate::{Cluster, members};
+use crate::raft::types::Membership;
+use crate::{Cluster, group::members};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_under_way_when_its_leader_was_cut_off_is_answered_soon() {

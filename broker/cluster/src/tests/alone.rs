@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::command::Receive;
+use millrace_model::log::command::Receive;
 use millrace_model::ports::MemberChange;
 use millrace_model::{ClusterAdmin as _, GroupId, QueueConfig, QueueId, ReplicatedLog as _};
 
@@ -11,8 +11,8 @@ use super::client::{change_members, receive_some};
 use super::life::{events, queue, send};
 use super::rig::{Rig, free_address};
 use crate::group::Group;
-use crate::leadership::Leader;
-use crate::types::Member;
+use crate::raft::leadership::Leader;
+use crate::raft::types::Member;
 use crate::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::command::{Deduplication, EventOptions, Send};
+use millrace_model::log::command::{Deduplication, EventOptions, Send};
 use millrace_model::ports::{ChangeError, MemberChange, Message};
 use millrace_model::{
     Answer, ClusterAdmin as _, Command, DeduplicationKey, GroupId, Outcome, Proposal, Query,

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::task::Poll;
 
 use bytes::Bytes;
-use millrace_model::query::States;
+use millrace_model::log::query::States;
 use millrace_model::{Answer, GroupId, PayloadRef, Query, QueueConfig, ReplicatedLog as _};
 use tempfile::TempDir;
 

@@ -8,7 +8,7 @@ use millrace_model::{FormatVersion, Outcome, QueueConfig};
 use tempfile::TempDir;
 
 use super::life::{options, queue, send};
-use crate::identity::IdentityFile;
+use crate::membership::identity::IdentityFile;
 use crate::{Cluster, node};
 
 /// What a first start has made when it opens log and tables for the first time.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::command::{
+use millrace_model::log::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
 };
-use millrace_model::deployment::Cause;
 use millrace_model::ports::{ChangeError, MemberChange};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
     ReplicatedLog as _, Revision, TopicConfig, TopicId, Unavailable,
@@ -23,9 +23,9 @@ use super::life::configure;
 use super::rig::{PATIENCE, Rig, free_address, pause, scrape, undisturbed};
 use crate::group::Group;
 use crate::peer::snapshot;
-use crate::receiving::Arriving;
-use crate::snapshot::Builder;
-use crate::{Cluster, balance, members};
+use crate::raft::incoming_snapshot::Arriving;
+use crate::raft::snapshot::Builder;
+use crate::{Cluster, group::members, placement::leader_balance};
 
 /// The group of a topic, and a queue in each of two groups.
 struct World {
@@ -262,7 +262,7 @@ async fn leaders_that_were_asked_for_by_hand_are_left_alone() {
     loop {
         rig.transfer(2).await;
         if could_hand_over()
-            && balance::choose(&node, &balance::leaders(&node)).is_none()
+            && leader_balance::choose(&node, &leader_balance::leaders(&node)).is_none()
             && could_hand_over()
         {
             break;

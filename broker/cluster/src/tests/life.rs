@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::command::{
+use millrace_model::log::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed, Send,
     Settle, Verb,
 };
-use millrace_model::deployment::Cause;
 use millrace_model::ports::Message;
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId, Refusal,
     ReplicatedLog as _, Revision, TopicConfig, TopicId,

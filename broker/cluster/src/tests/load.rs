@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::command::{EventOptions, Send};
+use millrace_model::log::command::{EventOptions, Send};
 use millrace_model::ports::MemberChange;
 use millrace_model::{
     ClusterAdmin as _, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::command::{CatalogCommand, EventOptions, Receive, Send, Settle, Verb};
+use millrace_model::log::command::{CatalogCommand, EventOptions, Receive, Send, Settle, Verb};
 use millrace_model::ports::Message;
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueId, Refusal, ReplicatedLog as _,

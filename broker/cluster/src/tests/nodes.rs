@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::command::{EventOptions, Send};
+use millrace_model::log::command::{EventOptions, Send};
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{
     ClusterAdmin as _, Command, GroupId, Outcome, Proposal, Query, QueueConfig, QueueId,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_model::layout::{BalancingUpdate, LayoutChange};
+use millrace_model::admin::layout::{BalancingUpdate, LayoutChange};
 use millrace_model::{ClusterAdmin as _, Feature, GroupId, QueueConfig, ReplicatedLog as _};
 use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
@@ -11,7 +11,7 @@ use super::client::{receive_some, send_text};
 use super::life::{events, queue};
 use super::rig::{Rig, pause};
 use crate::peer::network::Network;
-use crate::types::{Vote, position};
+use crate::raft::types::{Vote, position};
 
 /// Sets the number of replicas, waits for the moves, and returns the nodes of the data group.
 async fn set_replicas(rig: &Rig, replicas: u32) -> Vec<u64> {

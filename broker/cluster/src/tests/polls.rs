@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::command::Receive;
+use millrace_model::log::command::Receive;
 use millrace_model::{GroupId, QueueConfig, ReplicatedLog as _};
 
 use super::client::send_text;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::command::{EventOptions, Receive, Send};
+use millrace_model::log::command::{EventOptions, Receive, Send};
 
 use millrace_model::{
     Batch, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId, ReplicatedLog as _,
@@ -17,7 +17,7 @@ use millrace_store::log::LogOptions;
 use super::client::send_text;
 use super::life::{events, options, queue, receive, send};
 use super::rig::{PATIENCE, Rig, undisturbed};
-use crate::{Cluster, piggyback};
+use crate::{Cluster, waiting::piggyback};
 
 fn to(queue: QueueId, bytes: usize) -> Proposal {
     let command = Command::Send(Send {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use millrace_model::digest::Digest;
+use millrace_model::base::digest::Digest;
 use millrace_model::{Catalog, GroupId, QueueConfig, QueueId};
 use millrace_store::log::Log;
 use millrace_store::tables::TableStore;
@@ -13,10 +13,10 @@ use tempfile::TempDir;
 
 use super::life::{ack, options, queue, receive, send};
 use super::rig::{eventually, scrape};
-use crate::apply::{ApplyLane, View};
-use crate::snapshot::{Builder, CHUNK_MAX, Incoming, Snapshot};
-use crate::waiters::WaitersByQueue;
-use crate::{Cluster, ClusterOptions, check, codec, node};
+use crate::raft::apply::{ApplyLane, View};
+use crate::raft::snapshot::{Builder, CHUNK_MAX, Incoming, Snapshot};
+use crate::waiting::waiters::WaitersByQueue;
+use crate::{Cluster, ClusterOptions, check, node, raft::codec};
 
 const GROUP: GroupId = GroupId::DATA;
 
@@ -150,7 +150,7 @@ async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_
     follower.lane.stop();
     drop(follower);
     // This follower has been put together by hand.
-    crate::identity::IdentityFile::restored(
+    crate::membership::identity::IdentityFile::restored(
         to.path(),
         (1, Default::default()),
         millrace_model::FormatVersion::MAX,

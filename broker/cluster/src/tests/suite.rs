@@ -8,13 +8,13 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use crate::apply::{ApplyLane, View};
-use crate::log_store::LogStore;
 use crate::node;
 use crate::options::ClusterOptions;
-use crate::state_machine::StateMachine;
-use crate::types::TypeConfig;
-use crate::waiters::WaitersByQueue;
+use crate::raft::apply::{ApplyLane, View};
+use crate::raft::log_store::LogStore;
+use crate::raft::state_machine::StateMachine;
+use crate::raft::types::TypeConfig;
+use crate::waiting::waiters::WaitersByQueue;
 
 struct Stores;
 

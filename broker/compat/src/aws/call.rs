@@ -5,7 +5,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 use http::header::HOST;
 use millrace_gateway::AdapterRequest;
-use millrace_model::{DeduplicationKey, digest, document};
+use millrace_model::{DeduplicationKey, base::digest, document};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 

@@ -4,7 +4,7 @@
 //! The broker follows what the document says ([`cloud_policies`]), and keeps the text for its
 //! clients to read again.
 
-use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
+use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::ResourcePolicy;
 use millrace_model::{document, limit};
 use millrace_service::{Precondition, cloud_policies};

@@ -1,8 +1,8 @@
 //! Attributes of queues: the settings of the broker under the names of CMQ.
 
 use millrace_model::catalog::Queue;
-use millrace_model::queue::{DeadLetter, QueueCounters};
-use millrace_model::transaction::Transactions;
+use millrace_model::config::queue::{DeadLetter, QueueCounters};
+use millrace_model::messaging::transaction::Transactions;
 use millrace_model::{Labels, Name, QueueConfig, limit};
 use serde_json::{Value, json};
 

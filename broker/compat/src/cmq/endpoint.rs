@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Subscription};
-use millrace_model::push::{Push, PushFormat};
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::push::{Push, PushFormat};
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Name, QueueConfig, SubscriptionConfig};
 
 use super::call::Call;

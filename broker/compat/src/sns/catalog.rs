@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::{Name, TopicConfig, digest};
+use millrace_model::{Name, TopicConfig, base::digest};
 use millrace_service::Principal;
 
 use super::fault;

@@ -1,7 +1,7 @@
 //! `ConfirmSubscription` and `Unsubscribe`, which can also be called by following a link.
 
 use millrace_model::Name;
-use millrace_model::notification::unsubscribe_text;
+use millrace_model::messaging::notification::unsubscribe_text;
 use millrace_service::{Precondition, Principal, Who};
 use serde::Deserialize;
 use serde_json::json;

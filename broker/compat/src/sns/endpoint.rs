@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use millrace_gateway::{rfc3339, seal_push_headers};
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
+use millrace_model::config::push::{Push, PushFormat, SigningKey};
+use millrace_model::config::queue::DeadLetter;
 use millrace_model::event::message::NOTIFICATION;
-use millrace_model::notification::ConfirmToken;
-use millrace_model::push::{Push, PushFormat, SigningKey};
-use millrace_model::queue::DeadLetter;
+use millrace_model::messaging::notification::ConfirmToken;
 use millrace_model::{Data, Event, Name, QueueConfig, SubscriptionConfig};
 use millrace_service::{Incoming, Options, Principal, Service, Span};
 use millrace_trust::{Notary, open, seal};

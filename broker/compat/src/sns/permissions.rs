@@ -1,7 +1,7 @@
 //! Who else may use a topic.
 
 use millrace_model::Name;
-use millrace_model::access::PolicyOwner;
+use millrace_model::auth::access::PolicyOwner;
 use serde_json::{Value, json};
 
 use super::fault;

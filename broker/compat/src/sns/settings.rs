@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::cursor::Run;
+use millrace_model::config::subscription::{Destinations, OnFailure};
 use millrace_model::filter::FilterConfig;
-use millrace_model::notification::unsubscribe_text;
-use millrace_model::subscription::{Destinations, OnFailure};
+use millrace_model::jobs::cursor::Run;
+use millrace_model::messaging::notification::unsubscribe_text;
 use millrace_model::{Labels, Name, Notification, SubscriptionConfig, document};
 
 use super::fault::By;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Subscription, Topic};
-use millrace_model::subscription::{DestinationRef, Destinations};
+use millrace_model::config::subscription::{DestinationRef, Destinations};
 use millrace_model::{Name, QueueKind, SubscriptionConfig};
 use millrace_service::Precondition;
 use serde::Deserialize;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::catalog::Queue;
-use millrace_model::queue::QueueCounters;
+use millrace_model::config::queue::QueueCounters;
 use millrace_model::{QueueConfig, QueueKind, Timestamp};
 
 use super::label::label;

@@ -5,7 +5,7 @@
 //! rebuilt from the queue's settings is also kept in a label, and returned for as long as it agrees
 //! with those settings.
 
-use millrace_model::queue::DeadLetter;
+use millrace_model::config::queue::DeadLetter;
 use millrace_model::{Name, QueueConfig, document, limit};
 use serde::Deserialize;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_model::access::ResourcePolicyConfig;
+use millrace_model::auth::access::ResourcePolicyConfig;
 use millrace_model::catalog::Queue;
 use millrace_model::document;
 use millrace_model::{Name, QueueConfig, Refusal};

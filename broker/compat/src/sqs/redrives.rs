@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millrace_model::Name;
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Queue;
-use millrace_model::job::JobState;
-use millrace_model::redrive::RedriveTask;
+use millrace_model::jobs::job::JobState;
+use millrace_model::jobs::redrive::RedriveTask;
 use millrace_service::{Principal, RedriveOrder, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

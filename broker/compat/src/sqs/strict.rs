@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Queue;
 use millrace_model::{Name, QueueConfig, QueueKind, Timestamp};
 use millrace_service::Principal;

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{COOKIE, ORIGIN, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use millrace_model::{Timestamp, digest};
+use millrace_model::{Timestamp, base::digest};
 use millrace_trust::{open, seal};
 
 use crate::http::host;

@@ -1,8 +1,8 @@
-//! The span of a request: see [`millrace_model::trace::SPANS`].
+//! The span of a request: see [`millrace_model::observe::trace::SPANS`].
 
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use millrace_model::trace::{REQUEST, SPANS};
+use millrace_model::observe::trace::{REQUEST, SPANS};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 

@@ -1,7 +1,7 @@
 //! Rules that map the claims in an identity provider's tokens to policies.
 
 use millrace_model::Name;
-use millrace_model::access::TextPattern;
+use millrace_model::auth::access::TextPattern;
 use millrace_model::document::JsonDocument;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};

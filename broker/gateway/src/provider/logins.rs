@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_model::Timestamp;
-use millrace_model::digest::Digest;
+use millrace_model::base::digest::Digest;
 use millrace_service::{LoggedIn, LoginId};
 
 /// Most tokens that are remembered. With one more, an expired token is forgotten. If none has

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
-use millrace_model::link::{ClusterTag, LINK_HEADER};
+use millrace_model::config::link::{ClusterTag, LINK_HEADER};
 use millrace_model::{Account, BoxFuture};
 use millrace_service::{
     Incoming, Options, Permit, Principal, Refused, Service, ServiceError, Signer, Who,

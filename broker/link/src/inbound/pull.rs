@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use millrace_model::link::{Cause, ClusterTag, Path};
-use millrace_model::subscription::Destination;
-use millrace_model::{Event, digest, limit};
+use millrace_model::config::link::{Cause, ClusterTag, Path};
+use millrace_model::config::subscription::Destination;
+use millrace_model::{Event, base::digest, limit};
 use millrace_service::{BatchResult, ServiceError, Stopped};
 use tokio::time::{Instant, sleep};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::link::{BatchHead, BatchReceipt};
-use millrace_model::query::Peeked;
+use millrace_model::config::link::{BatchHead, BatchReceipt};
+use millrace_model::log::query::Peeked;
 use millrace_service::Charge;
 use serde_json::json;
 use tokio::time::Instant;

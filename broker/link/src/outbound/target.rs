@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::link::{BatchReceipt, ClusterTag, Path, Record, Tally};
-use millrace_model::query::{KeptEvent, Peeked};
+use millrace_model::config::link::{BatchReceipt, ClusterTag, Path, Record, Tally};
+use millrace_model::log::query::{KeptEvent, Peeked};
 use millrace_model::{Event, Feature, Stamp, Timestamp};
 use millrace_service::ServiceError;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use millrace_model::letter::{Death, Letter};
-use millrace_model::link::ClusterTag;
-use millrace_model::queue::QueueCounters;
-use millrace_model::{QueueId, Timestamp, digest, limit};
+use millrace_model::config::link::ClusterTag;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::{QueueId, Timestamp, base::digest, limit};
 use millrace_service::Past;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};

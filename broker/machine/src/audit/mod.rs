@@ -4,7 +4,7 @@ mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::digest::{Digest, Digester};
+use millrace_model::base::digest::{Digest, Digester};
 use millrace_model::{Fault, GroupId, QueueId, SubscriptionId, Tables, TopicId};
 
 use crate::keys;

@@ -1,6 +1,6 @@
 //! The audit of queues that move.
 
-use millrace_model::{Fault, Tables, row};
+use millrace_model::{Fault, Tables, base::row};
 
 use crate::keys;
 use crate::machine::Machine;

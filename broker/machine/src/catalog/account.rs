@@ -5,13 +5,13 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use millrace_model::access::PolicyConfig;
-use millrace_model::account;
-use millrace_model::catalog::{SharedMap, Size};
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::user::{
+use millrace_model::auth::access::PolicyConfig;
+use millrace_model::auth::user::{
     AccountConfig, AccountLimits, CollaboratorConfig, TeamConfig, UserConfig,
 };
+use millrace_model::base::account;
+use millrace_model::catalog::{SharedMap, Size};
+use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Catalog, Name, Outcome, Refusal};
 
 use super::named::Plain;

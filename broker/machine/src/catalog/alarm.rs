@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_model::alarm::{
+use millrace_model::catalog::{self, Alarm, Notifier, SharedMap};
+use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::log::command::Expect;
+use millrace_model::observe::alarm::{
     self, AlarmConfig, News, NewsKind, Note, NotifierConfig, Record, Seen, SilenceConfig, Standing,
     Telling,
 };
-use millrace_model::catalog::{self, Alarm, Notifier, SharedMap};
-use millrace_model::command::Expect;
-use millrace_model::subscription::{Destination, DestinationRef};
 use millrace_model::{
     Account, Catalog, Fault, FormatVersion, Name, Outcome, Refusal, Revision, Tables, Timestamp,
-    Versioned, limit, row,
+    Versioned, base::row, limit,
 };
 use serde::{Deserialize, Serialize};
 

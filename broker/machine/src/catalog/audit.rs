@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::subscription::{DestinationRef, PluginBinding};
+use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::{Catalog, Fault, Tables, limit};
 
 use super::{

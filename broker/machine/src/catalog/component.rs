@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, limit, row};
+use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, base::row, limit};
 use serde::{Deserialize, Serialize};
 
 use super::{CatalogState, Changed, Changing};

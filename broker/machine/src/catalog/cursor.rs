@@ -1,9 +1,9 @@
 //! Subscriptions that run over the events which their topic keeps.
 
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::command::Change;
-use millrace_model::deployment::OldState;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::Change;
+use millrace_model::rollout::deployment::OldState;
 use millrace_model::{
     Catalog, Name, Refusal, SubscriptionConfig, SubscriptionId, Versioned, limit,
 };

@@ -1,8 +1,8 @@
 //! The deployment history of a subscription, or of a topic's admission.
 
-use millrace_model::deployment::{Cause, Deployment};
-use millrace_model::subscription::{Canary, Destinations, PluginBinding};
-use millrace_model::trail::Actor;
+use millrace_model::auth::audit::Actor;
+use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
 /// A configuration with a current version of plugins, and perhaps a canary.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use millrace_model::layout::{Layout, NodeEntry};
-use millrace_model::{Fault, Outcome, Refusal, Revision, Tables, row};
+use millrace_model::admin::layout::{Layout, NodeEntry};
+use millrace_model::{Fault, Outcome, Refusal, Revision, Tables, base::row};
 
 use super::{Changed, Changing};
 use crate::keys;

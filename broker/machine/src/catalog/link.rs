@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::Cause;
-use millrace_model::link::LinkConfig;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::link::LinkConfig;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{Catalog, Name, Refusal, Revision};
 
 use super::named::Plain;

@@ -28,16 +28,16 @@ pub(crate) mod version;
 
 use std::sync::Arc;
 
-use millrace_model::access::PolicyConfig;
-use millrace_model::alarm::{NotifierConfig, SilenceConfig};
-use millrace_model::command::{CatalogCommand, Change, Expect};
-use millrace_model::schedule::ScheduleConfig;
-use millrace_model::subscription::DestinationRef;
-use millrace_model::trail::Actor;
-use millrace_model::user::{CollaboratorConfig, TeamConfig};
+use millrace_model::auth::access::PolicyConfig;
+use millrace_model::auth::audit::Actor;
+use millrace_model::auth::user::{CollaboratorConfig, TeamConfig};
+use millrace_model::config::schedule::ScheduleConfig;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::{CatalogCommand, Change, Expect};
+use millrace_model::observe::alarm::{NotifierConfig, SilenceConfig};
 use millrace_model::{
     Catalog, Fault, GroupId, Name, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp,
-    Versioned, row,
+    Versioned, base::row,
 };
 
 pub(crate) use news::news;

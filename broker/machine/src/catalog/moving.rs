@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Moving, Placement, Queue};
-use millrace_model::command::Change;
+use millrace_model::log::command::Change;
 use millrace_model::{
     Catalog, GroupId, Name, Outcome, QueueConfig, QueueKind, Refusal, Revision, limit,
 };

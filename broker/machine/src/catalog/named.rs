@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::PolicyConfig;
-use millrace_model::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
+use millrace_model::auth::access::PolicyConfig;
+use millrace_model::auth::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
 use millrace_model::catalog::{Named, SharedMap};
-use millrace_model::command::Expect;
-use millrace_model::link::LinkConfig;
-use millrace_model::schedule::ScheduleConfig;
-use millrace_model::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
-use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, limit, row};
+use millrace_model::config::link::LinkConfig;
+use millrace_model::config::schedule::ScheduleConfig;
+use millrace_model::log::command::Expect;
+use millrace_model::observe::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
+use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, base::row, limit};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

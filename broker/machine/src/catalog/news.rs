@@ -1,7 +1,7 @@
 //! News: what each data group has to adopt, kept until all of them did.
 
-use millrace_model::command::{Adopt, Change};
-use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, limit, row};
+use millrace_model::log::command::{Adopt, Change};
+use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, base::row, limit};
 use serde::{Deserialize, Serialize};
 
 use super::Changing;

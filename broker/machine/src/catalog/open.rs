@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_model::alarm::Record;
+use millrace_model::auth::user::Key;
 use millrace_model::catalog::{
     Former, Placement, Queue, SharedMap, Sizes, Subscription, Topic, TopicRoute, Uses,
 };
-use millrace_model::user::Key;
-use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId, row};
+use millrace_model::observe::alarm::Record;
+use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId, base::row};
 
 use super::{CatalogState, alarm, named, version};
 use crate::keys;

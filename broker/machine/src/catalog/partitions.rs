@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Partitioning, Queue};
-use millrace_model::partition::Partition;
+use millrace_model::messaging::partition::Partition;
 use millrace_model::{Catalog, GroupId, Name, Outcome, QueueConfig, QueueId, QueueKind, Refusal};
 
 use super::moving::settled;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use millrace_model::subscription::PluginBinding;
-use millrace_model::{Fault, Name, Outcome, PluginVersion, Refusal, limit, row};
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::{Fault, Name, Outcome, PluginVersion, Refusal, base::row, limit};
 
 use super::{Changed, Changing, within};
 use crate::keys;

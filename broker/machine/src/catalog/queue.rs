@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{CatalogCommand, Change, Expect};
-use millrace_model::subscription::DestinationRef;
-use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limit, row};
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::{CatalogCommand, Change, Expect};
+use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, base::row, limit};
 
 use super::account::Limited;
 use super::place::place;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
+use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::{Queue, ResourcePolicy, Topic, TopicRoute};
-use millrace_model::command::Expect;
-use millrace_model::{Outcome, Refusal, row};
+use millrace_model::log::command::Expect;
+use millrace_model::{Outcome, Refusal, base::row};
 
 use super::{Changed, Changing, check};
 use crate::keys;

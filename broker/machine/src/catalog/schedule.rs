@@ -1,7 +1,7 @@
 //! Schedules of the catalog. When they are due is not the catalog's to know.
 
-use millrace_model::schedule::ScheduleConfig;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::schedule::ScheduleConfig;
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Refusal};
 
 use super::Changing;

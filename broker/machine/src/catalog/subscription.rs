@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Former, SharedMap, Subscription, TopicRoute};
-use millrace_model::command::{Change, Expect};
-use millrace_model::deployment::Cause;
-use millrace_model::subscription::{DestinationRef, PluginBinding};
+use millrace_model::config::subscription::{DestinationRef, PluginBinding};
+use millrace_model::log::command::{Change, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
-    Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId, limit,
-    row,
+    Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
+    base::row, limit,
 };
 
 use super::account::Limited;

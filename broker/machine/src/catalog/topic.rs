@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{SharedMap, Subscription, Topic, TopicRoute};
-use millrace_model::command::{Change, Expect};
-use millrace_model::deployment::{Cause, Deployment};
-use millrace_model::subscription::DestinationRef;
-use millrace_model::topic::Retention;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::config::topic::Retention;
+use millrace_model::log::command::{Change, Expect};
+use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{
-    Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, limit, row,
+    Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, base::row,
+    limit,
 };
 
 use super::account::Limited;

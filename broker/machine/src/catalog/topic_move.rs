@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Moving, Topic};
-use millrace_model::command::Change;
-use millrace_model::{GroupId, Name, Revision, row};
+use millrace_model::log::command::Change;
+use millrace_model::{GroupId, Name, Revision, base::row};
 
 use super::Changing;
 use crate::keys;

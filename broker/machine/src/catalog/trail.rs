@@ -1,9 +1,9 @@
 //! The trail: a record of each change of the catalog, in the entry of the log that makes it.
 
-use millrace_model::command::CatalogCommand;
-use millrace_model::digest::Digest;
-use millrace_model::trail::{Actor, Linked, Record};
-use millrace_model::{Fault, Outcome, PayloadRef, Tables, limit, row};
+use millrace_model::auth::audit::{Actor, Linked, Record};
+use millrace_model::base::digest::Digest;
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::{Fault, Outcome, PayloadRef, Tables, base::row, limit};
 
 use super::{Changed, Changing};
 use crate::keys;

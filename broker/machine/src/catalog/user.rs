@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::{PolicyConfig, shipped};
-use millrace_model::command::Expect;
-use millrace_model::digest::Digest;
-use millrace_model::id::KeyId;
-use millrace_model::user::{Key, KeyConfig, TeamConfig, UserConfig};
-use millrace_model::{Catalog, Name, Outcome, Refusal, limit, row};
+use millrace_model::auth::access::{PolicyConfig, shipped};
+use millrace_model::auth::user::{Key, KeyConfig, TeamConfig, UserConfig};
+use millrace_model::base::digest::Digest;
+use millrace_model::base::id::KeyId;
+use millrace_model::log::command::Expect;
+use millrace_model::{Catalog, Name, Outcome, Refusal, base::row, limit};
 
 use super::named::Plain;
 use super::{Changed, Changing};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::{Fault, FormatVersion, Outcome, Revision, Tables, row, version};
+use millrace_model::{Fault, FormatVersion, Outcome, Revision, Tables, base::row, base::version};
 
 use super::Changing;
 use crate::keys;

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::command::{CarriedTo, Delivery, Elsewhere, Park};
-use millrace_model::decision::Verdict;
-use millrace_model::intake::Intake;
+use millrace_model::log::command::{CarriedTo, Delivery, Elsewhere, Park};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::messaging::intake::Intake;
 use millrace_model::{
     Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
     limit,

@@ -1,6 +1,6 @@
 //! A data group learns what changed in the catalog.
 
-use millrace_model::command::{Adopt, Change};
+use millrace_model::log::command::{Adopt, Change};
 use millrace_model::{Fault, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
 
 use crate::catalog::version;

@@ -4,9 +4,9 @@
 //! record expires and moves like one. Its nonce must match: the right to ack in the source must not
 //! be enough to delete arbitrary dead letters.
 
-use millrace_model::command::CarriedTo;
-use millrace_model::command::Once;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::CarriedTo;
+use millrace_model::log::command::Once;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{
     DeduplicationKey, Fault, Feature, GroupId, KeyScope, Receipt, Refusal, Stamp, Tables, limit,
 };

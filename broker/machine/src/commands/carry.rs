@@ -1,6 +1,6 @@
 //! Reads the outboxes for other groups, and drops the rows that those groups have taken in.
 
-use millrace_model::command::{Deliver, Delivered};
+use millrace_model::log::command::{Deliver, Delivered};
 use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, limit};
 
 use crate::keys;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_model::command::{Adopt, CatalogCommand, Change};
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::log::command::{Adopt, CatalogCommand, Change};
 use millrace_model::ports::CatalogCopy;
-use millrace_model::recovery::Recovery;
 use millrace_model::{
     Catalog, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp,
 };

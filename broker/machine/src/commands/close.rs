@@ -1,6 +1,6 @@
 //! Closes a queue before it is deleted on a condition.
 
-use millrace_model::command::Close;
+use millrace_model::log::command::Close;
 use millrace_model::{Outcome, QueueId, Refusal, Tables, WhichQueue};
 
 use crate::machine::Machine;

@@ -1,8 +1,8 @@
 //! The end of a transaction: its events are accepted, all or none, and it leaves its queue.
 
-use millrace_model::command::{Conclude, Concluded};
-use millrace_model::intake::Intake;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::{Conclude, Concluded};
+use millrace_model::log::outcome::Accepted;
+use millrace_model::messaging::intake::Intake;
 use millrace_model::{
     Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
 };

@@ -1,11 +1,11 @@
 //! Subscriptions that run over the events which their topic keeps: they begin, go on and go back.
 
-use millrace_model::command::{Advance, Replanned, Replay};
-use millrace_model::cursor::{Cursor, Obstacle, Replaying, Start};
-use millrace_model::decision::{Made, Verdict};
-use millrace_model::intake::Intake;
-use millrace_model::query::{EventsWanted, MadeWanted};
-use millrace_model::state::Size;
+use millrace_model::jobs::cursor::{Cursor, Obstacle, Replaying, Start};
+use millrace_model::log::command::{Advance, Replanned, Replay};
+use millrace_model::log::query::{EventsWanted, MadeWanted};
+use millrace_model::messaging::decision::{Made, Verdict};
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::state::Size;
 use millrace_model::{
     Decision, Decisions, Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables,
     TopicId, limit,

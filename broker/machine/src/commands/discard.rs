@@ -1,6 +1,6 @@
 //! Parked events are dropped for good.
 
-use millrace_model::command::Discard;
+use millrace_model::log::command::Discard;
 use millrace_model::{Fault, Outcome, Tables};
 
 use crate::machine::Machine;

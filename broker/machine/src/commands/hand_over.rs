@@ -1,7 +1,7 @@
 //! Hands over a queue that leaves: the frozen rows that were not taken over yet, in parts.
 
-use millrace_model::command::{Leaving, Moved, Part, TakeOver};
-use millrace_model::outcome::Taken;
+use millrace_model::log::command::{Leaving, Moved, Part, TakeOver};
+use millrace_model::log::outcome::Taken;
 use millrace_model::{
     Fault, Feature, GroupId, KeyScope, PayloadRef, QueueId, Revision, Tables, limit,
 };

@@ -3,10 +3,12 @@
 //! The position in each origin is a deduplication row that never expires. It is written together
 //! with the copies, outlives them, and follows a queue to another group.
 
-use millrace_model::command::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Kept};
-use millrace_model::intake::Intake;
-use millrace_model::outcome::{Accepted, Imported};
-use millrace_model::totals::Entrance;
+use millrace_model::log::command::{
+    CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Kept,
+};
+use millrace_model::log::outcome::{Accepted, Imported};
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
     DeduplicationKey, Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp,
     SubscriptionId, Tables, limit,

@@ -1,7 +1,7 @@
 //! Finds the vacancy of a queue for a command, wherever the queue is.
 
-use millrace_model::command::Within;
-use millrace_model::intake::Intake;
+use millrace_model::log::command::Within;
+use millrace_model::messaging::intake::Intake;
 use millrace_model::{Fault, Outcome, PayloadRef, QueueId, Refusal, Tables};
 
 use crate::machine::Machine;

@@ -1,7 +1,7 @@
 //! Runs a command once for an idempotency key.
 
-use millrace_model::command::Keyed;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::Keyed;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{Command, Fault, KeyScope, Outcome, PayloadRef, Stamp, Tables};
 
 use crate::deduplication::{Deduplications, EventResult};

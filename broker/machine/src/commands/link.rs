@@ -2,10 +2,10 @@
 //!
 //! The records of both ends are deduplication rows, so they move with their topic or queue.
 
-use millrace_model::command::{Confirm, Pull, Transfer, Transferred};
-use millrace_model::link::{Mark, Progress};
-use millrace_model::query::States;
-use millrace_model::totals::Entrance;
+use millrace_model::config::link::{Mark, Progress};
+use millrace_model::log::command::{Confirm, Pull, Transfer, Transferred};
+use millrace_model::log::query::States;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
     Answer, Fault, Feature, KeyScope, Outcome, PayloadRef, Query, QueueId, Refusal, Tables, limit,
 };

@@ -1,9 +1,9 @@
 //! Migration of a plugin's state: the next plugin of a subscription builds its state from the
 //! present one, in a separate space. The log entry with which it takes over swaps the two states.
 
-use millrace_model::command::Migrate;
-use millrace_model::query::EventsWanted;
-use millrace_model::state::Migration;
+use millrace_model::log::command::Migrate;
+use millrace_model::log::query::EventsWanted;
+use millrace_model::messaging::state::Migration;
 use millrace_model::{Fault, Outcome, Refusal, Revision, SubscriptionId, Tables, Timestamp};
 
 use crate::machine::Machine;

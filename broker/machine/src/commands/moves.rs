@@ -1,6 +1,6 @@
 //! A queue leaves this group, is awaited, or stays: [`crate::moves`] tells the steps of a move.
 
-use millrace_model::command::CarriedTo;
+use millrace_model::log::command::CarriedTo;
 use millrace_model::{
     Fault, Feature, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
 };

@@ -1,7 +1,7 @@
 //! Brings events to the right partition of their queue.
 
-use millrace_model::command::CarriedTo;
-use millrace_model::partition::Handover;
+use millrace_model::log::command::CarriedTo;
+use millrace_model::messaging::partition::Handover;
 use millrace_model::{Answer, Fault, GroupId, KeyScope, QueueId, Refusal, Tables, Timestamp};
 
 use crate::deduplication::{Deduplications, Marker};

@@ -2,14 +2,15 @@
 
 use std::ops::RangeInclusive;
 
-use millrace_model::command::{
+use millrace_model::log::command::{
     Deduplication, Delivery, Elsewhere, EventOptions, Once, Publish, Pull, Routed, Send,
 };
-use millrace_model::intake::Intake;
-use millrace_model::outcome::Accepted;
-use millrace_model::totals::Entrance;
+use millrace_model::log::outcome::Accepted;
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
-    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId, partition,
+    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, TopicId,
+    messaging::partition,
 };
 
 use super::across::{self, Parted};

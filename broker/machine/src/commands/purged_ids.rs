@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::command::Kept;
+use millrace_model::log::command::Kept;
 use millrace_model::{Fault, Feature, KeyScope, QueueId, Tables, limit};
 
 use crate::deduplication::{Deduplications, Marker};

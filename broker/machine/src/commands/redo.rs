@@ -2,13 +2,13 @@
 
 mod correction;
 
-use millrace_model::command::{Located, Park, Redo, Replanned, StartRedo, StopRedo};
-use millrace_model::cursor::Obstacle;
-use millrace_model::decision::Status;
-use millrace_model::delivered::{Difference, Message};
-use millrace_model::job::JobState;
-use millrace_model::query::MadeWanted;
-use millrace_model::redo::{Found, RedoTask};
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::job::JobState;
+use millrace_model::log::command::{Located, Park, Redo, Replanned, StartRedo, StopRedo};
+use millrace_model::log::delivered::{Difference, Message};
+use millrace_model::log::query::MadeWanted;
+use millrace_model::messaging::decision::Status;
+use millrace_model::rollout::redo::{Found, RedoTask};
 use millrace_model::{
     Decisions, Fault, Feature, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables, limit,
 };

@@ -1,8 +1,8 @@
 //! A redrive: dead letters go back to the queues that they came from.
 
-use millrace_model::command::{CarriedTo, Redrive, RedriveSelected, RedriveStep};
-use millrace_model::redrive::{RedriveCursor, RedriveProgress};
-use millrace_model::totals::Entrance;
+use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress};
+use millrace_model::log::command::{CarriedTo, Redrive, RedriveSelected, RedriveStep};
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, limit};
 
 use crate::machine::Machine;

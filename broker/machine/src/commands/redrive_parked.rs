@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::command::{Elsewhere, Park, RedriveParked, Replanned};
-use millrace_model::decision::Made;
-use millrace_model::outcome::ParkedRedriven;
-use millrace_model::query::MadeWanted;
+use millrace_model::log::command::{Elsewhere, Park, RedriveParked, Replanned};
+use millrace_model::log::outcome::ParkedRedriven;
+use millrace_model::log::query::MadeWanted;
+use millrace_model::messaging::decision::Made;
 use millrace_model::{
     Fault, Feature, Outcome, PayloadRef, Refusal, Revision, SubscriptionId, Tables, Timestamp,
-    TopicId, row,
+    TopicId, base::row,
 };
 
 use super::across::Placed;

@@ -1,8 +1,8 @@
 //! Redrives that go on by themselves: they begin, take a step with each tick, and end.
 
-use millrace_model::command::{Redrive, StartRedrive, StopRedrive};
-use millrace_model::job::JobState;
-use millrace_model::redrive::{RedriveCursor, RedriveTask};
+use millrace_model::jobs::job::JobState;
+use millrace_model::jobs::redrive::{RedriveCursor, RedriveTask};
+use millrace_model::log::command::{Redrive, StartRedrive, StopRedrive};
 use millrace_model::{Fault, Feature, Outcome, QueueId, Refusal, Tables, Timestamp, limit};
 
 use crate::machine::Machine;

@@ -1,6 +1,6 @@
 //! Leases begin, end or go on: the commands for the entries of one queue.
 
-use millrace_model::command::{Purge, Receive, Rewind, Settle};
+use millrace_model::log::command::{Purge, Receive, Rewind, Settle};
 use millrace_model::{Fault, Outcome, Refusal, Tables};
 
 use crate::machine::Machine;

@@ -1,7 +1,7 @@
 //! Changes to the state of stateful plugins: by events, and by requests.
 
-use millrace_model::command::SetState;
-use millrace_model::state::{Size, Write};
+use millrace_model::log::command::SetState;
+use millrace_model::messaging::state::{Size, Write};
 use millrace_model::{Fault, Outcome, Refusal, SubscriptionId, Tables, Timestamp, limit};
 
 use crate::machine::Machine;
@@ -87,7 +87,7 @@ fn too_much(state: Size, writes: &[Write]) -> Option<Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::state::Value;
+    use millrace_model::messaging::state::Value;
 
     use super::*;
 

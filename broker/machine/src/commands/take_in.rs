@@ -1,7 +1,7 @@
 //! What another group accepted for this one is taken in: [`crate::inbox`] says how far.
 
-use millrace_model::command::{Carried, CarriedTo, Deliver, Park};
-use millrace_model::totals::Entrance;
+use millrace_model::log::command::{Carried, CarriedTo, Deliver, Park};
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
 
 use super::across;

@@ -1,7 +1,7 @@
 //! A queue that moves here is taken over, each part of it once.
 
-use millrace_model::command::{Kept, Leaving, MovedAcked, Part, TakeOver};
-use millrace_model::outcome::Taken;
+use millrace_model::log::command::{Kept, Leaving, MovedAcked, Part, TakeOver};
+use millrace_model::log::outcome::Taken;
 use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables};
 
 use crate::keys;

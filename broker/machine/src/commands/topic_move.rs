@@ -6,8 +6,8 @@ mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::command::{Change, TopicStage};
-use millrace_model::cursor::Start;
+use millrace_model::jobs::cursor::Start;
+use millrace_model::log::command::{Change, TopicStage};
 use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, TopicId};
 
 use crate::machine::Machine;

@@ -1,10 +1,12 @@
 //! Acked entries that can come back: a queue with `rewind_seconds` keeps them for a while.
 
-use millrace_model::command::{MovedAcked, Part, Rewind};
-use millrace_model::intake::Intake;
-use millrace_model::outcome::Rewound;
-use millrace_model::totals::Entrance;
-use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit, row as form};
+use millrace_model::log::command::{MovedAcked, Part, Rewind};
+use millrace_model::log::outcome::Rewound;
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::totals::Entrance;
+use millrace_model::{
+    Fault, Feature, Marks, PayloadRef, Tables, Timestamp, base::row as form, limit,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;

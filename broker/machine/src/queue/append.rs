@@ -1,7 +1,7 @@
 //! An event becomes an entry.
 
-use millrace_model::letter::Letter;
-use millrace_model::totals::Entrance;
+use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, Lane, Marks, PayloadRef, Tables, Timestamp};
 
 use super::Queue;

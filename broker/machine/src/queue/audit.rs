@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use millrace_model::{Fault, Tables, Timestamp, limit, row as form};
+use millrace_model::{Fault, Tables, Timestamp, base::row as form, limit};
 
 use super::ends::End;
 use super::entry::Entry;

@@ -1,6 +1,6 @@
 //! A queue that is closed while the catalog deletes it.
 
-use millrace_model::command::CloseIf;
+use millrace_model::log::command::CloseIf;
 use millrace_model::{Timestamp, limit};
 
 use super::Queue;

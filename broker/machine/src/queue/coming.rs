@@ -2,9 +2,11 @@
 
 mod urgent;
 
-use millrace_model::command::{Leaving, Moved};
-use millrace_model::outcome::Taken;
-use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp, row as form};
+use millrace_model::log::command::{Leaving, Moved};
+use millrace_model::log::outcome::Taken;
+use millrace_model::{
+    Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp, base::row as form,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;

@@ -1,7 +1,7 @@
 //! One event in one queue.
 
-use millrace_model::letter::Letter;
-use millrace_model::{Fault, Lane, Marks, PayloadRef, Stamp, Timestamp, row};
+use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::{Fault, Lane, Marks, PayloadRef, Stamp, Timestamp, base::row};
 use serde::{Deserialize, Serialize};
 
 /// An entry, as its row has it.

@@ -1,8 +1,8 @@
 //! The timed work of a queue: ends leases and delays, and drops entries that have expired or are
 //! older than the retention.
 
-use millrace_model::letter::Death;
-use millrace_model::totals::Exit;
+use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Refusal, Tables, Timestamp};
 
 use super::Queue;

@@ -1,6 +1,6 @@
 //! The figures of a queue, which are published for metrics and history.
 
-use millrace_model::metric::{QueueFigures, QueueState};
+use millrace_model::observe::metric::{QueueFigures, QueueState};
 use millrace_model::{Fault, Tables, Timestamp};
 
 use super::Queue;

@@ -20,7 +20,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::tables::Row;
-use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit, row};
+use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, base::row, limit};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;

@@ -1,7 +1,7 @@
 //! Late acks and extends: their receipts name a lease that has ended.
 
-use millrace_model::command::{Settlement, Verb};
-use millrace_model::totals::Exit;
+use millrace_model::log::command::{Settlement, Verb};
+use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Tables, Timestamp};
 
 use super::Queue;

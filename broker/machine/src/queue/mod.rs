@@ -29,9 +29,11 @@ mod window;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use millrace_model::intake::Vacancy;
-use millrace_model::totals::Exit;
-use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit, row as form};
+use millrace_model::messaging::intake::Vacancy;
+use millrace_model::messaging::totals::Exit;
+use millrace_model::{
+    Fault, Feature, QueueId, Refusal, Tables, Timestamp, base::row as form, limit,
+};
 
 pub(crate) use acked::AckedEntry;
 pub(crate) use append::Arrival;

@@ -1,6 +1,6 @@
 //! Removes the oldest entries: for `drop_oldest`, and from the buffer of a link.
 
-use millrace_model::totals::Exit;
+use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
 
 use super::Queue;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::partition::{self, Handover};
+use millrace_model::messaging::partition::{self, Handover};
 use millrace_model::{Fault, Lane, Tables, Timestamp, limit};
 
 use super::row::QueueRow;

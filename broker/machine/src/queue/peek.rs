@@ -1,8 +1,8 @@
 //! Looking at a queue without changing it.
 
+use millrace_model::config::queue::QueueCounters;
 use millrace_model::limit::PAGE_ITEMS_MAX;
-use millrace_model::query::{EntryState, Peeked, States};
-use millrace_model::queue::QueueCounters;
+use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{Fault, Tables, Timestamp};
 
 use super::Queue;

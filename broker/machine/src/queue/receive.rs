@@ -1,9 +1,9 @@
 //! A receive: ready entries are leased, those of the smallest sequence first.
 
-use millrace_model::command::Receive;
-use millrace_model::letter::Death;
-use millrace_model::outcome::Lease;
-use millrace_model::totals::Exit;
+use millrace_model::log::command::Receive;
+use millrace_model::log::outcome::Lease;
+use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
 
 use super::Queue;

@@ -1,8 +1,8 @@
 //! The cursors and counts of a queue.
 
 use millrace_model::Timestamp;
-use millrace_model::command::CloseIf;
-use millrace_model::totals::QueueTotals;
+use millrace_model::log::command::CloseIf;
+use millrace_model::messaging::totals::QueueTotals;
 use serde::{Deserialize, Serialize};
 
 use super::acked::Acked;

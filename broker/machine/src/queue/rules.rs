@@ -1,10 +1,12 @@
 //! What the configuration of a queue means to the machine.
 
-use millrace_model::partition::Partition;
-use millrace_model::queue::Overflow;
-use millrace_model::recovery::Recovery;
-use millrace_model::transaction::Transactions;
-use millrace_model::{Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, row};
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::config::queue::Overflow;
+use millrace_model::messaging::partition::Partition;
+use millrace_model::messaging::transaction::Transactions;
+use millrace_model::{
+    Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, base::row,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::recovery;

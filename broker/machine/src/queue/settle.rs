@@ -1,10 +1,10 @@
 //! Ack, nack, extend, reject and return: what consumers do with their leases.
 
-use millrace_model::command::{Settle, Settlement, Verb};
-use millrace_model::letter::{Death, Letter};
-use millrace_model::outcome::Settled;
-use millrace_model::totals::Exit;
-use millrace_model::transaction::OnSilence;
+use millrace_model::log::command::{Settle, Settlement, Verb};
+use millrace_model::log::outcome::Settled;
+use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{
     Fault, Marks, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
 };

@@ -1,6 +1,6 @@
 //! The stamp of a new entry, which makes the id of its message unique.
 
-use millrace_model::totals::Entrance;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Feature, Stamp, Timestamp};
 
 use super::Queue;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use millrace_model::letter::Letter;
+use millrace_model::messaging::dead_letter::Letter;
 use millrace_model::{PayloadRef, Stamp, Timestamp};
 
 use super::entry::Entry;

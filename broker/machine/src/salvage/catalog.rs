@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::command::{CatalogCommand, Change, Expect};
-use millrace_model::deployment::Cause;
-use millrace_model::queue::DeadLetter;
+use millrace_model::config::queue::DeadLetter;
+use millrace_model::log::command::{CatalogCommand, Change, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Command, Fault, GroupId, Name, Outcome, QueueConfig, QueueId, Revision, TopicConfig, TopicId,
     limit,

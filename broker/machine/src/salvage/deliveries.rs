@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::command::{CarriedTo, Delivered};
+use millrace_model::log::command::{CarriedTo, Delivered};
 use millrace_model::{Catalog, Fault, GroupId, Revision, SubscriptionId};
 
 use super::Salvage;

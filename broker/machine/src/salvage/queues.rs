@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use millrace_model::command::{Change, Part};
-use millrace_model::outcome::Taken;
+use millrace_model::log::command::{Change, Part};
+use millrace_model::log::outcome::Taken;
 use millrace_model::{Catalog, Fault, GroupId, Name, Outcome, QueueId, Revision, Tables};
 
 use super::{Salvage, unexpected};

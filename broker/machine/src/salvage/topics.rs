@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::catalog::TopicRoute;
-use millrace_model::command::{Change, TopicStage};
-use millrace_model::topic::Retention;
+use millrace_model::config::topic::Retention;
+use millrace_model::log::command::{Change, TopicStage};
 use millrace_model::{Catalog, Fault, GroupId, Outcome, Revision, SubscriptionId, Tables, TopicId};
 
 use super::{Salvage, unexpected};

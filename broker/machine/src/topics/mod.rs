@@ -14,9 +14,9 @@ mod take_over;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use millrace_model::metric::{TopicFigures, TopicState};
-use millrace_model::topic::Retention;
-use millrace_model::totals::TopicTotals;
+use millrace_model::config::topic::Retention;
+use millrace_model::messaging::totals::TopicTotals;
+use millrace_model::observe::metric::{TopicFigures, TopicState};
 use millrace_model::{
     Decisions, Fault, PayloadRef, SubscriptionId, Tables, Timestamp, TopicId, limit,
 };

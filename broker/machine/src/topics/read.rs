@@ -1,6 +1,6 @@
 //! Questions about the events that a topic keeps.
 
-use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
+use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted};
 use millrace_model::{Decisions, Fault, Revision, Tables, Timestamp, TopicId, limit};
 
 use super::row::{EVENTS_MAX, Kept};

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use millrace_model::topic::Retention;
+use millrace_model::config::topic::Retention;
 use millrace_model::{Fault, Tables, Timestamp, TopicId};
 
 use super::row::{EVENTS_MAX, Kept};

@@ -1,7 +1,9 @@
 //! The row of kept events.
 
-use millrace_model::decision::Made;
-use millrace_model::{Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, row};
+use millrace_model::messaging::decision::Made;
+use millrace_model::{
+    Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, base::row,
+};
 use serde::{Deserialize, Serialize};
 
 use super::run::Run;
@@ -20,7 +22,7 @@ pub(crate) struct Kept {
     index: u64,
     /// When they were accepted.
     pub(super) at: Timestamp,
-    #[serde(with = "millrace_model::row::list")]
+    #[serde(with = "millrace_model::base::row::list")]
     events: Vec<Event>,
     /// The decisions about the events when they were published.
     runs: Vec<Run>,
@@ -174,7 +176,7 @@ impl Kept {
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::decision::Verdict;
+    use millrace_model::messaging::decision::Verdict;
     use millrace_model::{Decision, QueueId};
 
     use super::*;

@@ -1,6 +1,6 @@
 //! The decisions about events of one row. Neighbours with equal decisions share one copy.
 
-use millrace_model::decision::{Decisions, Made};
+use millrace_model::messaging::decision::{Decisions, Made};
 use millrace_model::{Revision, SubscriptionId};
 use serde::{Deserialize, Serialize};
 

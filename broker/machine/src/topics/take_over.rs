@@ -1,7 +1,7 @@
 //! The retained events of a topic that moves here. They arrive newest first, so the topic never
 //! has a gap, and retention works throughout.
 
-use millrace_model::{Fault, PayloadRef, Tables, Timestamp, TopicId, row};
+use millrace_model::{Fault, PayloadRef, Tables, Timestamp, TopicId, base::row};
 
 use super::{Kept, Topic, Topics};
 use crate::keys;

@@ -1,6 +1,6 @@
 //! Words of scripts about alarms.
 
-use millrace_model::command::CatalogCommand;
+use millrace_model::log::command::CatalogCommand;
 
 use crate::words::Line;
 

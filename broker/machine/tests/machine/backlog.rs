@@ -4,15 +4,15 @@ mod bounded_steps;
 
 use bytes::Bytes;
 use millrace_machine::Receivable;
-use millrace_model::command::{
+use millrace_model::auth::audit::Actor;
+use millrace_model::config::schedule::ScheduleConfig;
+use millrace_model::log::command::{
     Adopt, CatalogCommand, Change, Elsewhere, EventOptions, Expect, Park, Publish, Purge, Receive,
     Redrive, Routed, Send, Settle, Verb,
 };
-use millrace_model::deployment::Cause;
-use millrace_model::outcome::Lease;
-use millrace_model::query::States;
-use millrace_model::schedule::ScheduleConfig;
-use millrace_model::trail::Actor;
+use millrace_model::log::outcome::Lease;
+use millrace_model::log::query::States;
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Answer, Command, GroupId, Lane, Marks, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
     QueueKind, Receipt, Refusal, Revision, SubscriptionId, Timestamp, TopicConfig, TopicId, limit,

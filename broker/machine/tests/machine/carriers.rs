@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_machine::Cargo;
-use millrace_model::command::{
+use millrace_model::log::command::{
     Adopt, Change, Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed,
 };
-use millrace_model::query::{Peeked, States};
+use millrace_model::log::query::{Peeked, States};
 use millrace_model::{
     Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId, Revision,
     Timestamp, TopicId,

@@ -1,15 +1,17 @@
 //! Random changes of the catalog: every invariant holds after each, rows alone are enough to go on,
 //! and a data group that adopts the news knows exactly the queues that there are.
 
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::cursor::Run;
-use millrace_model::deployment::Cause;
+use millrace_model::config::guard::Guard;
+use millrace_model::config::plugin::{Description, PluginVersion, World as Kind};
+use millrace_model::config::queue::DeadLetter;
+use millrace_model::config::subscription::{
+    Canary, Destination, Destinations, OnFailure, PluginBinding,
+};
+use millrace_model::config::topic::Admission;
 use millrace_model::document::JsonDocument;
-use millrace_model::plugin::{Description, PluginVersion, World as Kind};
-use millrace_model::queue::DeadLetter;
-use millrace_model::score::Guard;
-use millrace_model::subscription::{Canary, Destination, Destinations, OnFailure, PluginBinding};
-use millrace_model::topic::Admission;
+use millrace_model::jobs::cursor::Run;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Command, GroupId, Labels, Name, Outcome, Proposal, QueueConfig, Refusal, Revision,
     SubscriptionConfig, Timestamp, TopicConfig, limit,

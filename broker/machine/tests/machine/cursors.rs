@@ -1,9 +1,9 @@
 //! Subscriptions that run over the events of their topic: in scripts, and in random runs.
 
 use bytes::Bytes;
-use millrace_model::command::{Advance, Migrate, Replanned, Replay, SetState};
-use millrace_model::cursor::{Cursor, Obstacle};
-use millrace_model::state::{Size, Value, Wanted, Write};
+use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState};
+use millrace_model::messaging::state::{Size, Value, Wanted, Write};
 use millrace_model::{Answer, Command, Outcome, Query, Revision, SubscriptionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;

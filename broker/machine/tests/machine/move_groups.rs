@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_machine::Departure;
-use millrace_model::command::CatalogCommand;
-use millrace_model::outcome::Taken;
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::log::outcome::Taken;
 use millrace_model::{
     Catalog, Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp,
 };
@@ -99,7 +99,7 @@ impl Groups {
         self.last.insert(queue, (departure.to, part.clone()));
         let begun = match &part.command {
             Command::TakeOver(it) => match &it.part {
-                millrace_model::command::Part::Begin(queues) => {
+                millrace_model::log::command::Part::Begin(queues) => {
                     queues.iter().map(|it| it.queue).collect()
                 }
                 _ => vec![queue],

@@ -1,6 +1,6 @@
 //! Random steps of queues that move.
 
-use millrace_model::command::Verb;
+use millrace_model::log::command::Verb;
 use proptest::prelude::*;
 
 /// Data groups.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_machine::MemoryTables;
-use millrace_model::command::{
+use millrace_model::log::command::{
     Adopt, CatalogCommand, Change, Deduplication, EventOptions, Expect, Purge, Receive, Redrive,
     RedriveStep, Rewind, Send, Settle, Verb,
 };
-use millrace_model::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{
     Answer, Command, DeduplicationKey, Feature, FormatVersion, GroupId, KeyScope, Name, Outcome,
     PayloadRef, Proposal, Query, QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision,
@@ -412,7 +412,7 @@ impl Run {
                     panic!("{answer:?}");
                 };
                 let expected = self.naive.counters(queue);
-                let entries = |it: &millrace_model::queue::QueueCounters| {
+                let entries = |it: &millrace_model::config::queue::QueueCounters| {
                     (it.ready + it.leased + it.delayed, it.bytes)
                 };
                 assert_eq!(entries(&counters), entries(&expected));

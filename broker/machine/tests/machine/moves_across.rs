@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_machine::Cargo;
-use millrace_model::command::{
+use millrace_model::config::queue::DeadLetter;
+use millrace_model::log::command::{
     CatalogCommand, Delivered, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
     Settle, Verb,
 };
-use millrace_model::queue::DeadLetter;
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueConfig, QueueId, Receipt, Refusal, Revision,
     TopicId,

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use millrace_machine::Receivable;
-use millrace_model::command::{
+use millrace_model::log::command::{
     Adopt, Change, EventOptions, Leaving, Moved, Part, Receive, Send, TakeOver,
 };
-use millrace_model::totals::QueueTotals;
+use millrace_model::messaging::totals::QueueTotals;
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueConfig, QueueId, Revision, Timestamp, limit,
 };

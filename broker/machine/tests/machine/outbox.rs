@@ -1,7 +1,7 @@
 //! Bounds of what waits for other groups and is carried to them.
 
 use bytes::Bytes;
-use millrace_model::command::{Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed};
+use millrace_model::log::command::{Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed};
 use millrace_model::{
     Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp, TopicId, limit,
 };

@@ -1,9 +1,11 @@
 //! The events of a script line, each with its plan.
 
 use bytes::Bytes;
-use millrace_model::command::{Concluded, Delivery, EventOptions, Once, Park, Replanned, Routed};
-use millrace_model::decision::{Edited, Verdict};
-use millrace_model::output::byte_hash;
+use millrace_model::log::command::{
+    Concluded, Delivery, EventOptions, Once, Park, Replanned, Routed,
+};
+use millrace_model::messaging::decision::{Edited, Verdict};
+use millrace_model::messaging::output::byte_hash;
 use millrace_model::{
     Decision, DeduplicationKey, Lane, Marks, QueueId, Stamp, SubscriptionId, Timestamp, TopicId,
 };

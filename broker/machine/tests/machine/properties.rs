@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_machine::{Machine, MemoryTables, Receivable};
-use millrace_model::command::{
+use millrace_model::config::topic::Retention;
+use millrace_model::log::command::{
     Adopt, Carried, CarriedTo, Change, Conclude, Deliver, Delivered, Discard, Elsewhere, Publish,
     Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep, Rewind, Send, Settle,
     Settlement, StartRedrive, StopRedrive, Verb,
 };
-use millrace_model::query::{EventsWanted, States};
-use millrace_model::topic::Retention;
+use millrace_model::log::query::{EventsWanted, States};
 use millrace_model::{
     Answer, Batch, Command, Feature, FormatVersion, GroupId, Lane, Marks, Outcome, Proposal, Query,
     QueueId, Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use millrace_model::command::{Located, Redo, RedoDetails, StartRedo, StopRedo};
-use millrace_model::decision::Status;
-use millrace_model::delivered::Message;
+use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
-use millrace_model::query::{Peeked, States};
-use millrace_model::redo::{Corrected, RedoTask};
-use millrace_model::subscription::PluginBinding;
+use millrace_model::log::command::{Located, Redo, RedoDetails, StartRedo, StopRedo};
+use millrace_model::log::delivered::Message;
+use millrace_model::log::query::{Peeked, States};
+use millrace_model::messaging::decision::Status;
+use millrace_model::rollout::redo::{Corrected, RedoTask};
 use millrace_model::{
     Answer, Command, Name, Outcome, Query, QueueId, Revision, SubscriptionId, TopicId,
 };
@@ -38,7 +38,7 @@ pub(crate) fn command(
                 config: JsonDocument(serde_json::json!({})),
             }
             .into(),
-            mode: millrace_model::redo::RedoMode::new(line.words.contains(&"dry"), false),
+            mode: millrace_model::rollout::redo::RedoMode::new(line.words.contains(&"dry"), false),
             from: line.number("from").unwrap(),
             to: line.number("to").unwrap(),
         })),

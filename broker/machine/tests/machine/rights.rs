@@ -1,11 +1,11 @@
 //! Words of scripts about users, teams, keys and policies.
 
-use millrace_model::access::PolicyOwner;
-use millrace_model::command::CatalogCommand;
-use millrace_model::id::KeyId;
-use millrace_model::trail::Actor;
-use millrace_model::user::KeyConfig;
-use millrace_model::{Name, digest};
+use millrace_model::auth::access::PolicyOwner;
+use millrace_model::auth::audit::Actor;
+use millrace_model::auth::user::KeyConfig;
+use millrace_model::base::id::KeyId;
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::{Name, base::digest};
 
 use crate::words::Line;
 

@@ -1,8 +1,8 @@
 //! Runs one script: lines in, effects out.
 
-use millrace_model::command::Adopt;
-use millrace_model::query::{EventsWanted, States};
-use millrace_model::state::Wanted;
+use millrace_model::log::command::Adopt;
+use millrace_model::log::query::{EventsWanted, States};
+use millrace_model::messaging::state::Wanted;
 use millrace_model::{
     Command, GroupId, KeyScope, Proposal, Query, QueueId, Revision, SubscriptionId, Timestamp,
     TopicId,

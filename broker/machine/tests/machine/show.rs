@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 
 use millrace_machine::Applied;
-use millrace_model::command::{Adopt, Change};
-use millrace_model::decision::Verdict;
-use millrace_model::letter::{Death, Letter};
-use millrace_model::metric::Figures;
-use millrace_model::outcome::{Lease, Settled, Taken};
-use millrace_model::query::{EntryState, KeptEvents, ParkedEvent, Peeked};
-use millrace_model::redrive::RedriveTask;
-use millrace_model::trail::{Linked, Record};
+use millrace_model::auth::audit::{Linked, Record};
+use millrace_model::jobs::redrive::RedriveTask;
+use millrace_model::log::command::{Adopt, Change};
+use millrace_model::log::outcome::{Lease, Settled, Taken};
+use millrace_model::log::query::{EntryState, KeptEvents, ParkedEvent, Peeked};
+use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::observe::metric::Figures;
 use millrace_model::{
     Answer, Catalog, Decisions, FormatVersion, GroupId, Outcome, Refusal, Timestamp,
 };
@@ -177,7 +177,7 @@ fn taken(taken: &Taken) -> String {
     }
 }
 
-fn accepted(event: &Result<millrace_model::outcome::Accepted, Refusal>) -> String {
+fn accepted(event: &Result<millrace_model::log::outcome::Accepted, Refusal>) -> String {
     match event {
         Ok(event) => {
             let (sequence, deliveries) = (event.sequence, event.deliveries);

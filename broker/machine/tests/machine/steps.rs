@@ -1,8 +1,8 @@
 //! Random steps of a run.
 
-use millrace_model::command::{Deduplication, EventOptions, Once, Verb};
-use millrace_model::queue::{DeadLetter, Overflow};
-use millrace_model::transaction::{OnSilence, Transactions};
+use millrace_model::config::queue::{DeadLetter, Overflow};
+use millrace_model::log::command::{Deduplication, EventOptions, Once, Verb};
+use millrace_model::messaging::transaction::{OnSilence, Transactions};
 use millrace_model::{DeduplicationKey, Name, QueueConfig, QueueKind, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included};
 
 use millrace_machine::Machine;
-use millrace_model::state::Wanted;
+use millrace_model::messaging::state::Wanted;
 use millrace_model::tables::Row;
 use millrace_model::{
     Answer, Batch, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, SubscriptionId,

@@ -1,11 +1,11 @@
 //! A topic that moves, and is changed at any stage, ends like one that stays.
 
 use millrace_model::catalog::Movable;
-use millrace_model::command::{
+use millrace_model::log::command::{
     CatalogCommand, Elsewhere, EventOptions, Expect, Park, Publish, Routed, TakeTopic, TopicStage,
 };
-use millrace_model::deployment::Cause;
-use millrace_model::query::EventsWanted;
+use millrace_model::log::query::EventsWanted;
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, Refusal, TopicConfig,
 };

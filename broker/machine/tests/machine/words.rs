@@ -6,14 +6,14 @@ mod links;
 mod wrappers;
 
 use bytes::Bytes;
-use millrace_model::command::{
+use millrace_model::config::plugin::{Description, World};
+use millrace_model::document::JsonDocument;
+use millrace_model::log::command::{
     CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
     Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, Rewind, Send, Settlement,
     StartRedrive, StopRedrive, Verb,
 };
-use millrace_model::deployment::{Cause, OldState};
-use millrace_model::document::JsonDocument;
-use millrace_model::plugin::{Description, World};
+use millrace_model::rollout::deployment::{Cause, OldState};
 use millrace_model::{
     Command, Declined, DeduplicationKey, FormatVersion, GroupId, Name, PluginVersion, Proposal,
     QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_machine::{Applied, Machine, MemoryTables, Portion, references};
-use millrace_model::command::Part;
-use millrace_model::outcome::Taken;
+use millrace_model::log::command::Part;
+use millrace_model::log::outcome::Taken;
 use millrace_model::{
     Batch, Command, GroupId, Outcome, PayloadRef, Proposal, QueueId, Revision, Timestamp,
 };

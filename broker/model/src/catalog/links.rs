@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{Catalog, Link, Queue, Subscription};
-use crate::link::{PREFIX, Parts};
-use crate::subscription::DestinationRef;
-use crate::{Account, Refusal, digest};
+use crate::config::link::{PREFIX, Parts};
+use crate::config::subscription::DestinationRef;
+use crate::{Account, Refusal, base::digest};
 
 impl Link {
     /// Identifies the link in statistics. `account` is the one whose view of the catalog has it.

@@ -5,11 +5,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Catalog, Moving, Queue};
-use crate::access::Resource;
-use crate::account::Account;
-use crate::id::GroupId;
-use crate::name::Name;
-use crate::refusal::Refusal;
+use crate::auth::access::Resource;
+use crate::base::account::Account;
+use crate::base::id::GroupId;
+use crate::base::name::Name;
+use crate::base::refusal::Refusal;
 
 /// A resource that lives in one data group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

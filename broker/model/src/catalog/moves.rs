@@ -1,7 +1,7 @@
 //! Requests to move topics and queues, for the decision that starts every move.
 
 use super::Movable;
-use crate::id::GroupId;
+use crate::base::id::GroupId;
 
 /// Who wants a move. That decides which objections count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

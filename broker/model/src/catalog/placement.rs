@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::Topic;
 use super::{Moving, SharedMap};
-use crate::id::{GroupId, QueueId, Revision, SubscriptionId};
-use crate::name::Name;
+use crate::base::id::{GroupId, QueueId, Revision, SubscriptionId};
+use crate::base::name::Name;
 
 /// Which data group each queue and subscription is in, and how many topics and queues each group
 /// has. It is derived from the topics and queues, for lookups by id.

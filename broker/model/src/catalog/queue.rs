@@ -5,12 +5,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ResourcePolicy, Versioned, admits};
-use crate::access::{Action, Deed, Resource};
-use crate::id::{GroupId, QueueId, Revision};
-use crate::name::Name;
-use crate::partition;
-use crate::queue::QueueConfig;
-use crate::receipt::Receipt;
+use crate::auth::access::{Action, Deed, Resource};
+use crate::base::id::{GroupId, QueueId, Revision};
+use crate::base::name::Name;
+use crate::config::queue::QueueConfig;
+use crate::messaging::partition;
+use crate::messaging::receipt::Receipt;
 
 /// A queue of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! [`Sizes`]: how many things each account has.
 
 use super::SharedMap;
-use crate::account::Account;
-use crate::name::Name;
+use crate::base::account::Account;
+use crate::base::name::Name;
 
 /// How many things of the catalog there are, in all and in each account. Derived from them, so that
 /// limits and alarms need not count.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Catalog, Movable, Queue};
-use crate::name::Name;
-use crate::queue::Overflow;
-use crate::subscription::DestinationRef;
+use crate::base::name::Name;
+use crate::config::queue::Overflow;
+use crate::config::subscription::DestinationRef;
 
 impl Queue {
     /// Whether it has `max_entries` or `max_bytes`.

@@ -1,11 +1,11 @@
 //! [`Uses`]: which queues and topics of the catalog others refer to.
 
 use super::SharedMap;
-use crate::account::Account;
-use crate::name::Name;
-use crate::queue::QueueConfig;
-use crate::subscription::{DestinationRef, PluginBinding, SubscriptionConfig};
-use crate::topic::TopicConfig;
+use crate::base::account::Account;
+use crate::base::name::Name;
+use crate::config::queue::QueueConfig;
+use crate::config::subscription::{DestinationRef, PluginBinding, SubscriptionConfig};
+use crate::config::topic::TopicConfig;
 
 /// Index from queues and topics to what refers to them, derived from the topics and queues of the
 /// catalog: who uses a thing is known without a walk through all others.

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::log::Unavailable;
 use super::status::Status;
+use crate::admin::layout::{ClusterPlan, LayoutChange};
+use crate::base::fault::Fault;
+use crate::base::future::BoxFuture;
+use crate::base::id::GroupId;
 use crate::catalog::{Movable, MoveRequest};
-use crate::fault::Fault;
-use crate::future::BoxFuture;
-use crate::id::GroupId;
-use crate::layout::{ClusterPlan, LayoutChange};
 
 /// Operations on the cluster as a whole.
 pub trait ClusterAdmin: Send + Sync + 'static {

@@ -6,17 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::status::Status;
-use crate::batch::Proposal;
+use crate::base::fault::Fault;
+use crate::base::future::BoxFuture;
+use crate::base::id::QueueId;
+use crate::base::id::Revision;
+use crate::base::id::{GroupId, PayloadRef, TopicId};
+use crate::base::refusal::Refusal;
 use crate::catalog::{Catalog, Queue};
-use crate::command::{CatalogCommand, Command, Receive, Settle};
-use crate::fault::Fault;
-use crate::future::BoxFuture;
-use crate::id::QueueId;
-use crate::id::Revision;
-use crate::id::{GroupId, PayloadRef, TopicId};
-use crate::outcome::{Lease, Outcome};
-use crate::query::{Answer, Query};
-use crate::refusal::Refusal;
+use crate::log::batch::Proposal;
+use crate::log::command::{CatalogCommand, Command, Receive, Settle};
+use crate::log::outcome::{Lease, Outcome};
+use crate::log::query::{Answer, Query};
 use crate::time::Timestamp;
 
 /// The deliveries between groups that [`ReplicatedLog::relayed`] waits for.
@@ -193,7 +193,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn status(&self) -> Status;
 
     /// Identifies the cluster to links; `None` before it has formed. Views of the log lack it.
-    fn cluster_tag(&self) -> Option<crate::link::ClusterTag> {
+    fn cluster_tag(&self) -> Option<crate::config::link::ClusterTag> {
         None
     }
 

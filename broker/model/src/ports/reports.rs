@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::backtest::{BacktestTask, BacktestsWanted};
-use crate::future::BoxFuture;
-use crate::id::QueueId;
-use crate::plugin_log::{LogQuery, NodeLog};
-use crate::push_status::PushHistory;
-use crate::report::Report;
-use crate::score::{DeploymentId, Score};
+use crate::base::future::BoxFuture;
+use crate::base::id::QueueId;
+use crate::observe::plugin_log::{LogQuery, NodeLog};
+use crate::observe::push_status::PushHistory;
+use crate::observe::report::Report;
+use crate::rollout::backtest::{BacktestTask, BacktestsWanted};
+use crate::rollout::score::{DeploymentId, Score};
 
 /// One result for each node id; `None` for a node that did not respond in time.
 pub type ByNode<T> = BTreeMap<u64, Option<T>>;
@@ -31,5 +31,5 @@ pub trait NodeReports: Send + Sync + 'static {
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>>;
 
     /// The links that each node runs or has run. Requires [`crate::Feature::Links`].
-    fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, crate::link::Activity>>>;
+    fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, crate::config::link::Activity>>>;
 }

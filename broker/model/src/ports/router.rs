@@ -5,24 +5,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::base::future::BoxFuture;
+use crate::base::id::{Revision, TopicId};
 use crate::catalog::{Catalog, Subscription, TopicRoute};
-use crate::command::{Delivery, Park};
-use crate::cursor::Obstacle;
-use crate::decision::{Decision, Verdict};
+use crate::config::pipeline::Pipeline;
+use crate::config::plugin::{Description, PluginVersion, Wishes};
+use crate::config::subscription::PluginBinding;
 use crate::event::Event;
-use crate::future::BoxFuture;
-use crate::id::{Revision, TopicId};
+use crate::jobs::cursor::Obstacle;
 use crate::limit;
-use crate::memory::Memory;
-use crate::output::Output;
-use crate::pipeline::Pipeline;
-use crate::plugin::{Description, PluginVersion, Wishes};
+use crate::log::command::{Delivery, Park};
+use crate::messaging::decision::{Decision, Verdict};
+use crate::messaging::memory::Memory;
+use crate::messaging::output::Output;
+use crate::messaging::state::{Entry, Write};
 use crate::problem::Problem;
-use crate::score::Both;
-use crate::state::{Entry, Write};
-use crate::subscription::PluginBinding;
+use crate::rollout::score::Both;
+use crate::rollout::trial::{TrialRequest, Tried};
 use crate::time::Timestamp;
-use crate::trial::{TrialRequest, Tried};
 
 /// Decides where events go. Implemented by `plugins/host`; asked by the gateway; runs above Raft,
 /// never in it.
@@ -75,7 +75,7 @@ pub trait Router: Send + Sync + 'static {
 
     /// Hands `binding`'s configuration to the plugin version that it names, as it would be when
     /// routing for a subscription that declares `destinations`
-    /// ([`crate::subscription::Destinations::names`]). Gives what the plugin reads of each event.
+    /// ([`crate::config::subscription::Destinations::names`]). Gives what the plugin reads of each event.
     ///
     /// # Errors
     /// [`ConfigureError`]: what the plugin has against it, with JSON Pointers into the

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::GroupId;
-use crate::version::FormatVersion;
+use crate::base::id::GroupId;
+use crate::base::version::FormatVersion;
 
 /// The status of a node and its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

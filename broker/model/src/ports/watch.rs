@@ -1,10 +1,10 @@
 //! The seam between the service and what a node remembers of queues, topics and the like.
 
-use crate::board::Thing;
+use crate::observe::board::Thing;
 
 /// The past and the present of whatever has figures. Implemented by `broker/watch`.
 ///
-/// Figures are lists as [`crate::metric::Figures::write`] gives them.
+/// Figures are lists as [`crate::observe::metric::Figures::write`] gives them.
 pub trait Watch: Send + Sync + 'static {
     /// The figures of a thing as this node has them, if it has any.
     fn now(&self, thing: Thing) -> Option<Vec<u64>>;

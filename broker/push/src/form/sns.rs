@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, USER_AGENT};
+use millrace_model::config::push::Push;
 use millrace_model::document;
 use millrace_model::event::message::NOTIFICATION;
-use millrace_model::notification::{ConfirmToken, unsubscribe_text};
+use millrace_model::messaging::notification::{ConfirmToken, unsubscribe_text};
 use millrace_model::ports::Message;
-use millrace_model::push::Push;
 use millrace_model::{Event, Labels, Name};
 use millrace_service::Service;
 use millrace_trust::{Notary, SignatureVersion};

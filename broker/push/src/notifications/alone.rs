@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::alarm::{Fired, News, NewsKind, Record, Seen};
+use millrace_model::observe::alarm::{Fired, News, NewsKind, Record, Seen};
 use millrace_model::{Name, Timestamp};
 use millrace_service::Service;
 use tokio::time::Instant;

@@ -6,8 +6,8 @@ use lettre::Message;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use millrace_model::Account;
-use millrace_model::alarm::{Email, NewsKind, Record, Seen};
-use millrace_model::metric::Object;
+use millrace_model::observe::alarm::{Email, NewsKind, Record, Seen};
+use millrace_model::observe::metric::Object;
 use serde_json::{Value, json};
 
 /// Most objects that a text names.

@@ -1,6 +1,6 @@
 //! Sends a notification by e-mail, to each address once.
 
-use millrace_model::alarm::{Email, Record};
+use millrace_model::observe::alarm::{Email, Record};
 
 use super::progress::Progress;
 use super::{Failure, NotificationSender, form, trial};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::Name;
-use millrace_model::alarm::Record;
+use millrace_model::observe::alarm::Record;
 
 /// After this many failures the notifications of an alarm let those of other alarms go first.
 const TRIES_PER_TURN: u32 = 3;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
-use millrace_model::push::{Push, Secret};
+use millrace_model::config::push::{Push, Secret};
 use millrace_trust::{Notary, open};
 
 /// What proves to an endpoint that a request comes from its queue.

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use http::Method;
 use http::header::{HeaderMap, HeaderValue};
+use millrace_model::config::push::PushFormat;
+use millrace_model::observe::push_status::PushAttempt;
 use millrace_model::ports::Message;
-use millrace_model::push::PushFormat;
-use millrace_model::push_status::PushAttempt;
 use millrace_model::{Event, QueueKind, Receipt};
 use millrace_service::{Principal, SettleAction};
 use millrace_trust::webhook;

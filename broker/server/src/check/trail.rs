@@ -6,9 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use millrace_cli::output::Output;
-use millrace_model::digest::Digest;
-use millrace_model::id::{KeyId, Revision};
-use millrace_model::trail::{Actor, Linked, Record};
+use millrace_model::auth::audit::{Actor, Linked, Record};
+use millrace_model::base::digest::Digest;
+use millrace_model::base::id::{KeyId, Revision};
 use millrace_model::{Name, Timestamp};
 use serde::Deserialize;
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::anyhow;
-use millrace_model::report::Expiry;
+use millrace_model::observe::report::Expiry;
 use millrace_service::Service;
 use millrace_transport::Encryption;
 use millrace_trust::{PeerTls, ServerTls};

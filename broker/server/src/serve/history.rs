@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_cluster::Cluster;
 use millrace_model::ReplicatedLog;
-use millrace_model::board::Board;
+use millrace_model::observe::board::Board;
 use millrace_watch::Watcher;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};

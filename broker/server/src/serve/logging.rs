@@ -5,7 +5,7 @@ mod escaping;
 use std::io::IsTerminal as _;
 
 use millrace_cli::failure::Usage;
-use millrace_model::trace::{REQUEST, SPANS};
+use millrace_model::observe::trace::{REQUEST, SPANS};
 use millrace_watch::Traces;
 use tracing::Subscriber;
 use tracing_subscriber::filter::{FilterExt as _, LevelFilter, filter_fn};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs;
 
-use millrace_model::report::Usage;
+use millrace_model::observe::report::Usage;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;

@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use millrace_model::plugin::Description;
+use millrace_model::config::plugin::Description;
 use millrace_model::{Name, limit};
 use millrace_service::ShippedPlugin;
 use serde::Deserialize;

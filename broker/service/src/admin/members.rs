@@ -2,8 +2,8 @@
 
 use std::sync::PoisonError;
 
-use millrace_model::command::CatalogCommand;
-use millrace_model::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
+use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::ports::{MemberChange, Status};
 use millrace_model::{Feature, GroupId, Proposal, limit};
 

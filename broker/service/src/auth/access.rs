@@ -11,15 +11,17 @@ use std::iter::once;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use millrace_model::access::{Asker, Deed, PolicyConfig, allows, decide, decide_across, shipped};
+use millrace_model::auth::access::{
+    Asker, Deed, PolicyConfig, allows, decide, decide_across, shipped,
+};
+use millrace_model::auth::user::{CollaboratorConfig, Key};
+use millrace_model::base::id::KeyId;
 use millrace_model::catalog::{Collaborator, User};
-use millrace_model::id::KeyId;
-use millrace_model::user::{CollaboratorConfig, Key};
-use millrace_model::{Account, BoxFuture, Catalog, Name, digest};
+use millrace_model::{Account, BoxFuture, Catalog, Name, base::digest};
 
 use crate::{Auth, Identity, LoginId, ServiceError};
 
-pub(crate) use millrace_model::access::{Action, Resource};
+pub(crate) use millrace_model::auth::access::{Action, Resource};
 
 pub(crate) use lease::AuthLease;
 pub(crate) use signer::SharedSecrets;

@@ -1,6 +1,6 @@
 //! Accounts and their collaborators, who are users of other accounts.
 
-use millrace_model::{Name, account};
+use millrace_model::{Name, base::account};
 
 use crate::{Auth, ServiceError};
 

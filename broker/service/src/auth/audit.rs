@@ -1,8 +1,8 @@
 //! The audit log, which records each change and the principal who made it.
 
-use millrace_model::access::Deed;
-use millrace_model::command::CatalogCommand;
-use millrace_model::trail::{Actor, Linked};
+use millrace_model::auth::access::Deed;
+use millrace_model::auth::audit::{Actor, Linked};
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Account, Command, GroupId, Proposal, Query};
 
 use crate::auth::access::{Action, Resource, Who};

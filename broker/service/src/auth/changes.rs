@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_model::auth::user::Key;
 use millrace_model::catalog::{Queue, ResourcePolicy, Subscription, Topic};
-use millrace_model::command::CatalogCommand;
-use millrace_model::subscription::PluginBinding;
-use millrace_model::user::Key;
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, GroupId, Outcome, PluginVersion, Proposal, Refusal};
 
 use crate::base::lookup::Put;

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use ipnet::IpNet;
-use millrace_model::access::{Effect, PolicyConfig, Statement};
+use millrace_model::auth::access::{Effect, PolicyConfig, Statement};
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};

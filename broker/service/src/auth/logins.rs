@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
-use millrace_model::access::{Asker, Deed};
+use millrace_model::auth::access::{Asker, Deed};
 use millrace_model::{Catalog, Name, Timestamp};
 use tokio::sync::watch;
 

@@ -1,6 +1,6 @@
 //! Removes from responses what the caller may not `get`.
 
-use millrace_model::access::Deed;
+use millrace_model::auth::access::Deed;
 use millrace_model::{Account, Name};
 
 use crate::auth::access::{Action, Resource};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
+use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
 use millrace_model::catalog::ResourcePolicy;
-use millrace_model::command::CatalogCommand;
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, Feature, Refusal};
 
 use crate::auth::access::Action;

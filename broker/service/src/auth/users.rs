@@ -8,12 +8,12 @@ mod tests;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use millrace_model::access::Deed;
+use millrace_model::auth::access::Deed;
+use millrace_model::auth::user::{Key, KeyConfig};
+use millrace_model::base::id::KeyId;
 use millrace_model::catalog::User;
-use millrace_model::command::CatalogCommand;
-use millrace_model::id::KeyId;
-use millrace_model::user::{Key, KeyConfig};
-use millrace_model::{Account, Name, Refusal, Timestamp, digest, problem};
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::{Account, Name, Refusal, Timestamp, base::digest, problem};
 
 use crate::auth::access::{Action, ForeignDecision, Resource, Who, enabled, may_user, token};
 use crate::base::lookup;

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use millrace_model::Timestamp;
-use millrace_model::digest::{self, Digest};
+use millrace_model::base::digest::{self, Digest};
 use uuid::Uuid;
 
 /// A source of numbers that nobody outside can guess. Cheap: one short BLAKE3 for each.

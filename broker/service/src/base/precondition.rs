@@ -1,6 +1,6 @@
 //! Preconditions on the version of a resource, for conditional requests.
 
-use millrace_model::command::Expect;
+use millrace_model::log::command::Expect;
 use millrace_model::{Refusal, Revision};
 
 use crate::ServiceError;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::plugin::Description;
+use millrace_model::config::plugin::Description;
 use millrace_model::{Name, PluginVersion, Timestamp};
 use sha2::{Digest as _, Sha256};
 

@@ -1,10 +1,10 @@
-//! Child spans and links of request spans: see [`millrace_model::trace::SPANS`].
+//! Child spans and links of request spans: see [`millrace_model::observe::trace::SPANS`].
 
 use std::borrow::Cow;
 
 use millrace_model::GroupId;
+use millrace_model::observe::trace::SPANS;
 use millrace_model::ports::Message;
-use millrace_model::trace::SPANS;
 use serde::Deserialize;
 use tracing::{Level, Span};
 

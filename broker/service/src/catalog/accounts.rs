@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use millrace_model::auth::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::catalog::{Account, Collaborator};
-use millrace_model::user::{AccountConfig, CollaboratorConfig};
-use millrace_model::{Name, Refusal, account};
+use millrace_model::{Name, Refusal, base::account};
 
 use crate::catalog::resource::{Change, NamedResource, stored};
 use crate::{Context, ServiceError};

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::deployment::{Candidates, Permissions};
-use millrace_model::pipeline::Fields;
-use millrace_model::plugin::World;
-use millrace_model::subscription::{Destinations, PluginBinding};
-use millrace_model::trial::{PluginAnswer, TrialRequest};
+use millrace_model::config::pipeline::Fields;
+use millrace_model::config::plugin::World;
+use millrace_model::config::subscription::{Destinations, PluginBinding};
+use millrace_model::rollout::deployment::{Candidates, Permissions};
+use millrace_model::rollout::trial::{PluginAnswer, TrialRequest};
 use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};

@@ -1,7 +1,7 @@
 //! Deletes a queue on a condition that only its data group can check.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{CatalogCommand, Close, CloseIf, Expect};
+use millrace_model::log::command::{CatalogCommand, Close, CloseIf, Expect};
 use millrace_model::{Catalog, Feature, Name, Timestamp};
 
 use crate::auth::access::Action;

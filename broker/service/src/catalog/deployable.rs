@@ -5,11 +5,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::{Candidates, Cause, Deployment};
-use millrace_model::score::{DeploymentId, Guard, Score};
-use millrace_model::subscription::{Canary, Destinations, PluginBinding};
-use millrace_model::topic::Admission;
+use millrace_model::config::guard::Guard;
+use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::config::topic::Admission;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::{Candidates, Cause, Deployment};
+use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::{Catalog, Pipeline, Revision, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};

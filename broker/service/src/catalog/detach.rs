@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, TopicRoute};
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Name, Revision};
 
 use crate::auth::access::{Action, Resource};

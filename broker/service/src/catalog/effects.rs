@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::access::Deed;
+use millrace_model::auth::access::Deed;
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::cursor::Start;
-use millrace_model::link::{Direction, LinkConfig};
-use millrace_model::queue::Overflow;
-use millrace_model::subscription::{Destination, DestinationRef};
+use millrace_model::config::link::{Direction, LinkConfig};
+use millrace_model::config::queue::Overflow;
+use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::jobs::cursor::Start;
 use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig, TopicConfig};
 
 use crate::auth::access::{Action, Resource};

@@ -1,9 +1,9 @@
 //! Links as named resources. The `link` crate runs them.
 
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Link;
-use millrace_model::link::{Direction, LinkConfig, PREFIX};
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::link::{Direction, LinkConfig, PREFIX};
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Feature, Name, limit};
 
 use super::pipeline::check_feature;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, MoveCause, MoveRequest, Moving, Queue};
-use millrace_model::command::CatalogCommand;
-use millrace_model::queue::QueueCounters;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, Feature, GroupId, Name, Query};
 
 use super::pipeline::check_feature;

@@ -4,9 +4,9 @@
 //! even if the new one handles all events. Ask [`Phase`] instead of reading those fields.
 
 use millrace_model::SubscriptionConfig;
-use millrace_model::deployment::Candidates;
-use millrace_model::pipeline::label;
-use millrace_model::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::config::pipeline::label;
+use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::rollout::deployment::Candidates;
 
 use crate::ServiceError;
 
@@ -195,7 +195,7 @@ fn open(detail: String) -> ServiceError {
 #[cfg(test)]
 mod tests {
     use millrace_model::Pipeline;
-    use millrace_model::score::Guard;
+    use millrace_model::config::guard::Guard;
     use serde_json::json;
 
     use super::*;

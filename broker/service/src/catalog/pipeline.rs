@@ -1,9 +1,9 @@
 //! Checks the plugins of a version together: the stages of a pipeline, or none.
 
-use millrace_model::deployment::{Candidates, Permissions};
-use millrace_model::pipeline::{Fields, PluginBinding};
-use millrace_model::plugin::World;
-use millrace_model::subscription::Destinations;
+use millrace_model::config::pipeline::{Fields, PluginBinding};
+use millrace_model::config::plugin::World;
+use millrace_model::config::subscription::Destinations;
+use millrace_model::rollout::deployment::{Candidates, Permissions};
 use millrace_model::{Catalog, Feature, Pipeline, SubscriptionConfig, limit};
 
 use crate::auth::access::{Action, Resource};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::SharedMap;
-use millrace_model::command::CatalogCommand;
+use millrace_model::config::plugin::is_version;
 use millrace_model::document::JsonDocument;
-use millrace_model::plugin::is_version;
+use millrace_model::log::command::CatalogCommand;
 use millrace_model::router::{Inspection, InvalidComponent};
 use millrace_model::{
     Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, limit,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use millrace_model::catalog::{Movable, Queue};
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::query::{Peeked, States};
-use millrace_model::queue::QueueCounters;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::log::query::{Peeked, States};
 use millrace_model::{
     Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
 };

@@ -7,7 +7,7 @@
 use std::future::{Future, ready};
 use std::sync::Arc;
 
-use millrace_model::command::{CatalogCommand, Expect};
+use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Catalog, Name, Refusal, Versioned};
 
 use super::CatalogApi;
@@ -330,8 +330,8 @@ macro_rules! stored {
         const _: () = {
             use std::sync::Arc;
 
-            use millrace_model::access::Resource;
-            use millrace_model::command::{CatalogCommand, Expect};
+            use millrace_model::auth::access::Resource;
+            use millrace_model::log::command::{CatalogCommand, Expect};
             use millrace_model::{Catalog, Name, Refusal, Versioned};
             use $crate::catalog::resource::{Change, Stored};
             use $crate::{ServiceError, Span};

@@ -4,7 +4,7 @@ pub(crate) mod event;
 pub(crate) mod times;
 
 use millrace_model::catalog::Schedule;
-use millrace_model::schedule::ScheduleConfig;
+use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{Catalog, Feature, Timestamp};
 
 use crate::catalog::resource::{Change, NamedResource, stored};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Subscription};
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::{Cause, Deployment, OldState, Permissions};
+use millrace_model::config::plugin::World;
+use millrace_model::config::subscription::{DestinationRef, Destinations, PluginBinding};
 use millrace_model::filter::FilterConfig;
-use millrace_model::plugin::World;
-use millrace_model::subscription::{DestinationRef, Destinations, PluginBinding};
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::{Cause, Deployment, OldState, Permissions};
 use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::Topic;
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::deployment::Cause;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::rollout::deployment::Cause;
 use millrace_model::{Catalog, Name, Pipeline, Refusal, TopicConfig, Versioned, problem};
 
 use crate::auth::access::{Action, Resource};

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::{Queue, Subscription, Topic, TopicRoute};
-use millrace_model::query::ParkedEvent;
-use millrace_model::queue::QueueCounters;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::log::query::ParkedEvent;
 use millrace_model::{Catalog, GroupId, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::{Effect, PolicyConfig, shipped};
+use millrace_model::auth::access::{Effect, PolicyConfig, shipped};
+use millrace_model::auth::user::{TeamConfig, UserConfig};
 use millrace_model::catalog::{Policy, SharedMap, Team, User};
-use millrace_model::user::{TeamConfig, UserConfig};
 use millrace_model::{Catalog, Name, Refusal, Revision, Timestamp, Versioned};
 
 use crate::ServiceError;

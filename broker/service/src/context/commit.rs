@@ -1,16 +1,16 @@
 //! Commits commands and runs queries, with typed results.
 
-use millrace_model::command::Paired;
-use millrace_model::cursor::Cursor;
-use millrace_model::outcome::{Accepted, Lease};
-use millrace_model::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
-use millrace_model::queue::QueueCounters;
-use millrace_model::redo::RedoTask;
-use millrace_model::redrive::RedriveTask;
-use millrace_model::trail::Linked;
+use millrace_model::auth::audit::Linked;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::jobs::redrive::RedriveTask;
+use millrace_model::log::command::Paired;
+use millrace_model::log::outcome::{Accepted, Lease};
+use millrace_model::log::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
+use millrace_model::rollout::redo::RedoTask;
 use millrace_model::{
     Answer, Command, Decisions, GroupId, Outcome, Proposal, Query, Receipt, Refusal,
-    SubscriptionId, Timestamp, state,
+    SubscriptionId, Timestamp, messaging::state,
 };
 
 use crate::{Context, ServiceError};
@@ -135,7 +135,7 @@ query_results! {
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,
     Events => KeptEvents,
-    Handover => millrace_model::partition::Handover,
+    Handover => millrace_model::messaging::partition::Handover,
     LastUse => Timestamp,
     Leased => Vec<Receipt>,
     LeasesOf => Vec<Lease>,
@@ -148,7 +148,7 @@ query_results! {
     Remembered => Option<Vec<Result<Accepted, Refusal>>>,
     State => Vec<state::Entry>,
     Trail => Vec<Linked>,
-    Vacancy => millrace_model::intake::Vacancy,
+    Vacancy => millrace_model::messaging::intake::Vacancy,
 }
 
 impl QueryResult for (Cursor, u64) {

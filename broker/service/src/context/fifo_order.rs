@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Subscription, Topic};
-use millrace_model::command::Transferred;
-use millrace_model::command::{Delivery, Elsewhere, RedriveSelected, RedriveStep};
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::Transferred;
+use millrace_model::log::command::{Delivery, Elsewhere, RedriveSelected, RedriveStep};
 use millrace_model::ports::Relay;
-use millrace_model::subscription::DestinationRef;
 use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
 use crate::{Context, ServiceError};

@@ -1,9 +1,9 @@
 //! Idempotency keys of requests that carry no events, such as a purge or a redrive.
 
+use millrace_model::base::digest::Digester;
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::command::{Keyed, Once, Paired};
-use millrace_model::digest::Digester;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::{Keyed, Once, Paired};
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{
     Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal, Query, Refusal,
 };

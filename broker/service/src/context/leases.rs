@@ -1,7 +1,7 @@
 //! The nonces of leases, which tell receipts from before a restore apart from later ones.
 
-use millrace_model::command::Receive;
-use millrace_model::recovery::Recovery;
+use millrace_model::admin::recovery::Recovery;
+use millrace_model::log::command::Receive;
 
 use crate::Context;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::{Catalog, QueueId, Refusal, WhichQueue, partition};
+use millrace_model::{Catalog, QueueId, Refusal, WhichQueue, messaging::partition};
 use tokio::time::Instant;
 
 use crate::base::backoff::wait;

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use millrace_model::link::ClusterTag;
-use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::config::link::ClusterTag;
+use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::ByNode;
 use millrace_model::{
     Account, Catalog, FormatVersion, NodeReports, ReplicatedLog, Revision, Router, Unavailable,

@@ -10,19 +10,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::command::Settle;
-use millrace_model::command::{CatalogCommand, Receive};
-use millrace_model::cursor::Obstacle;
-use millrace_model::letter::Letter;
-use millrace_model::plugin::Wishes;
-use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::config::plugin::Wishes;
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::log::command::Settle;
+use millrace_model::log::command::{CatalogCommand, Receive};
+use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, CatalogCopy, Message, Relay, Status};
+use millrace_model::rollout::trial::{TrialRequest, Tried};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
     InvalidComponent, MigrateRequest, Migrated, PlanError, Scope, TopicRules,
 };
-use millrace_model::subscription::PluginBinding;
-use millrace_model::trial::{TrialRequest, Tried};
 use millrace_model::{
     Account, Answer, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
     PlanRequest, PluginVersion, Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Router,

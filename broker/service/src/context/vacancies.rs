@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::command::Within;
-use millrace_model::intake::Vacancy;
+use millrace_model::log::command::Within;
+use millrace_model::messaging::intake::Vacancy;
 use millrace_model::{Command, Feature, GroupId, Query, QueueId, Refusal};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::command::CatalogCommand;
-use millrace_model::partition::Handover;
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::messaging::partition::Handover;
 use millrace_model::ports::Relay;
 use millrace_model::{Command, GroupId, Proposal, Query, QueueId};
 use tokio::time::sleep;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{CatalogCommand, CloseIf, Expect};
+use millrace_model::log::command::{CatalogCommand, CloseIf, Expect};
 use millrace_model::{Query, QueueConfig, QueueId, Timestamp};
 
 use crate::catalog::detach::{leading_only_to, sources, unchanged};

@@ -1,7 +1,7 @@
 //! Starts, cancels and lists redrive tasks. The state machine runs them, on the leader's ticks.
 
-use millrace_model::command::{StartRedrive, StopRedrive};
-use millrace_model::redrive::RedriveTask;
+use millrace_model::jobs::redrive::RedriveTask;
+use millrace_model::log::command::{StartRedrive, StopRedrive};
 use millrace_model::{Name, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};

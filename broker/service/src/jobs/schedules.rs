@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Schedule;
-use millrace_model::schedule::Missed;
-use millrace_model::subscription::Destination;
+use millrace_model::config::schedule::Missed;
+use millrace_model::config::subscription::Destination;
 use millrace_model::{Account, Event, Name, Revision, Timestamp};
 
 use crate::catalog::schedules::event;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use millrace_model::user::{CollaboratorConfig, RequestLimits};
+use millrace_model::auth::user::{CollaboratorConfig, RequestLimits};
 use millrace_model::{Account, Catalog, Name, Problem};
 use tokio::sync::Notify;
 use tokio::time::Instant;

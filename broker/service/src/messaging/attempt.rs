@@ -1,8 +1,8 @@
 //! Named receive attempts: a retry after a lost response gets the same leased messages.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Receive, Settle, Verb};
-use millrace_model::outcome::Lease;
+use millrace_model::log::command::{Receive, Settle, Verb};
+use millrace_model::log::outcome::Lease;
 use millrace_model::ports::Message;
 use millrace_model::{Query, limit};
 

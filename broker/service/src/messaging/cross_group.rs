@@ -1,6 +1,6 @@
 //! Finds the queues and subscriptions of a plan that are in other groups than the event.
 
-use millrace_model::command::{Delivery, Elsewhere, Park};
+use millrace_model::log::command::{Delivery, Elsewhere, Park};
 use millrace_model::{Catalog, GroupId};
 
 /// The destinations outside group `home`, given the deliveries and parks of each event.

@@ -1,8 +1,8 @@
 //! Redrives dead letters, purges queues and deletes single messages.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Purge, Redrive, RedriveStep};
-use millrace_model::redrive::{RedriveCursor, RedriveProgress};
+use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress};
+use millrace_model::log::command::{Purge, Redrive, RedriveStep};
 use millrace_model::{Catalog, Feature, Name, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};

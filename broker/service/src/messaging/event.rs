@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{EventOptions, Once};
 use millrace_model::event::Attribute;
 use millrace_model::event::message::{NOTIFICATION, PATH};
+use millrace_model::log::command::{EventOptions, Once};
 use millrace_model::{
-    Data, DeduplicationKey, Event, QueueConfig, QueueKind, Timestamp, TopicConfig, digest, limit,
+    Data, DeduplicationKey, Event, QueueConfig, QueueKind, Timestamp, TopicConfig, base::digest,
+    limit,
 };
 use sha2::{Digest as _, Sha256};
 

@@ -8,11 +8,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Park};
-use millrace_model::letter::Letter;
-use millrace_model::outcome::Imported;
+use millrace_model::log::command::{
+    CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Park,
+};
+use millrace_model::log::outcome::Imported;
+use millrace_model::messaging::dead_letter::Letter;
 use millrace_model::{
-    Account, Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, limit, link,
+    Account, Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, config::link,
+    limit,
 };
 
 use crate::auth::access::{Action, Resource};

@@ -9,8 +9,8 @@ mod target;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
-use millrace_model::outcome::Accepted;
-use millrace_model::subscription::{Destination, DestinationRef};
+use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{Event, GroupId, KeyScope, Query, Refusal};
 
 use super::Messaging;

@@ -1,6 +1,6 @@
 //! Prometheus metrics of events and messages.
 
-use millrace_model::alarm::Severity;
+use millrace_model::observe::alarm::Severity;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Discard, RedriveParked};
-use millrace_model::plugin_log::{LogLine, LogQuery};
-use millrace_model::query::ParkedEvent;
+use millrace_model::log::command::{Discard, RedriveParked};
+use millrace_model::log::query::ParkedEvent;
+use millrace_model::observe::plugin_log::{LogLine, LogQuery};
 use millrace_model::router::Scope;
 use millrace_model::{Account, Event, GroupId, Proposal, Query, Refusal, SubscriptionId, limit};
 

@@ -1,7 +1,7 @@
 //! Reads the entries of a queue without leasing them.
 
-use millrace_model::query::{Peeked, States};
-use millrace_model::{GroupId, PayloadRef, Query, partition};
+use millrace_model::log::query::{Peeked, States};
+use millrace_model::{GroupId, PayloadRef, Query, messaging::partition};
 
 use crate::auth::access::{Action, Resource};
 use crate::limits::memory::{Listed, answer_bytes, cut};

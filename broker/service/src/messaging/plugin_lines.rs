@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::Timestamp;
-use millrace_model::plugin_log::{LogLine, LogPosition, LogQuery, NodeLog};
+use millrace_model::observe::plugin_log::{LogLine, LogPosition, LogQuery, NodeLog};
 
 use crate::Messaging;
 
@@ -62,7 +62,7 @@ fn merge(query: &LogQuery, now: Timestamp, logs: BTreeMap<u64, Option<NodeLog>>)
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::plugin_log::Level;
+    use millrace_model::observe::plugin_log::Level;
 
     use super::*;
 

@@ -7,11 +7,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::cursor::Cursor;
-use millrace_model::memory::{Memory, Moved, Scanned};
-use millrace_model::pipeline::{PluginBinding, label};
-use millrace_model::plugin::World;
-use millrace_model::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
+use millrace_model::config::pipeline::{PluginBinding, label};
+use millrace_model::config::plugin::World;
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::messaging::memory::{Memory, Moved, Scanned};
+use millrace_model::messaging::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
 use millrace_model::{
     Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Topic, TopicRoute};
-use millrace_model::outcome::Accepted;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::router::{Explained, Scope};
 use millrace_model::{
     Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::Either;
 use millrace_model::QueueId;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Receive, Settle, Verb};
+use millrace_model::log::command::{Receive, Settle, Verb};
 use millrace_model::ports::Message;
 use millrace_model::{GroupId, Refusal, limit};
 use tokio::runtime::Handle;

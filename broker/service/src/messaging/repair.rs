@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use futures::future::join_all;
-use millrace_model::access::{Action, Resource};
-use millrace_model::command::{Purge, RedriveSelected};
-use millrace_model::letter::Death;
-use millrace_model::query::Peeked;
+use millrace_model::auth::access::{Action, Resource};
+use millrace_model::log::command::{Purge, RedriveSelected};
+use millrace_model::log::query::Peeked;
+use millrace_model::messaging::dead_letter::Death;
 use millrace_model::{Feature, Name, QueueId, QueueKind, Refusal, limit};
 
 use super::Messaging;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, TopicRoute};
-use millrace_model::command::{Park, Replanned};
-use millrace_model::link::Path;
-use millrace_model::memory::Memory;
+use millrace_model::config::link::Path;
+use millrace_model::log::command::{Park, Replanned};
+use millrace_model::messaging::memory::Memory;
 use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use millrace_model::catalog::{Topic, TopicRoute};
-use millrace_model::cursor::Start;
-use millrace_model::query::{EventsWanted, KeptEvent, KeptEvents};
+use millrace_model::jobs::cursor::Start;
+use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents};
 use millrace_model::{Feature, GroupId, Query, Refusal, Timestamp, Unavailable};
 use serde::Deserialize;
 use tokio::time::Instant;

@@ -1,9 +1,9 @@
 //! Restores the acked messages of a queue.
 
-use millrace_model::command::Rewind;
-use millrace_model::outcome::Rewound;
-use millrace_model::refusal::Declined;
-use millrace_model::{Refusal, Timestamp, partition};
+use millrace_model::base::refusal::Declined;
+use millrace_model::log::command::Rewind;
+use millrace_model::log::outcome::Rewound;
+use millrace_model::{Refusal, Timestamp, messaging::partition};
 
 use crate::auth::access::{Action, Resource};
 use crate::context::idempotency::{Execution, numbers};

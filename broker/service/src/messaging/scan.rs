@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::Topic;
-use millrace_model::query::{EventsWanted, KeptEvent, Peeked};
-use millrace_model::queue::QueueCounters;
-use millrace_model::{Query, Refusal, Timestamp, Unavailable, limit, partition};
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::log::query::{EventsWanted, KeptEvent, Peeked};
+use millrace_model::{Query, Refusal, Timestamp, Unavailable, limit, messaging::partition};
 use tokio::time::Instant;
 
 use super::Messaging;

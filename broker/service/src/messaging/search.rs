@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use bytes::Bytes;
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::filter::{Budget, FilterConfig, Places};
-use millrace_model::letter::Death;
-use millrace_model::query::{KeptEvent, Peeked};
+use millrace_model::log::query::{KeptEvent, Peeked};
+use millrace_model::messaging::dead_letter::Death;
 use millrace_model::{Event, Filter, PayloadRef, Timestamp, limit};
 use tokio::time::Instant;
 

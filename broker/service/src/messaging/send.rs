@@ -6,8 +6,8 @@ mod repeat;
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::Transferred;
-use millrace_model::command::{EventOptions, Send};
+use millrace_model::log::command::Transferred;
+use millrace_model::log::command::{EventOptions, Send};
 use millrace_model::{DeduplicationKey, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp};
 use tracing::Instrument as _;
 

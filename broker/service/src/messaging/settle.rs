@@ -1,9 +1,9 @@
 //! Settles leases: ack, nack, extend and reject.
 
 use futures::future::join_all;
-use millrace_model::command::{Settle, Settlement, Verb};
-use millrace_model::outcome::Settled;
-use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit, partition};
+use millrace_model::log::command::{Settle, Settlement, Verb};
+use millrace_model::log::outcome::Settled;
+use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit, messaging::partition};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use millrace_model::board::Thing;
-use millrace_model::cursor::Obstacle;
-use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::{Account, Name};
 use tokio::time::Instant;
 

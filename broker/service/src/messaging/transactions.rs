@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic};
-use millrace_model::command::{Conclude, Concluded, Delivery, Once, Routed};
-use millrace_model::outcome::Accepted;
+use millrace_model::config::subscription::Destination;
+use millrace_model::log::command::{Conclude, Concluded, Delivery, Once, Routed};
+use millrace_model::log::outcome::Accepted;
 use millrace_model::ports::Relay;
 use millrace_model::router::Rejection;
-use millrace_model::subscription::Destination;
 use millrace_model::{
     DeduplicationKey, Event, GroupId, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
-    Stamp, digest, limit,
+    Stamp, base::digest, limit,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

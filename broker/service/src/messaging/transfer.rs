@@ -1,10 +1,10 @@
 //! How a publish or send differs when its events come from a link.
 
 use bytes::Bytes;
-use millrace_model::command::{
+use millrace_model::config::link::BatchHead;
+use millrace_model::log::command::{
     EventOptions, Once, Paired, Publish, Pull, PullOrigin, Transfer, Transferred,
 };
-use millrace_model::link::BatchHead;
 use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestamp};
 
 use super::event::Refused;

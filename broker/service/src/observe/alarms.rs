@@ -9,9 +9,9 @@ mod states;
 mod targets;
 mod view;
 
-use millrace_model::alarm::{AlarmConfig, SilenceConfig};
 use millrace_model::catalog::{Alarm, Silence};
-use millrace_model::metric::Object;
+use millrace_model::observe::alarm::{AlarmConfig, SilenceConfig};
+use millrace_model::observe::metric::Object;
 use millrace_model::{Account, Feature, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};

@@ -18,14 +18,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::board::Thing;
 use millrace_model::catalog::Queue;
-use millrace_model::cursor::Obstacle;
-use millrace_model::finding::{Finding, Severity};
-use millrace_model::push_status::PushHistory;
-use millrace_model::query::{Peeked, States};
-use millrace_model::queue::QueueCounters;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::log::query::{Peeked, States};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::finding::{Finding, Severity};
+use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Catalog, Name, Query, TopicId};
 
 use crate::auth::access::{Action, Resource};

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::decision::{Status, Verdict};
-use millrace_model::pipeline::{self, NO_PLUGIN};
-use millrace_model::plugin_log::{LogPosition, LogQuery};
-use millrace_model::query::KeptEvent;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::pipeline::{self, NO_PLUGIN};
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::query::KeptEvent;
+use millrace_model::messaging::decision::{Status, Verdict};
+use millrace_model::observe::plugin_log::{LogPosition, LogQuery};
 use millrace_model::{
     Decision, Decisions, Event, Name, Query, QueueId, Refusal, Revision, SubscriptionId, Timestamp,
-    TopicId, config_digest, limit,
+    TopicId, config::digest, limit,
 };
 
 use crate::auth::access::Resource;
@@ -395,9 +395,9 @@ impl Explainer<'_> {
         let deployment = history.rfind(|it| it.revision <= then.settings.version)?;
         let (config, event) = (&then.settings.config, self.event.as_ref()?);
         if std::ptr::eq(config.stages_for(event), config.stages()) {
-            return config_digest::of(deployment.pipeline.iter());
+            return digest::of(deployment.pipeline.iter());
         }
-        config_digest::of(deployment.deployed())
+        digest::of(deployment.deployed())
     }
 
     /// The name of the stop, where that is not the topic of the publish.

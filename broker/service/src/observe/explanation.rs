@@ -1,9 +1,9 @@
 //! The result types of an event's explanation.
 
 use millrace_model::Name;
-use millrace_model::decision::Verdict;
-use millrace_model::plugin_log::LogLine;
-use millrace_model::query::{EntryState, KeptEvent, Peeked};
+use millrace_model::log::query::{EntryState, KeptEvent, Peeked};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::observe::plugin_log::LogLine;
 
 use crate::limits::memory::Listed;
 
@@ -69,7 +69,7 @@ pub struct DeliveryStatus {
     pub(crate) is_superseded: bool,
     /// What the topic recorded of the message, and of its copies from before a replay. A search
     /// identifies it by these.
-    pub(crate) records: Vec<millrace_model::delivered::Message>,
+    pub(crate) records: Vec<millrace_model::log::delivered::Message>,
 }
 
 /// Where a delivery or parked event is now.

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Queue;
-use millrace_model::delivered::Message;
-use millrace_model::output::{self, UNTOUCHED};
-use millrace_model::query::{KeptEvent, Peeked};
+use millrace_model::log::delivered::Message;
+use millrace_model::log::query::{KeptEvent, Peeked};
+use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::{Event, GroupId, Name, PayloadRef, Timestamp};
 use tokio::time::Instant;
 

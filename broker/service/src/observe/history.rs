@@ -5,10 +5,10 @@ mod subject;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use millrace_model::board::Thing;
+use millrace_model::base::name::fits;
 use millrace_model::catalog::Link;
-use millrace_model::metric::{Figures, Metric, Object};
-use millrace_model::name::fits;
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, Metric, Object};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
 

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::access::{Action, Deed, Resource};
-use millrace_model::board::Thing;
+use millrace_model::auth::access::{Action, Deed, Resource};
 use millrace_model::catalog::Link;
-use millrace_model::cursor::Cursor;
-use millrace_model::link::{
+use millrace_model::config::link::{
     Activity, Cause, Direction, LinkCounters, LinkState, Progress, Record, RemoteKind, Tally,
 };
-use millrace_model::metric::{Figures, LinkFigures, SubscriptionFigures};
-use millrace_model::subscription::{Destination, DestinationRef};
+use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, LinkFigures, SubscriptionFigures};
 use millrace_model::{Account, Feature, Timestamp};
 use tokio::time::timeout;
 

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use millrace_model::plugin_log::{Level, LogPosition, LogQuery};
+use millrace_model::observe::plugin_log::{Level, LogPosition, LogQuery};
 use millrace_model::{Name, Unavailable};
 use tokio::time::Instant;
 

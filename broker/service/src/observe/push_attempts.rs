@@ -1,8 +1,8 @@
 //! The recent attempts of a push queue, from all nodes that have pushed it.
 
 use millrace_model::QueueId;
-use millrace_model::access::{Action, Resource};
-use millrace_model::push_status::PushHistory;
+use millrace_model::auth::access::{Action, Resource};
+use millrace_model::observe::push_status::PushHistory;
 
 use super::Observe;
 use crate::{Principal, ServiceError};

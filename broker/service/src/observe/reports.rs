@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::board::{Board, BoardWriter, Thing};
-use millrace_model::metric::{
+use millrace_model::observe::board::{Board, BoardWriter, Thing};
+use millrace_model::observe::metric::{
     Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
 };
-use millrace_model::report::Report;
+use millrace_model::observe::report::Report;
 use millrace_model::{Catalog, GroupId, Revision, SubscriptionId, Watch, limit};
 
 use crate::Observe;

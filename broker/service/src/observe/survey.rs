@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::board::{Thing, is_blank};
 use millrace_model::catalog::Queue;
-use millrace_model::metric::{Figures, QueueFigures, SubscriptionFigures, TopicFigures};
+use millrace_model::observe::board::{Thing, is_blank};
+use millrace_model::observe::metric::{Figures, QueueFigures, SubscriptionFigures, TopicFigures};
 use millrace_model::watch::Range;
 use millrace_model::{Account, Catalog, Name, QueueId, TopicId, Watch};
 use tokio::sync::Mutex;

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use self::run::Run;
 use self::scratch::ScratchStates;
-use millrace_model::backtest::{
+use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::config::pipeline::{PluginBinding, SEPARATOR, label};
+use millrace_model::config::subscription::{DestinationRef, Destinations, OnFailure};
+use millrace_model::decimal::Decimal;
+use millrace_model::rollout::backtest::{
     Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted, RedoForecast,
 };
-use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::decimal::Decimal;
-use millrace_model::pipeline::{PluginBinding, SEPARATOR, label};
-use millrace_model::subscription::{DestinationRef, Destinations, OnFailure};
 use millrace_model::{Catalog, Feature, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
 

@@ -4,13 +4,13 @@
 mod guard;
 mod history;
 
-use millrace_model::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
-use millrace_model::pipeline::label;
-use millrace_model::plugin::World;
-use millrace_model::score::Guard;
-use millrace_model::subscription::{
+use millrace_model::config::guard::Guard;
+use millrace_model::config::pipeline::label;
+use millrace_model::config::plugin::World;
+use millrace_model::config::subscription::{
     Canary, Destination, DestinationRef, Destinations, PluginBinding,
 };
+use millrace_model::rollout::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
 use millrace_model::{Pipeline, Revision, limit, problem};
 
 use crate::auth::access::Action;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::config::plugin::{Description, World};
+use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
 use millrace_model::exact::lossless;
-use millrace_model::plugin::{Description, World};
+use millrace_model::messaging::state::{self, Entry};
+use millrace_model::rollout::trial::{StoredEvents, Trial, TrialCase, TrialRequest, Tried};
 use millrace_model::router::ConfigureError;
-use millrace_model::state::{self, Entry};
-use millrace_model::subscription::PluginBinding;
-use millrace_model::trial::{StoredEvents, Trial, TrialCase, TrialRequest, Tried};
 use millrace_model::{Event, Name, Problem, Timestamp, limit, problem};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};

@@ -10,13 +10,13 @@ mod window;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::catalog::{Catalog, Queue};
-use millrace_model::command::Located;
-use millrace_model::decision::Made;
-use millrace_model::delivered::{Difference, Message};
-use millrace_model::output::{self, Original, UNTOUCHED};
-use millrace_model::query::{EntryState, KeptEvent, Peeked, States};
+use millrace_model::log::command::Located;
+use millrace_model::log::delivered::{Difference, Message};
+use millrace_model::log::query::{EntryState, KeptEvent, Peeked, States};
+use millrace_model::messaging::decision::Made;
+use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
-    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, limit, partition,
+    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, limit, messaging::partition,
 };
 
 use self::index::Indexes;

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
 use millrace_model::catalog::{Movable, MoveRequest};
-use millrace_model::command::Receive;
-use millrace_model::layout::{ClusterPlan, LayoutChange};
+use millrace_model::log::command::Receive;
 use millrace_model::ports::{
     CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
 };

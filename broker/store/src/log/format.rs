@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use millrace_model::version;
+use millrace_model::base::version;
 
 use crate::log::LogError;
 

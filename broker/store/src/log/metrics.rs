@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use millrace_model::histogram::Histogram;
+use millrace_model::observe::histogram::Histogram;
 
 use crate::clock::Instant;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use millrace_model::layout::Disk;
+use millrace_model::admin::layout::Disk;
 use millrace_model::{Fault, GroupId};
 
 use crate::disk;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use millrace_model::digest::Digester;
+use millrace_model::base::digest::Digester;
 use millrace_model::tables::Row;
 use millrace_model::{Fault, GroupId, PayloadRef};
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use millrace_model::digest::{Digest, Digester};
+use millrace_model::base::digest::{Digest, Digester};
 use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::snapshot::chunk::{Header, Kind, bad};

@@ -10,7 +10,7 @@ use crate::clock::Instant;
 use crate::kv::{
     CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode,
 };
-use millrace_model::{Fault, GroupId, version};
+use millrace_model::{Fault, GroupId, base::version};
 
 use crate::disk::{self, File};
 use crate::log::SegmentId;

@@ -11,7 +11,7 @@ use opentelemetry_sdk::trace::Span;
 use tracing::field::{Field, Visit};
 
 /// What decides whether a span is sampled: where it comes from. Other fields cost nothing here. See
-/// [`millrace_model::trace::SPANS`].
+/// [`millrace_model::observe::trace::SPANS`].
 #[derive(Default)]
 pub(super) struct Origin {
     pub(super) kind: Option<SpanKind>,

@@ -1,6 +1,6 @@
 //! Hands the spans of `tracing` to the SDK of OpenTelemetry.
 
-use millrace_model::trace::SPANS;
+use millrace_model::observe::trace::SPANS;
 use opentelemetry::Context;
 use opentelemetry::trace::{Span as _, SpanKind, Status, TraceContextExt as _, Tracer as _};
 use opentelemetry_sdk::trace::{SdkTracer, Span};

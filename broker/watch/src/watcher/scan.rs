@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use millrace_model::board::{Block, BlockVersion, Board, Thing};
+use millrace_model::observe::board::{Block, BlockVersion, Board, Thing};
 use millrace_model::{QueueId, Watch as _};
 
 use super::{Watcher, together};
@@ -119,7 +119,7 @@ impl Seen {
 mod tests {
     use std::sync::Mutex;
 
-    use millrace_model::board::BoardWriter;
+    use millrace_model::observe::board::BoardWriter;
 
     use super::super::Partitions;
     use super::*;
@@ -145,7 +145,7 @@ mod tests {
             1_800_000_000,
         );
         for step in 0..3_000_u32 {
-            let random = millrace_model::digest::of(&step.to_le_bytes())
+            let random = millrace_model::base::digest::of(&step.to_le_bytes())
                 .0
                 .map(usize::from);
             let (queue, writer) = (

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use millrace_model::Router;
 use millrace_model::event::Event;
+use millrace_model::rollout::score::Both;
 use millrace_model::router::{BacktestRequest, Compared};
-use millrace_model::score::Both;
 use serde_json::{Value, json};
 
 use crate::support::{World, event, events, fixture, guest, name};

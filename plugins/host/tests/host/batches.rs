@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::Router;
-use millrace_model::decision::Verdict;
+use millrace_model::messaging::decision::Verdict;
 use millrace_model::router::{Rejection, Scope};
 use millrace_plugin_host::Limits;
 

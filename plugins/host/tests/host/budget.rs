@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::Router;
-use millrace_model::deployment::Deployment;
+use millrace_model::rollout::deployment::Deployment;
 use millrace_model::router::PlanError;
 use millrace_plugin_host::Limits;
 use serde_json::json;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millrace_model::Router;
+use millrace_model::config::plugin::World as Purpose;
 use millrace_model::event::Event;
-use millrace_model::plugin::World as Purpose;
 use millrace_model::router::ConfigureError;
 use serde_json::{Value, json};
 
@@ -115,7 +115,7 @@ async fn an_undeclared_destination_is_found_when_it_is_bound() {
     let world = routed(json!({"rules": []})).await;
     let version = Arc::clone(world.catalog.plugins.values().next().unwrap());
     let config = json!({"rules": [{"to": ["eu", "mars"]}]});
-    let binding: millrace_model::subscription::PluginBinding =
+    let binding: millrace_model::config::subscription::PluginBinding =
         serde_json::from_value(json!({"name": "content-router", "version": "1", "config": config}))
             .unwrap();
     let declared = vec!["eu".to_owned()];

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::Router;
-use millrace_model::decision::Verdict;
-use millrace_model::plugin::PluginVersion;
+use millrace_model::config::plugin::PluginVersion;
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::messaging::decision::Verdict;
 use millrace_model::router::{ConfigureError, Plan, PlanError, Rejection};
-use millrace_model::subscription::PluginBinding;
 use millrace_plugin_host::Limits;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::json;

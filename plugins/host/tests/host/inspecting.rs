@@ -1,7 +1,7 @@
 //! What becomes of an upload.
 
 use millrace_model::Router;
-use millrace_model::plugin::World as Purpose;
+use millrace_model::config::plugin::World as Purpose;
 use millrace_model::router::InvalidComponent;
 use millrace_plugin_host::Limits;
 

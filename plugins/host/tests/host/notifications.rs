@@ -1,8 +1,8 @@
 //! Subscriptions that deliver events in the form of SNS.
 
 use millrace_model::Event;
-use millrace_model::decision::Verdict;
 use millrace_model::event::{Attribute, Data};
+use millrace_model::messaging::decision::Verdict;
 use serde_json::{Value, json};
 
 use crate::support::{World, event, events};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millrace_model::Router;
-use millrace_model::decision::Verdict;
 use millrace_model::event::{Attribute, Event};
+use millrace_model::messaging::decision::Verdict;
 use millrace_model::router::{Plan, PlanError, Rejection, Scope};
 use millrace_plugin_host::Limits;
 use serde_json::json;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use millrace_model::cursor::Obstacle;
-use millrace_model::memory::{Memory, Moved, Scanned};
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::messaging::memory::{Memory, Moved, Scanned};
+use millrace_model::messaging::state::{Refusal, Value, Write};
 use millrace_model::router::{MigrateRequest, Migrated, Plan, PlanRequest, Rejection, Scope};
-use millrace_model::state::{Refusal, Value, Write};
 use millrace_model::{BoxFuture, Event, Router, Timestamp};
 use serde_json::json;
 

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use millrace_model::base::id::{GroupId, QueueId, Revision, SubscriptionId, TopicId};
 use millrace_model::catalog::{
     Catalog, Queue, SharedMap, Subscription, Topic, TopicRoute, Versioned,
 };
 use millrace_model::event::{Data, Event};
-use millrace_model::id::{GroupId, QueueId, Revision, SubscriptionId, TopicId};
 use millrace_model::router::{Plan, PlanError, PlanRequest, Scope};
 use millrace_model::{BoxFuture, Name, PluginVersion, Router, Timestamp};
 use millrace_plugin_host::{Compilation, Components, Host, Limits, LogRing, compile_plugin};

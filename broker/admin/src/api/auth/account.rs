@@ -1,7 +1,7 @@
 //! `/v1/accounts` and `/v1/collaborators`.
 
+use millrace_model::auth::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::catalog::{Account, Collaborator};
-use millrace_model::user::{AccountConfig, CollaboratorConfig};
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::Kind;

@@ -6,7 +6,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::trail::Linked;
+use millrace_model::auth::audit::Linked;
 use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -2,7 +2,7 @@
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
-use millrace_model::access::PolicyConfig;
+use millrace_model::auth::access::PolicyConfig;
 use millrace_model::catalog::Policy;
 use millrace_model::document::JsonDocument;
 use millrace_model::limit;

@@ -3,7 +3,7 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
-use millrace_model::access::{PolicyOwner, ResourcePolicyConfig};
+use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
 
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::view::{Kind, View};

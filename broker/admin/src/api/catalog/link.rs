@@ -13,7 +13,7 @@ use millrace_gateway::prepare_remote;
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
 use millrace_model::catalog::Link;
-use millrace_model::link::{LinkConfig, LinkCounters};
+use millrace_model::config::link::{LinkConfig, LinkCounters};
 use std::borrow::Cow;
 use std::sync::Arc;
 

@@ -8,9 +8,9 @@ use millrace_gateway::http::query::{Kind, Param};
 use millrace_gateway::http::{json, page, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_gateway::response::WASM;
-use millrace_model::access::{Action, Resource};
-use millrace_model::deployment::Permissions;
-use millrace_model::plugin::{Description, PluginDestination, World};
+use millrace_model::auth::access::{Action, Resource};
+use millrace_model::config::plugin::{Description, PluginDestination, World};
+use millrace_model::rollout::deployment::Permissions;
 use millrace_model::{Name, PluginVersion, limit};
 use millrace_service::{
     CheckedComponent, PermissionReport, VersionInUse, check_version, is_stored,

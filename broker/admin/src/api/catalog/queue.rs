@@ -11,7 +11,7 @@ use millrace_gateway::http::{etag, json};
 use millrace_gateway::prepare_push;
 use millrace_gateway::problem::Failure;
 use millrace_model::catalog::Queue;
-use millrace_model::queue::QueueCounters;
+use millrace_model::config::queue::QueueCounters;
 use millrace_model::{Name, QueueConfig};
 use millrace_service::{Precondition, Ranking};
 

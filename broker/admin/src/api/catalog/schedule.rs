@@ -4,7 +4,7 @@ use http::StatusCode;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::Query;
 use millrace_model::catalog::Schedule;
-use millrace_model::schedule::ScheduleConfig;
+use millrace_model::config::schedule::ScheduleConfig;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::view::{Kind, View};

@@ -1,7 +1,7 @@
 //! `?usage=true`: what the broker counts of a thing, in lists of them.
 
-use millrace_model::link::LinkCounters;
-use millrace_model::queue::QueueCounters;
+use millrace_model::config::link::LinkCounters;
+use millrace_model::config::queue::QueueCounters;
 use millrace_service::TopicUsage;
 use serde::Serialize;
 use utoipa::ToSchema;

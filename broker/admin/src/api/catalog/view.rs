@@ -9,7 +9,7 @@ use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::response::Response;
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::schedule::ScheduleConfig;
+use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{
     Name, QueueConfig, Revision, SubscriptionConfig, Timestamp, TopicConfig, Versioned,
 };

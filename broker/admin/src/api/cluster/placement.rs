@@ -3,7 +3,7 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::GroupId;
-use millrace_model::layout::{
+use millrace_model::admin::layout::{
     Balancing, BalancingUpdate, LayoutChange, PlacementStep, PlannedGroup, PlannedNode,
     ResourceMove,
 };

@@ -3,7 +3,7 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::response::Response;
-use millrace_model::cursor::{Cursor, Obstacle, Start};
+use millrace_model::jobs::cursor::{Cursor, Obstacle, Start};
 use millrace_service::ReplayOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -8,7 +8,7 @@ use millrace_gateway::http::query::{AFTER_SEQUENCE, LIMIT, Param, SEQUENCE_MAX};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::limit;
-use millrace_model::query::ParkedEvent;
+use millrace_model::log::query::ParkedEvent;
 use millrace_service::{ParkedList, ParkedSelection, ServiceError};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -8,7 +8,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_model::Timestamp;
-use millrace_model::state::{Entry, Size, Value, Wanted, Write};
+use millrace_model::messaging::state::{Entry, Size, Value, Wanted, Write};
 use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -3,8 +3,8 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_model::Name;
-use millrace_model::job::JobState;
-use millrace_model::redrive::RedriveTask;
+use millrace_model::jobs::job::JobState;
+use millrace_model::jobs::redrive::RedriveTask;
 use millrace_service::RedriveOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::Name;
-use millrace_model::letter::Death;
+use millrace_model::messaging::dead_letter::Death;
 use millrace_service::{Repair, Search};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

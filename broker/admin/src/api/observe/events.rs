@@ -6,7 +6,7 @@ use millrace_gateway::http::page::{self, Page};
 use millrace_gateway::http::query::{LIMIT, Param, Query, invalid};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_model::query::KeptEvent;
+use millrace_model::log::query::KeptEvent;
 use millrace_service::{EventSelection, Explanation};
 use serde::Serialize;
 use serde_json::value::RawValue;

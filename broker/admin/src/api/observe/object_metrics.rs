@@ -7,7 +7,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::metrics::{FORMATS, OPENMETRICS, classic};
 use millrace_gateway::http::query::{Kind, Param, Query};
 use millrace_gateway::problem::Failure;
-use millrace_model::metric::{Export, Figures, Kind as SeriesKind, Object};
+use millrace_model::observe::metric::{Export, Figures, Kind as SeriesKind, Object};
 use millrace_model::{limit, with_figures};
 
 use prometheus_client::collector::Collector;

@@ -5,7 +5,7 @@ use millrace_gateway::http::query::{Kind, LIMIT, Param, invalid};
 use millrace_gateway::http::rfc3339;
 use millrace_gateway::problem::Failure;
 use millrace_model::Timestamp;
-use millrace_model::plugin_log::{Level, LogLine, LogPosition};
+use millrace_model::observe::plugin_log::{Level, LogLine, LogPosition};
 use millrace_service::LogRequest;
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::rfc3339;
-use millrace_model::push_status::PushAttempt;
+use millrace_model::observe::push_status::PushAttempt;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -3,8 +3,8 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::{PeekedMessage, peeked_message};
-use millrace_model::letter::Death;
 use millrace_model::limit::PAGE_ITEMS_DEFAULT;
+use millrace_model::messaging::dead_letter::Death;
 use millrace_service::{LetterSelection, ScanPosition, ScanProgress};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use utoipa::ToSchema;

@@ -3,8 +3,8 @@
 
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
-use millrace_model::backtest::{Backtest, BacktestReport, BacktestTask};
-use millrace_model::job::JobState;
+use millrace_model::jobs::job::JobState;
+use millrace_model::rollout::backtest::{Backtest, BacktestReport, BacktestTask};
 use millrace_service::{PluginTarget, Principal, Service, ServiceError};
 use serde::Serialize;
 use utoipa::ToSchema;

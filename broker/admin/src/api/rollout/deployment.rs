@@ -9,12 +9,13 @@ use millrace_gateway::http::query::{Kind, Param, invalid};
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
-use millrace_model::deployment::{
+use millrace_model::auth::audit::Actor;
+use millrace_model::config::guard::Guard;
+use millrace_model::config::subscription::{Destination, Destinations, PluginBinding};
+use millrace_model::rollout::deployment::{
     Candidate, Candidates, Deploy, Mode, OldState, Permissions, State,
 };
-use millrace_model::score::{Figures, Guard};
-use millrace_model::subscription::{Destination, Destinations, PluginBinding};
-use millrace_model::trail::Actor;
+use millrace_model::rollout::score::Figures;
 use millrace_service::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, PluginTarget, Principal, Service,
     ServiceError,
@@ -162,7 +163,7 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             to,
             plugins,
             destinations: deployment.deployed_destinations(),
-            config_digest: millrace_model::config_digest::of(deployment.deployed()),
+            config_digest: millrace_model::config::digest::of(deployment.deployed()),
             mode: Mode::of(canary),
             share_percent: canary.map_or(100, |canary| canary.share_percent),
             guard: canary.filter(|it| !it.migrates).map(|it| &it.guard),

@@ -4,10 +4,10 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_model::Name;
-use millrace_model::cursor::Start;
-use millrace_model::deployment::Candidate;
-use millrace_model::job::JobState;
-use millrace_model::redo::Corrected;
+use millrace_model::jobs::cursor::Start;
+use millrace_model::jobs::job::JobState;
+use millrace_model::rollout::deployment::Candidate;
+use millrace_model::rollout::redo::Corrected;
 use millrace_service::{RedoOrder, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

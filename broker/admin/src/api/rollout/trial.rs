@@ -4,7 +4,7 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::limit;
-use millrace_model::trial::{PluginAnswer, Trial};
+use millrace_model::rollout::trial::{PluginAnswer, Trial};
 use millrace_service::TrialResult;
 use serde::Serialize;
 use utoipa::ToSchema;

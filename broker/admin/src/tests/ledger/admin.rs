@@ -3,15 +3,15 @@
 use super::MemoryLedger;
 use bytes::Bytes;
 use millrace_model::GroupId;
-use millrace_model::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
+use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
 use millrace_model::catalog::{Movable, MoveRequest};
-use millrace_model::layout::{ClusterPlan, LayoutChange};
-use millrace_model::link::Activity;
-use millrace_model::plugin_log::{LogQuery, NodeLog};
+use millrace_model::config::link::Activity;
+use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
+use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::report::Report;
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
-use millrace_model::push_status::PushHistory;
-use millrace_model::report::Report;
-use millrace_model::score::{DeploymentId, Score};
+use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
+use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::{
     BoxFuture, ClusterAdmin, Fault, NodeReports, QueueId, ReplicatedLog, Unavailable,
 };

@@ -17,10 +17,10 @@ use openraft::EntryPayload;
 
 use super::source::{Source, lost_event};
 use crate::backup::folder::{BackupError, BackupWriter};
-use crate::bad_entry::{self, BadEntry};
 use crate::group::check_whole;
-use crate::types::{self, Body, Entry, Membership};
-use crate::{codec, position};
+use crate::raft::bad_entry::{self, BadEntry};
+use crate::raft::types::{self, Body, Entry, Membership};
+use crate::{raft::codec, raft::position};
 
 /// How long a write may wait while the disk is full.
 const SPACE_WAIT: Duration = Duration::from_secs(10);

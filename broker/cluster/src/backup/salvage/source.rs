@@ -11,7 +11,7 @@ use millrace_store::log::{Log, LogDamage, LogOptions};
 use millrace_store::tables::{TableOptions, TableStore};
 
 use crate::backup::folder::BackupError;
-use crate::identity::{self, Identity};
+use crate::membership::identity::{self, Identity};
 use crate::node;
 use crate::options::ClusterOptions;
 

@@ -1,6 +1,6 @@
 //! How answers show where a dead letter comes from.
 
-use millrace_model::letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{Death, Letter};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use millrace_model::letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{Death, Letter};
 use millrace_model::{QueueId, Timestamp, limit};
 use millrace_service::{ImportEntry, ImportResult, MessageState, ParkedList, ParkedState};
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! `POST …/link` of a topic or queue: the batches of another cluster's outbound link.
 
 use http::StatusCode;
+use millrace_model::config::link::BatchHead;
+use millrace_model::config::subscription::Destination;
 use millrace_model::limit;
-use millrace_model::link::BatchHead;
-use millrace_model::subscription::Destination;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! `GET /v1/queues/{queue}/messages`: looks at entries without leasing them.
 
-use millrace_model::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_service::PeekRequest;
 use serde::Serialize;
 use serde_json::value::RawValue;

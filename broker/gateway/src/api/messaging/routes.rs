@@ -10,7 +10,7 @@ use super::{maintenance, peek, receive, rewind, send, settle, stream, transactio
 use crate::http::page::Page;
 use crate::http::query::{Kind, Param};
 use crate::http::route::{ASK, Route, VERB, delete, get, post};
-use millrace_model::link::BatchReceipt;
+use millrace_model::config::link::BatchReceipt;
 
 /// `?explain=`.
 const EXPLAIN: &[Param] = &[Param {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use http::StatusCode;
 use millrace_model::Receipt;
-use millrace_model::outcome::Settled;
+use millrace_model::log::outcome::Settled;
 use millrace_service::SettleAction;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

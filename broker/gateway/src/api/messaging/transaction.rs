@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use millrace_model::config::subscription::Destination;
 use millrace_model::limit;
-use millrace_model::subscription::Destination;
 use millrace_service::Incoming;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -1,9 +1,9 @@
 //! The correction of one event in a redo: what is counted, and the record that remains.
 
-use millrace_model::command::{Delivery, Redo, Replanned};
-use millrace_model::decision::{Edited, Made, Status};
-use millrace_model::delivered::{Difference, Message};
-use millrace_model::redo::Found;
+use millrace_model::log::command::{Delivery, Redo, Replanned};
+use millrace_model::log::delivered::{Difference, Message};
+use millrace_model::messaging::decision::{Edited, Made, Status};
+use millrace_model::rollout::redo::Found;
 use millrace_model::{Decision, Decisions, PayloadRef, QueueId, limit};
 
 use crate::commands::publish::count;

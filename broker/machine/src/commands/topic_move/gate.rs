@@ -1,7 +1,7 @@
 //! Finds the commands and queries that a topic's move rules out in this group.
 
-use millrace_model::command::Transferred;
-use millrace_model::command::{ImportTarget, Park};
+use millrace_model::log::command::Transferred;
+use millrace_model::log::command::{ImportTarget, Park};
 use millrace_model::{Command, KeyScope, Query, Tables};
 
 use crate::machine::Machine;

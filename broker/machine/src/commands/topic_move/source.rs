@@ -1,9 +1,9 @@
 //! Reads a frozen topic in parts.
 
-use millrace_model::command::{TakeTopic, TopicStage};
+use millrace_model::log::command::{TakeTopic, TopicStage};
 use millrace_model::tables::Row;
 use millrace_model::{
-    Fault, KeyScope, PayloadRef, Revision, SubscriptionId, Tables, TopicId, limit, row,
+    Fault, KeyScope, PayloadRef, Revision, SubscriptionId, Tables, TopicId, base::row, limit,
 };
 
 use crate::deduplication::Deduplications;

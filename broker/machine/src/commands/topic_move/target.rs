@@ -1,11 +1,11 @@
 //! Stores the parts of a topic that moves here, each once.
 
-use millrace_model::command::{TakeTopic, TopicStage};
-use millrace_model::cursor::Cursor;
-use millrace_model::state::Write;
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::log::command::{TakeTopic, TopicStage};
+use millrace_model::messaging::state::Write;
 use millrace_model::tables::Row;
 use millrace_model::{
-    Fault, KeyScope, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, TopicId, row,
+    Fault, KeyScope, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, TopicId, base::row,
 };
 
 use crate::commands::payloads::take_payloads;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::command::ReceiveAfter;
+use millrace_model::log::command::ReceiveAfter;
 use millrace_model::{Fault, Lane, Tables};
 
 use super::{Queue, Turns};

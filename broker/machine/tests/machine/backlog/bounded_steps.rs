@@ -1,7 +1,7 @@
 //! Rules of format 2 that only large numbers of entries reach.
 
-use millrace_model::command::{Adopt, Change, Settle, StartRedrive, Verb};
-use millrace_model::job::JobState;
+use millrace_model::jobs::job::JobState;
+use millrace_model::log::command::{Adopt, Change, Settle, StartRedrive, Verb};
 use millrace_model::{
     Answer, Command, FormatVersion, Lane, Marks, Outcome, Proposal, Query, QueueConfig, QueueKind,
     Revision, Timestamp, limit,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::command::{Conclude, Concluded, Delivery};
-use millrace_model::outcome::Accepted;
-use millrace_model::totals::Exit;
+use millrace_model::log::command::{Conclude, Concluded, Delivery};
+use millrace_model::log::outcome::Accepted;
+use millrace_model::messaging::totals::Exit;
 use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal, Stamp};
 
 use super::known::ByWhat;

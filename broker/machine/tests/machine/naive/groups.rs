@@ -1,8 +1,10 @@
 //! What goes to other groups and comes from them, as lists.
 
 use millrace_machine::Cargo;
-use millrace_model::command::{CarriedTo, Deliver, Delivered, Delivery, Elsewhere, Park, Redrive};
-use millrace_model::totals::Entrance;
+use millrace_model::log::command::{
+    CarriedTo, Deliver, Delivered, Delivery, Elsewhere, Park, Redrive,
+};
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Feature, GroupId, Outcome, PayloadRef, Refusal, Timestamp};
 
 use super::{Naive, missing};

@@ -1,7 +1,7 @@
 //! What requests and events are known by, for a while.
 
-use millrace_model::command::EventOptions;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::EventOptions;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{DeduplicationKey, Feature, KeyScope, QueueId, Refusal, Timestamp};
 
 use super::Naive;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_machine::{Machine, MemoryTables};
-use millrace_model::metric::{QueueFigures, QueueState};
-use millrace_model::query::{ParkedEvent, Peeked};
-use millrace_model::queue::QueueCounters;
-use millrace_model::totals::Exit;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::log::query::{ParkedEvent, Peeked};
+use millrace_model::messaging::totals::Exit;
+use millrace_model::observe::metric::{QueueFigures, QueueState};
 use millrace_model::{Answer, Outcome, Query, QueueId, SubscriptionId, Timestamp};
 
 use super::Naive;

@@ -13,14 +13,14 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
 
-use millrace_model::command::{
+use millrace_model::log::command::{
     Adopt, Change, Deduplication, Delivery, Discard, Elsewhere, Park, Publish, Purge, Redrive,
     RedriveParked, Send,
 };
-use millrace_model::letter::Letter;
-use millrace_model::outcome::{Accepted, ParkedRedriven};
-use millrace_model::query::ParkedEvent;
-use millrace_model::totals::{Entrance, Exit, QueueTotals};
+use millrace_model::log::outcome::{Accepted, ParkedRedriven};
+use millrace_model::log::query::ParkedEvent;
+use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
     Command, Feature, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId,
     Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,

@@ -1,9 +1,9 @@
 //! A queue as a list.
 
-use millrace_model::letter::Letter;
-use millrace_model::query::{EntryState, Peeked};
-use millrace_model::queue::Overflow;
-use millrace_model::totals::{Entrance, Exit, QueueTotals};
+use millrace_model::config::queue::Overflow;
+use millrace_model::log::query::{EntryState, Peeked};
+use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
     Feature, FormatVersion, Lane, Marks, PayloadRef, QueueConfig, QueueId, QueueKind, Refusal,
     Stamp, Timestamp, limit,

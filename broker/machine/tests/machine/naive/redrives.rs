@@ -1,10 +1,10 @@
 //! Redrives with a cursor, and those that go on by themselves.
 
 use millrace_machine::{Machine, MemoryTables};
-use millrace_model::command::{CarriedTo, Redrive, RedriveStep, StartRedrive, StopRedrive};
-use millrace_model::job::JobState;
-use millrace_model::redrive::{RedriveCursor, RedriveProgress, RedriveTask};
-use millrace_model::totals::{Entrance, Exit};
+use millrace_model::jobs::job::JobState;
+use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress, RedriveTask};
+use millrace_model::log::command::{CarriedTo, Redrive, RedriveStep, StartRedrive, StopRedrive};
+use millrace_model::messaging::totals::{Entrance, Exit};
 use millrace_model::{
     Answer, Feature, Outcome, Query, QueueId, QueueKind, Refusal, Revision, Timestamp, limit,
 };

@@ -1,11 +1,11 @@
 //! What consumers do with their leases.
 
-use millrace_model::command::{Receive, Rewind, Settle, Settlement, Verb};
-use millrace_model::letter::{Death, Letter};
-use millrace_model::outcome::{Lease, Rewound, Settled};
-use millrace_model::queue::Overflow;
-use millrace_model::totals::{Entrance, Exit};
-use millrace_model::transaction::OnSilence;
+use millrace_model::config::queue::Overflow;
+use millrace_model::log::command::{Receive, Rewind, Settle, Settlement, Verb};
+use millrace_model::log::outcome::{Lease, Rewound, Settled};
+use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::totals::{Entrance, Exit};
+use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{Feature, Outcome, QueueId, QueueKind, Receipt, Refusal, Timestamp, limit};
 
 use super::queue::{Entry, State};

@@ -2,12 +2,12 @@
 //! list follows the machine, and says where that went too far.
 
 use millrace_machine::{Machine, MemoryTables};
-use millrace_model::decision::Verdict;
-use millrace_model::metric::TopicState;
-use millrace_model::outcome::Accepted;
-use millrace_model::query::{KeptEvent, KeptEvents};
-use millrace_model::topic::Retention;
-use millrace_model::totals::TopicTotals;
+use millrace_model::config::topic::Retention;
+use millrace_model::log::outcome::Accepted;
+use millrace_model::log::query::{KeptEvent, KeptEvents};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::messaging::totals::TopicTotals;
+use millrace_model::observe::metric::TopicState;
 use millrace_model::{Answer, PayloadRef, Query, Refusal, Timestamp, TopicId};
 
 use super::{Naive, is_new};

@@ -1,7 +1,7 @@
 //! The events of random commands, with their plans.
 
 use bytes::Bytes;
-use millrace_model::command::{Concluded, Delivery, Park, Replanned, Routed};
+use millrace_model::log::command::{Concluded, Delivery, Park, Replanned, Routed};
 use millrace_model::{SubscriptionId, TopicId};
 
 use super::Run;

@@ -1,6 +1,6 @@
 //! A purge or rewind with `key=` runs once.
 
-use millrace_model::command::{Keyed, Once};
+use millrace_model::log::command::{Keyed, Once};
 use millrace_model::{Command, KeyScope, QueueId};
 
 use super::Line;

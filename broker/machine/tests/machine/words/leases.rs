@@ -1,6 +1,6 @@
 //! The commands that begin and end leases.
 
-use millrace_model::command::{Receive, ReceiveAfter, Settle};
+use millrace_model::log::command::{Receive, ReceiveAfter, Settle};
 use millrace_model::{Command, QueueId};
 
 use super::Line;

@@ -1,8 +1,8 @@
 //! The lines of links. A send or publish with `after=` is a batch of stream 1. A send with
 //! `rejected=` has pulled messages (0) or dead letters (1).
 
-use millrace_model::command::{CatalogCommand, Confirm, Pull, Transfer, Transferred};
-use millrace_model::link::{BatchHead, ClusterTag, Progress};
+use millrace_model::config::link::{BatchHead, ClusterTag, Progress};
+use millrace_model::log::command::{CatalogCommand, Confirm, Pull, Transfer, Transferred};
 use millrace_model::{Command, QueueId};
 
 use super::Line;

@@ -1,7 +1,7 @@
 //! The options of a line that wrap its catalog command in another one.
 
 use millrace_model::Timestamp;
-use millrace_model::command::CatalogCommand;
+use millrace_model::log::command::CatalogCommand;
 
 use super::Line;
 use crate::rights;

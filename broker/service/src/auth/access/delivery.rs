@@ -1,7 +1,7 @@
 //! Authorizes sending to a queue or topic, directly or through a subscription.
 
-use millrace_model::access::{Action, Asker, Deed, Kind, Resource, decide};
-use millrace_model::subscription::DestinationRef;
+use millrace_model::auth::access::{Action, Asker, Deed, Kind, Resource, decide};
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Name, Refusal};
 
 use super::{ForeignDecision, Principal};

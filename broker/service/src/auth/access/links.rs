@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::{Action, Deed, Resource};
+use millrace_model::auth::access::{Action, Deed, Resource};
 use millrace_model::catalog::Link;
-use millrace_model::cursor::Obstacle;
-use millrace_model::{Account, link};
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::{Account, config::link};
 
 use super::{Principal, Who};
 use crate::base::lookup;

@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use millrace_model::access::{Action, Resource};
+use millrace_model::auth::access::{Action, Resource};
 
 use super::{Principal, Who};
 use crate::Auth;

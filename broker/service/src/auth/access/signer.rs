@@ -6,8 +6,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use millrace_model::digest;
-use millrace_model::user::{AccessKeyId, AccessSalt};
+use millrace_model::auth::user::{AccessKeyId, AccessSalt};
+use millrace_model::base::digest;
 
 use super::Who;
 use crate::{Auth, ServiceError};

@@ -1,6 +1,6 @@
 //! Which accounts in the policy of a cloud are not the user's own.
 
-use millrace_model::account::Account;
+use millrace_model::base::account::Account;
 
 /// How the accounts in resource names are read. A resource of another account keeps its number, and
 /// one of the user's own account loses it.

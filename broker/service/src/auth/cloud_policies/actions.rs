@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::access::Effect;
+use millrace_model::auth::access::Effect;
 
 /// Actions of the other service, each with the actions here that say the same. Names are compared
 /// without case, as both clouds do.

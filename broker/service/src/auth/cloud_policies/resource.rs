@@ -6,7 +6,7 @@ mod scope;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::access::{Effect, PolicyOwner, ResourceStatement};
+use millrace_model::auth::access::{Effect, PolicyOwner, ResourceStatement};
 use serde::Deserialize;
 use serde_json::Value;
 

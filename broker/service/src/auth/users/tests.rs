@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use millrace_model::access::{Action, Deed, PolicyConfig, Resource, ResourcePolicyConfig};
+use millrace_model::auth::access::{Action, Deed, PolicyConfig, Resource, ResourcePolicyConfig};
+use millrace_model::auth::user::{Key, KeyConfig, TeamConfig, UserConfig};
+use millrace_model::base::id::{KeyId, QueueId};
 use millrace_model::catalog::{Named, Queue};
-use millrace_model::id::{KeyId, QueueId};
-use millrace_model::user::{Key, KeyConfig, TeamConfig, UserConfig};
-use millrace_model::{Catalog, GroupId, Name, QueueConfig, Revision, Timestamp, Versioned, digest};
+use millrace_model::{
+    Catalog, GroupId, Name, QueueConfig, Revision, Timestamp, Versioned, base::digest,
+};
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
@@ -111,7 +113,7 @@ proptest! {
         let catalog = catalog(own, of_team, of_queue);
         let deed = Deed::new(action, thing);
         let (whole, part) = (key(None), key(Some(restriction.clone())));
-        let alone = millrace_model::access::allows([&restriction], &deed);
+        let alone = millrace_model::auth::access::allows([&restriction], &deed);
         prop_assert_eq!(may(&catalog, &part, &deed, ForeignDecision::IsAsked), may(&catalog, &whole, &deed, ForeignDecision::IsAsked) && alone);
     }
 }

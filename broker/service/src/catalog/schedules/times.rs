@@ -7,7 +7,7 @@ use croner::parser::CronParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp as Time, ZonedDateTime};
 use millrace_lane::Lane;
-use millrace_model::schedule::{Missed, ScheduleConfig};
+use millrace_model::config::schedule::{Missed, ScheduleConfig};
 use millrace_model::{Account, Problem, Timestamp, limit};
 
 /// Events that are late by less are published whatever the schedule says of missed ones: it takes

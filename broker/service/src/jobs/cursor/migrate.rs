@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::command::Migrate;
-use millrace_model::cursor::Cursor;
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::log::command::Migrate;
+use millrace_model::messaging::state::{Entry, Migration, Wanted};
 use millrace_model::router::MigrateRequest;
-use millrace_model::state::{Entry, Migration, Wanted};
 use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
 use tokio::time::Instant;
 

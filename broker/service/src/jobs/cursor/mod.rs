@@ -9,8 +9,8 @@ mod step;
 use std::collections::BTreeSet;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::command::{Paired, Replay};
-use millrace_model::cursor::{Cursor, Start};
+use millrace_model::jobs::cursor::{Cursor, Start};
+use millrace_model::log::command::{Paired, Replay};
 use millrace_model::{GroupId, Proposal, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};

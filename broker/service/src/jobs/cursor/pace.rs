@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_lane::{StepSize, Tenant, Turn, Turns};
-use millrace_model::cursor::{Cursor, Obstacle};
+use millrace_model::jobs::cursor::{Cursor, Obstacle};
 use millrace_model::limit;
 use millrace_model::router::PlanError;
 

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use millrace_lane::Tenant;
 use millrace_model::Proposal;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Advance, Paired as _};
-use millrace_model::cursor::{Cursor, Obstacle};
-use millrace_model::query::{EventsWanted, KeptEvent};
+use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::log::command::{Advance, Paired as _};
+use millrace_model::log::query::{EventsWanted, KeptEvent};
 use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
 use tokio::time::timeout;
 

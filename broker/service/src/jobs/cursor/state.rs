@@ -1,9 +1,9 @@
 //! Reads and edits the state of a stateful plugin.
 
-use millrace_model::command::SetState;
-use millrace_model::cursor::Cursor;
-use millrace_model::state::{Entry, Size, Wanted, Write};
-use millrace_model::{Query, limit, state};
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::log::command::SetState;
+use millrace_model::messaging::state::{Entry, Size, Wanted, Write};
+use millrace_model::{Query, limit, messaging::state};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;

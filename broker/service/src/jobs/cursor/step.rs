@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_lane::StepSize;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Advance, Replanned};
-use millrace_model::cursor::{Cursor, Obstacle, Replaying};
-use millrace_model::query::KeptEvent;
+use millrace_model::config::subscription::{DestinationRef, OnFailure};
+use millrace_model::jobs::cursor::{Cursor, Obstacle, Replaying};
+use millrace_model::log::command::{Advance, Replanned};
+use millrace_model::log::query::KeptEvent;
 use millrace_model::router::{Rejection, Scope};
-use millrace_model::subscription::{DestinationRef, OnFailure};
 use millrace_model::{Event, Feature, Name, Proposal, Revision, Stamp, SubscriptionConfig, limit};
 use tokio::time::{Instant, timeout};
 

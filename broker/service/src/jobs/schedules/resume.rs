@@ -1,7 +1,7 @@
 //! Finds where a schedule resumes, from the idempotency keys that its destination has stored.
 
 use millrace_model::catalog::Schedule;
-use millrace_model::subscription::Destination;
+use millrace_model::config::subscription::Destination;
 use millrace_model::{DeduplicationKey, KeyScope, Name, Timestamp};
 
 use crate::Jobs;

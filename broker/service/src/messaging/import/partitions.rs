@@ -2,9 +2,9 @@
 //! also keeps the position of the whole queue.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::{CopiedMessage, Import, ImportItem, ImportTarget};
-use millrace_model::outcome::Imported;
-use millrace_model::{Proposal, QueueKind, partition};
+use millrace_model::log::command::{CopiedMessage, Import, ImportItem, ImportTarget};
+use millrace_model::log::outcome::Imported;
+use millrace_model::{Proposal, QueueKind, messaging::partition};
 
 use super::Draft;
 use crate::context::commit::GroupResult;

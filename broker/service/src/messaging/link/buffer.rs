@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Confirm, ConfirmWithTally, Paired as _};
-use millrace_model::link::Record;
-use millrace_model::query::Peeked;
+use millrace_model::config::link::Record;
+use millrace_model::log::command::{Confirm, ConfirmWithTally, Paired as _};
+use millrace_model::log::query::Peeked;
 use millrace_model::{Command, Feature, KeyScope, Proposal, Query, limit};
 
 use crate::base::error::ServiceError;

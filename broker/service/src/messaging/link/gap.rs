@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Link, Queue, TopicRoute};
-use millrace_model::cursor::Start;
-use millrace_model::decision::Made;
-use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::jobs::cursor::Start;
+use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::messaging::decision::Made;
 use millrace_model::{Catalog, Query, Refusal, Stamp, SubscriptionId, Timestamp, limit};
 
 use crate::base::error::ServiceError;

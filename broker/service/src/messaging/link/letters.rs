@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
-use millrace_model::command::Purge;
-use millrace_model::query::{EntryState, Peeked, States};
-use millrace_model::queue::QueueCounters;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::Purge;
+use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{Catalog, Event, Name, Query, Refusal, limit};
 
 use super::pulled::{Past, Pulled, home, letter_name};

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
-use millrace_model::command::{Once, PullOrigin};
-use millrace_model::intake::Vacancy;
-use millrace_model::letter::{Death, Letter};
-use millrace_model::link::{Cause, PREFIX};
-use millrace_model::queue::QueueCounters;
-use millrace_model::subscription::{Destination, DestinationRef};
+use millrace_model::config::link::{Cause, PREFIX};
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::log::command::{Once, PullOrigin};
+use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::intake::Vacancy;
 use millrace_model::{Account, Catalog, Event, Feature, Name, Query, Refusal, Timestamp, limit};
 
 use super::BatchResult;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use millrace_model::link::{BatchHead, BatchReceipt, BatchRefusal, Mark, Path};
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::link::{BatchHead, BatchReceipt, BatchRefusal, Mark, Path};
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Event, Feature, KeyScope, Refusal};
 use tokio::time::{Instant, timeout};
 

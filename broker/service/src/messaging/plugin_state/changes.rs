@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use millrace_model::state::{Refusal, Size, Value, Write};
+use millrace_model::messaging::state::{Refusal, Size, Value, Write};
 use millrace_model::{Timestamp, limit};
 
 /// What some keys had in [`Changes::left`] before they were written.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::link::Path;
-use millrace_model::topic::SchemaMode;
+use millrace_model::config::link::Path;
+use millrace_model::config::topic::SchemaMode;
 use millrace_model::{Event, Problem, problem};
 
 use super::CheckedEvents;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::command::Transferred;
-use millrace_model::command::{EventOptions, Paired, Publish, Routed};
+use millrace_model::log::command::Transferred;
+use millrace_model::log::command::{EventOptions, Paired, Publish, Routed};
+use millrace_model::observe::trace::SPANS;
 use millrace_model::router::{Plan, PlanError};
-use millrace_model::trace::SPANS;
 use millrace_model::{GroupId, KeyScope, Proposal, Refusal, limit};
 use tokio::time::Instant;
 use tracing::{Instrument as _, info_span};

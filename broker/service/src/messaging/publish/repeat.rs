@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use millrace_model::catalog::Topic;
-use millrace_model::subscription::DestinationRef;
+use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{DeduplicationKey, KeyScope, QueueKind};
 
 use crate::messaging::retries::unknown;

@@ -1,7 +1,7 @@
 //! Merges the refusals made before a command with its outcome, into one result for each event.
 
-use millrace_model::command::Deduplication;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::command::Deduplication;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::router::Explained;
 use millrace_model::{DeduplicationKey, Refusal};
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Catalog, Topic};
+use millrace_model::config::topic::SchemaMode;
 use millrace_model::router::TopicRules;
-use millrace_model::topic::SchemaMode;
 use millrace_model::{BoxFuture, Event, Problem};
 
 use crate::context::part::OwnedPart;

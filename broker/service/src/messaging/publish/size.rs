@@ -4,7 +4,7 @@ use std::mem::size_of;
 
 use bytes::Bytes;
 use millrace_model::Decision;
-use millrace_model::command::{Delivery, Park};
+use millrace_model::log::command::{Delivery, Park};
 use millrace_model::router::{Explained, Plan};
 
 /// About how many bytes of memory a plan takes.

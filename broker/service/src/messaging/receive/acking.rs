@@ -1,9 +1,9 @@
 //! A receive that carries the acknowledgements of the previous one.
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::Settle;
-use millrace_model::outcome::Settled;
-use millrace_model::{Feature, Outcome, Receipt, limit, partition};
+use millrace_model::log::command::Settle;
+use millrace_model::log::outcome::Settled;
+use millrace_model::{Feature, Outcome, Receipt, limit, messaging::partition};
 
 use super::{Leased, ReceiveRequest, Received};
 use crate::auth::access::{Action, Resource};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::command::Receive;
+use millrace_model::log::command::Receive;
 use millrace_model::ports::Message;
 use millrace_model::{Refusal, Unavailable};
 use tokio::time::Instant;

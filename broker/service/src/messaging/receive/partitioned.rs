@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use millrace_model::catalog::Queue;
-use millrace_model::command::Receive;
+use millrace_model::log::command::Receive;
 use millrace_model::ports::Message;
 use millrace_model::{BoxFuture, Refusal, Unavailable};
 use tokio::time::{Instant, sleep, timeout, timeout_at};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use millrace_model::Feature;
 use millrace_model::Receipt;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{Receive, ReceiveAfter};
-use millrace_model::partition;
+use millrace_model::log::command::{Receive, ReceiveAfter};
+use millrace_model::messaging::partition;
 use millrace_model::ports::Message;
 use tokio::time::Instant;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::command::{EventOptions, Once, Send, Transferred};
-use millrace_model::outcome::Accepted;
-use millrace_model::{KeyScope, Marks, Proposal, Refusal, Unavailable, partition};
+use millrace_model::log::command::{EventOptions, Once, Send, Transferred};
+use millrace_model::log::outcome::Accepted;
+use millrace_model::{KeyScope, Marks, Proposal, Refusal, Unavailable, messaging::partition};
 use tokio::time::Instant;
 
 use super::Sending;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::{DeduplicationKey, KeyScope, Refusal};
 
 use super::Sending;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::Catalog;
-use millrace_model::subscription::Destination;
+use millrace_model::config::subscription::Destination;
 
 use crate::base::lookup;
 use crate::limits::rates::Limited;

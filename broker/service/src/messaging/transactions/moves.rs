@@ -2,8 +2,8 @@
 //! there while the transaction is open.
 
 use millrace_model::catalog::{Catalog, Queue};
-use millrace_model::query::States;
-use millrace_model::subscription::Destination;
+use millrace_model::config::subscription::Destination;
+use millrace_model::log::query::States;
 use millrace_model::{Event, GroupId, limit};
 
 use super::{KIND, TransactionData};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
-use millrace_model::queue::Overflow;
-use millrace_model::subscription::Destination;
-use millrace_model::topic::SchemaMode;
+use millrace_model::config::queue::Overflow;
+use millrace_model::config::subscription::Destination;
+use millrace_model::config::topic::SchemaMode;
 use millrace_model::{Data, Event, Refusal, Timestamp, limit};
 use serde_json::value::RawValue;
 

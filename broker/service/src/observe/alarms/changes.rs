@@ -1,6 +1,6 @@
 //! The state changes of an alarm since its last evaluation.
 
-use millrace_model::alarm::{AlarmConfig, Fired, Firing, News, NewsKind, Seen};
+use millrace_model::observe::alarm::{AlarmConfig, Fired, Firing, News, NewsKind, Seen};
 use millrace_model::{Timestamp, limit};
 use serde_json::Number;
 

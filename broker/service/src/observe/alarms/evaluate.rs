@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::alarm::{NewsKind, Note, Standing};
 use millrace_model::catalog::Alarm;
-use millrace_model::command::{CatalogCommand, Expect};
-use millrace_model::metric::Object;
+use millrace_model::log::command::{CatalogCommand, Expect};
+use millrace_model::observe::alarm::{NewsKind, Note, Standing};
+use millrace_model::observe::metric::Object;
 use millrace_model::{
     Account, Catalog, Command, GroupId, Name, Outcome, Proposal, Revision, Timestamp, limit,
 };

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::alarm::{NotifierConfig, Record};
 use millrace_model::catalog::Notifier;
-use millrace_model::command::CatalogCommand;
-use millrace_model::subscription::Destination;
+use millrace_model::config::subscription::Destination;
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::observe::alarm::{NotifierConfig, Record};
 use millrace_model::{
     Catalog, Command, Event, GroupId, Name, Outcome, Proposal, Refusal, Timestamp,
 };

@@ -1,6 +1,6 @@
 //! Decides whether an alarm fires: a pure function of its rule and a time series.
 
-use millrace_model::alarm::{AlarmConfig, Statistic};
+use millrace_model::observe::alarm::{AlarmConfig, Statistic};
 use serde_json::Number;
 
 /// The values of a series at times that are equally far apart, in seconds since 1970.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_model::alarm::{Fired, Record};
 use millrace_model::catalog::Alarm;
+use millrace_model::observe::alarm::{Fired, Record};
 use millrace_model::{Catalog, Refusal};
 
 use super::evaluate::last_period;

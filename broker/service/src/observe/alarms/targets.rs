@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use millrace_model::board::Thing;
 use millrace_model::catalog::SharedMap;
-use millrace_model::metric::Object;
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::Object;
 use millrace_model::{Account, Catalog, Name};
 
 /// The things that the alarms of an account can watch, by the names that the account gives them.

@@ -1,8 +1,8 @@
 //! Selects the objects that an alarm watches, and reads their time series.
 
-use millrace_model::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
-use millrace_model::board::Thing;
-use millrace_model::metric::{Figures, Metric, Object as Kind};
+use millrace_model::observe::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, Metric, Object as Kind};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{Account, with_figures};
 

@@ -1,9 +1,9 @@
 //! The findings for firing alarms, which cover whatever somebody has made a rule of.
 
-use millrace_model::alarm;
-use millrace_model::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::limit;
-use millrace_model::metric::Object;
+use millrace_model::observe::alarm;
+use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
+use millrace_model::observe::metric::Object;
 
 use super::attention::{EXAMINED_MAX, Examined, WAIT_MAX};
 use super::findings::finding;

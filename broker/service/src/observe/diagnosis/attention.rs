@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::finding::{Diagnosis, Finding, ResourceFinding, Severity, Summary};
-use millrace_model::metric::Object;
+use millrace_model::observe::finding::{Diagnosis, Finding, ResourceFinding, Severity, Summary};
+use millrace_model::observe::metric::Object;
 use millrace_model::{Catalog, GroupId, limit};
 
 use super::Relations;

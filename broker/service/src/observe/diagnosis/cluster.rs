@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use millrace_model::board::Thing;
-use millrace_model::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
-use millrace_model::metric::{Figures, NodeFigures, Object};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
+use millrace_model::observe::metric::{Figures, NodeFigures, Object};
 use millrace_model::ports::Status;
 
 use super::findings::{Fix, finding};

@@ -3,10 +3,10 @@
 mod push;
 
 use millrace_model::catalog::Queue;
-use millrace_model::cursor::Obstacle;
-use millrace_model::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::push_status::PushHistory;
-use millrace_model::queue::{Overflow, QueueCounters};
+use millrace_model::config::queue::{Overflow, QueueCounters};
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Account, Name, limit};
 
 use super::throughput::{Throughput, number};

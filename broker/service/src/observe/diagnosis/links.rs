@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use millrace_model::board::Thing;
 use millrace_model::catalog::Link;
-use millrace_model::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::link::{LinkCounters, LinkState};
-use millrace_model::metric::{Figures, LinkFigures, Object};
+use millrace_model::config::link::{LinkCounters, LinkState};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::metric::{Figures, LinkFigures, Object};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::findings::{Fix, counted, finding};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use millrace_model::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::metric::NodeFigures;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::metric::NodeFigures;
 use millrace_model::ports::Status;
 
 use super::findings::{Fix, counted, finding};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use millrace_model::SubscriptionId;
-use millrace_model::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
-use millrace_model::metric::Object;
-use millrace_model::subscription::OnFailure;
+use millrace_model::config::subscription::OnFailure;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
+use millrace_model::observe::metric::Object;
 
 use super::attention::{EXAMINED_MAX, Scope};
 use super::findings::{Fix, counted, finding};

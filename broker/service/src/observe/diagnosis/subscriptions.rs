@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use futures::future::join_all;
-use millrace_model::cursor::Obstacle;
-use millrace_model::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::metric::Object;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::metric::Object;
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::findings::{Fix, counted, finding};

@@ -1,9 +1,9 @@
 //! The findings for queues with each kind of problem.
 
+use millrace_model::base::id::{GroupId, QueueId};
 use millrace_model::catalog::Queue;
-use millrace_model::finding::Cause;
-use millrace_model::id::{GroupId, QueueId};
-use millrace_model::queue::{DeadLetter, Overflow, QueueConfig, QueueCounters};
+use millrace_model::config::queue::{DeadLetter, Overflow, QueueConfig, QueueCounters};
+use millrace_model::observe::finding::Cause;
 use millrace_model::{Name, Revision, Timestamp, Versioned};
 
 use super::findings::Facts;

@@ -1,8 +1,8 @@
 //! The recent throughput of a queue or topic.
 
 use millrace_model::Watch;
-use millrace_model::board::Thing;
-use millrace_model::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::watch::Range;
 
 /// How far back the totals are read, in seconds.

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use millrace_model::catalog::TopicRoute;
-use millrace_model::finding::{Cause, Evidence, Severity};
-use millrace_model::metric::Object;
-use millrace_model::subscription::OnFailure;
+use millrace_model::config::subscription::OnFailure;
+use millrace_model::observe::finding::{Cause, Evidence, Severity};
+use millrace_model::observe::metric::Object;
 
 use super::attention::{EXAMINED_MAX, Examined, Scope};
 use super::findings::{Fix, counted, finding};

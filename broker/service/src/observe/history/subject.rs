@@ -1,7 +1,7 @@
 //! The subject of a stats query: one object, or the sum of an account's queues or topics.
 
-use millrace_model::board::Thing;
-use millrace_model::metric::{Figures, Object};
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures, Object};
 use millrace_model::watch::{Past, Range};
 use millrace_model::{Watch, with_figures};
 

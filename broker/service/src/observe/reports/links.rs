@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_model::board::{BoardWriter, Thing};
 use millrace_model::catalog::Link;
-use millrace_model::link::Activity;
-use millrace_model::metric::{LinkFigures, QueueFigures, SubscriptionFigures};
+use millrace_model::config::link::Activity;
+use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::metric::{LinkFigures, QueueFigures, SubscriptionFigures};
 use millrace_model::{Account, Catalog, Timestamp, Watch};
 use tokio::time::{Instant, timeout_at};
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
 use millrace_model::Timestamp;
-use millrace_model::histogram::Spent;
-use millrace_model::report::Report;
+use millrace_model::observe::histogram::Spent;
+use millrace_model::observe::report::Report;
 
 /// Rounds of reports that are kept: two minutes.
 const ROUNDS: usize = 24;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
 use millrace_model::SubscriptionId;
-use millrace_model::metric::PluginFigures;
+use millrace_model::observe::metric::PluginFigures;
 
 use crate::observe::survey::RECENT;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::board::{BoardWriter, Thing};
-use millrace_model::metric::{QueueFigures, ReceiverFigures};
-use millrace_model::totals::QueueTotals;
+use millrace_model::messaging::totals::QueueTotals;
+use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::metric::{QueueFigures, ReceiverFigures};
 use millrace_model::{Catalog, QueueId, Watch};
 
 use super::{last, now, share};

@@ -1,7 +1,7 @@
 //! Tests of the aggregation of reports.
 
-use millrace_model::metric::{QueueFigures, ReceiverFigures};
-use millrace_model::report::Counts;
+use millrace_model::observe::metric::{QueueFigures, ReceiverFigures};
+use millrace_model::observe::report::Counts;
 use millrace_model::watch::{Past, Range};
 use millrace_model::{QueueId, Timestamp};
 

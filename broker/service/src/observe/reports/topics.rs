@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::board::{BoardWriter, Thing};
-use millrace_model::metric::{ArrivalFigures, TopicFigures};
+use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::metric::{ArrivalFigures, TopicFigures};
 use millrace_model::{Catalog, TopicId, Watch};
 
 use super::last;

@@ -1,12 +1,12 @@
 //! How the plans of two plugin versions differ for one event.
 
 use bytes::Bytes;
-use millrace_model::backtest::{
+use millrace_model::exact::lossless;
+use millrace_model::rollout::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
-use millrace_model::exact::lossless;
+use millrace_model::rollout::score::{Both, Spread};
 use millrace_model::router::{Compared, Plan, Rejection};
-use millrace_model::score::{Both, Spread};
 use millrace_model::{depth, limit};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -259,8 +259,8 @@ fn count(sequence: u64, count: &mut u64, examples: &mut Vec<u64>) {
 #[cfg(test)]
 mod tests {
     use millrace_model::SubscriptionId;
-    use millrace_model::command::Park;
-    use millrace_model::decision::Verdict;
+    use millrace_model::log::command::Park;
+    use millrace_model::messaging::decision::Verdict;
     use millrace_model::router::Explained;
 
     use super::*;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_model::backtest::{QueueForecast, RedoForecast};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::decision::{Detail, Made};
-use millrace_model::delivered::{self, Difference, Message};
-use millrace_model::output::{Destination, Original, Output};
-use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::log::delivered::{self, Difference, Message};
+use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::messaging::decision::{Detail, Made};
+use millrace_model::messaging::output::{Destination, Original, Output};
+use millrace_model::rollout::backtest::{QueueForecast, RedoForecast};
 use millrace_model::router::{BacktestRequest, Compared};
 use millrace_model::{Event, GroupId, Query, QueueId, limit};
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use millrace_model::backtest::{BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests};
-use millrace_model::cursor::Obstacle;
-use millrace_model::job::JobState;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::job::JobState;
+use millrace_model::rollout::backtest::{
+    BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests,
+};
 use millrace_model::{Account, SubscriptionId, Timestamp, limit};
 
 /// Most running backtests, with those of accounts that had none when the node was at its limit.

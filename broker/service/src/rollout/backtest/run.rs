@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_lane::Tenant;
-use millrace_model::backtest::{
+use millrace_model::catalog::TopicRoute;
+use millrace_model::config::pipeline::NO_PLUGIN;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::log::query::{EventsWanted, KeptEvent};
+use millrace_model::rollout::backtest::{
     Backtest, BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests as _,
 };
-use millrace_model::catalog::TopicRoute;
-use millrace_model::cursor::Obstacle;
-use millrace_model::pipeline::NO_PLUGIN;
-use millrace_model::query::{EventsWanted, KeptEvent};
 use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, limit};
 use tokio::sync::Mutex;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_model::backtest::{BacktestState, InitialState};
-use millrace_model::memory::Memory;
-use millrace_model::score::Both;
+use millrace_model::messaging::memory::Memory;
+use millrace_model::rollout::backtest::{BacktestState, InitialState};
+use millrace_model::rollout::score::Both;
 
 use crate::ServiceError;
 use crate::messaging::plugin_state::StepMemory;
@@ -65,7 +65,7 @@ pub(super) fn check_size(state: &BacktestState, sequence: u64) -> Result<(), Ser
 mod tests {
     use bytes::Bytes;
     use millrace_model::Timestamp;
-    use millrace_model::state::{Value, Write};
+    use millrace_model::messaging::state::{Value, Write};
 
     use super::*;
 

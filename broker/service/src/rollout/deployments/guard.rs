@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use millrace_model::deployment::{Cause, Deployment, OldState};
-use millrace_model::score::{Figures, SECONDS_MAX, Score};
-use millrace_model::subscription::Canary;
+use millrace_model::config::guard::SECONDS_MAX;
+use millrace_model::config::subscription::Canary;
+use millrace_model::rollout::deployment::{Cause, Deployment, OldState};
+use millrace_model::rollout::score::{Figures, Score};
 use millrace_model::{Catalog, Timestamp};
 
 use crate::catalog::deployable::Deployable;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use millrace_model::auth::audit::Actor;
 use millrace_model::catalog::Topic;
-use millrace_model::deployment::{Deployment, State};
-use millrace_model::query::EventsWanted;
-use millrace_model::score::Figures;
-use millrace_model::trail::Actor;
+use millrace_model::log::query::EventsWanted;
+use millrace_model::rollout::deployment::{Deployment, State};
+use millrace_model::rollout::score::Figures;
 use millrace_model::{Pipeline, Revision, Timestamp};
 use tokio::time::Instant;
 

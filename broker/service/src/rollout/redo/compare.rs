@@ -1,10 +1,10 @@
 //! Compares the new plan of an event with the record of what was delivered.
 
-use millrace_model::decision::{Made, Status};
-use millrace_model::delivered::{self, Difference, Message};
-use millrace_model::output::{Destination, Original, Output};
-use millrace_model::query::KeptEvent;
-use millrace_model::redo::RedoMode;
+use millrace_model::log::delivered::{self, Difference, Message};
+use millrace_model::log::query::KeptEvent;
+use millrace_model::messaging::decision::{Made, Status};
+use millrace_model::messaging::output::{Destination, Original, Output};
+use millrace_model::rollout::redo::RedoMode;
 use millrace_model::{Event, Plan, limit};
 
 use crate::rollout::wrong_messages::Comparison;

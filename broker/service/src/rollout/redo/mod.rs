@@ -5,11 +5,11 @@ mod remote;
 mod run;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::command::{StartRedo, StopRedo};
-use millrace_model::cursor::Start;
-use millrace_model::deployment::{Candidate, Candidates};
-use millrace_model::redo::{Corrected, RedoMode, RedoTask};
-use millrace_model::subscription::Canary;
+use millrace_model::config::subscription::Canary;
+use millrace_model::jobs::cursor::Start;
+use millrace_model::log::command::{StartRedo, StopRedo};
+use millrace_model::rollout::deployment::{Candidate, Candidates};
+use millrace_model::rollout::redo::{Corrected, RedoMode, RedoTask};
 use millrace_model::{Catalog, Feature, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use millrace_model::catalog::Catalog;
-use millrace_model::command::Purge;
-use millrace_model::redo::Corrected;
+use millrace_model::log::command::Purge;
+use millrace_model::rollout::redo::Corrected;
 use millrace_model::{Proposal, QueueId, Refusal};
 use tokio::sync::Mutex;
 

@@ -12,16 +12,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_lane::StepSize;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::command::{Redo, RedoDetails, Replanned, StopRedo};
-use millrace_model::cursor::Obstacle;
-use millrace_model::decision::{Made, Status};
-use millrace_model::delivered::Message;
-use millrace_model::query::{KeptEvent, MadeEvents, MadeWanted};
-use millrace_model::redo::{Corrected, RedoTask};
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::log::command::{Redo, RedoDetails, Replanned, StopRedo};
+use millrace_model::log::delivered::Message;
+use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::messaging::decision::{Made, Status};
+use millrace_model::rollout::redo::{Corrected, RedoTask};
 use millrace_model::router::{Rejection, Scope};
 use millrace_model::{
     Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
-    SubscriptionId, config_digest, limit,
+    SubscriptionId, config::digest, limit,
 };
 use tokio::time::Instant;
 
@@ -390,7 +390,7 @@ impl Step {
             .catalog
             .has(Feature::DeliveryRecord)
             .then(|| RedoDetails {
-                config_digest: config_digest::of(here.task.pipeline.iter()),
+                config_digest: digest::of(here.task.pipeline.iter()),
                 located: self.wrong.located(),
             });
         let command = Redo {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::catalog::{Catalog, Queue};
-use millrace_model::query::{EntryState, States};
+use millrace_model::log::query::{EntryState, States};
 use millrace_model::{QueueId, limit};
 
 use super::InQueue;

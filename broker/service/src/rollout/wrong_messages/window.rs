@@ -2,7 +2,7 @@
 
 use millrace_model::catalog::Queue;
 use millrace_model::limit;
-use millrace_model::query::States;
+use millrace_model::log::query::States;
 
 use super::{InQueue, Wrong};
 use crate::{Rollout, ServiceError};

@@ -4,7 +4,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{Kind, LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::alarm::{NewsKind, Record, Seen, Severity, Telling};
+use millrace_model::observe::alarm::{NewsKind, Record, Seen, Severity, Telling};
 use millrace_model::{Name, Timestamp};
 use millrace_service::{AlarmState, AlarmStatesQuery, AlarmView};
 use serde::Serialize;

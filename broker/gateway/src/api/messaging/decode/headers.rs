@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName};
-use millrace_model::{DeduplicationKey, digest, limit};
+use millrace_model::{DeduplicationKey, base::digest, limit};
 use millrace_service::Options;
 
 use super::trace::Trace;

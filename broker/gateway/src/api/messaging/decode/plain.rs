@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::event::media_type;
-use millrace_model::{Data, Event, digest, limit};
+use millrace_model::{Data, Event, base::digest, limit};
 use millrace_service::ServiceError;
 use uuid::Uuid;
 

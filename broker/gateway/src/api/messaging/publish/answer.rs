@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
-use millrace_model::outcome::Accepted;
+use millrace_model::log::outcome::Accepted;
 use millrace_model::router::Explained;
 use millrace_service::{EventResult, Published};
 use serde::Serialize;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::access::{ALL_TOPICS, Effect};
-use millrace_model::account::Account;
+use millrace_model::auth::access::{ALL_TOPICS, Effect};
+use millrace_model::base::account::Account;
 use millrace_model::limit;
 use serde::Deserialize as _;
 use serde_json::Value;

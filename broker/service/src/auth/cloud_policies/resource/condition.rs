@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use millrace_model::access::Effect;
+use millrace_model::auth::access::Effect;
 use millrace_model::limit;
 use serde_json::Value;
 

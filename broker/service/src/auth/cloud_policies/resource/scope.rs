@@ -1,7 +1,7 @@
 //! The requests that a statement applies to, as its conditions narrow them.
 
 use ipnet::IpNet;
-use millrace_model::access::Effect;
+use millrace_model::auth::access::Effect;
 
 use super::audience::{Audience, Group, Pattern, SNS};
 use super::condition::{Comparison, Condition, Identifier};

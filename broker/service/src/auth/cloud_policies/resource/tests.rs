@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use millrace_model::name::Name;
+use millrace_model::base::name::Name;
 use serde_json::json;
 
 use super::*;

@@ -1,8 +1,8 @@
 //! The findings for a push queue, which replace those about consumers.
 
 use millrace_model::Push;
-use millrace_model::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::push_status::PushAttempt;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::push_status::PushAttempt;
 
 use super::{Facts, Fix, are, became, counted, finding};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_lane::{Background, StepSize, Tenant};
-use millrace_model::redo::RedoTask;
+use millrace_model::rollout::redo::RedoTask;
 use millrace_model::{Answer, GroupId, Query, Refusal, SubscriptionId};
 use tokio::task::JoinSet;
 

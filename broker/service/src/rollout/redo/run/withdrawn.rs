@@ -2,9 +2,9 @@
 
 use millrace_model::Refusal;
 use millrace_model::catalog::{Catalog, Subscription};
-use millrace_model::cursor::Obstacle;
-use millrace_model::deployment::{Deployment, State};
-use millrace_model::redo::RedoTask;
+use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::rollout::deployment::{Deployment, State};
+use millrace_model::rollout::redo::RedoTask;
 
 use super::obstacle;
 use crate::ServiceError;

@@ -1,0 +1,459 @@
+//! The node as the other rooms see it: any node takes any request, wherever the group is led.
+//!
+//! This folder also holds the port that serves other nodes. It may use every other folder.
+
+mod log;
+pub(crate) mod peer_port;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
+use millrace_model::catalog::{Movable, MoveRequest};
+use millrace_model::config::link::Activity;
+use millrace_model::observe::board::Board;
+use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
+use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::report::Report;
+use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
+use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
+use millrace_model::rollout::score::{DeploymentId, Score};
+use millrace_model::{
+    BoxFuture, ClusterAdmin, Fault, GroupId, NodeReports, QueueId, ReplicatedLog, Unavailable,
+};
+use millrace_transport::Listener;
+use prometheus_client::registry::Registry;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::backup::{self, Exports};
+use crate::cluster::peer_port::PeerPort;
+use crate::group::Group;
+use crate::group::members;
+use crate::hosting::{self, Replicas};
+use crate::membership::MembershipView;
+use crate::membership::identity::IdentityFile;
+use crate::node::{self, Node};
+use crate::observe::metrics::Metrics;
+use crate::options::ClusterOptions;
+use crate::peer::peers::Peers;
+use crate::placement::controller::Controller;
+use crate::raft::bad_entry::BadEntry;
+use crate::raft::leadership::Leader;
+use crate::{
+    admin::change, admin::formation, admin::hold, admin::removed, admin::version, node::leaders,
+    observe::mirror, observe::node_reports, placement::join, placement::leader_balance,
+    raft::spill, routing::catalog_follower, transfer::reservation,
+};
+
+/// Longest time that a leader that stops takes to hand over one group.
+const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The Raft layer of this node: its log, its tables, its groups and its peers. It implements
+/// [`ReplicatedLog`], [`ClusterAdmin`] and [`NodeReports`].
+///
+/// Its futures are boxed, so that their code is compiled here, once, and not again in each crate
+/// that awaits them.
+pub struct Cluster {
+    pub(crate) node: Arc<Node>,
+    pub(crate) membership: Arc<MembershipView>,
+    replicas: Arc<tokio::sync::Mutex<Replicas>>,
+    controller: Arc<Controller>,
+    exports: Arc<Exports>,
+    /// Whether peers can connect to it.
+    pub(crate) listens: bool,
+    /// The tasks in the background. They end with the node.
+    tasks: std::sync::Mutex<JoinSet<()>>,
+}
+
+impl Cluster {
+    /// Makes the metrics of log, tables, groups and peers known to `registry`, which reads them at
+    /// each scrape.
+    pub fn register_metrics(&self, registry: &mut Registry) {
+        registry.register_collector(Box::new(Metrics(Arc::clone(&self.node))));
+    }
+
+    /// The present figures of the queues and topics of each group.
+    #[must_use]
+    pub fn boards(&self) -> Vec<Arc<Board>> {
+        self.node.routes().iter().map(|it| it.board()).collect()
+    }
+
+    /// Opens log and tables and starts every group. A node alone returns when what was acknowledged
+    /// before is applied; a member of a larger cluster at once: until it knows a leader it answers
+    /// that it is not ready.
+    ///
+    /// # Errors
+    /// A [`Fault`] that says what is damaged, lost, in use, or of another node. Nothing is repaired
+    /// by forgetting.
+    pub fn start(options: ClusterOptions) -> BoxFuture<'static, Result<Self, Fault>> {
+        Box::pin(Self::open(options))
+    }
+
+    async fn open(options: ClusterOptions) -> Result<Self, Fault> {
+        let (max, groups) = (options.format_version_max, options.data_groups);
+        let mut identity = IdentityFile::open(&options.dir, options.node, max, groups)?;
+        let (log, tables) = node::open(&options, identity.was_opened())?;
+        identity.opened(log.is_new())?;
+        if identity.get().cluster.is_none() {
+            identity.update(|it| it.is_joining = options.join.is_some())?;
+        }
+        let membership = Arc::new(MembershipView::new(identity, &options));
+        let peers = Arc::new(Peers::new(Arc::clone(&membership)));
+        let (node, lanes) = Node::start(options, log, tables, peers).await?;
+        let node = Arc::new(node);
+        node.note_version()?;
+        let mut cluster = Self {
+            replicas: Arc::new(Replicas::open(&node, lanes).await?.into()),
+            controller: Arc::new(Controller::new(&node)),
+            exports: Arc::default(),
+            node,
+            membership,
+            listens: false,
+            tasks: std::sync::Mutex::new(JoinSet::new()),
+        };
+        cluster.listen().await?;
+        cluster.replicas.lock().await.spawn_tasks();
+        cluster.spawn_tasks();
+        cluster.begin().await?;
+        Ok(cluster)
+    }
+
+    /// Whether the list of first members names no other node.
+    fn is_first_alone(&self) -> bool {
+        let mut list = self.membership.founding.list.keys();
+        list.all(|node| *node == self.membership.own.node)
+    }
+
+    /// Whether the node has peers, or may get some.
+    async fn has_peers(&self) -> Result<bool, Fault> {
+        let (members, _) = self.node.meta().members().await?;
+        let founders = self.membership.own.founders();
+        let was_added = self.membership.own.cluster_now().is_some() && founders.is_empty();
+        let has_others = founders
+            .keys()
+            .chain(&members)
+            .any(|node| *node != self.membership.own.node);
+        Ok(was_added || has_others || !self.membership.founding.list.is_empty())
+    }
+
+    /// Listens for peers, unless the node is alone and was not given a list.
+    async fn listen(&mut self) -> Result<(), Fault> {
+        self.listens = self.has_peers().await?;
+        if !self.listens {
+            return Ok(());
+        }
+        let options = self.node.options();
+        let address = options.peer_listen;
+        let checked = options.check_encryption();
+        checked.map_err(|why| Fault::new("listen for peers", why))?;
+        let listener = Listener::bind(address).await;
+        let fault = |error| Fault::new(&format!("listen for peers on {address}"), error);
+        let listener = listener.map_err(fault)?;
+        let port = Arc::new(PeerPort {
+            node: Arc::clone(&self.node),
+            controller: Arc::clone(&self.controller),
+            exports: Arc::clone(&self.exports),
+        });
+        let encryption = options.encryption.clone();
+        self.lock_tasks().spawn(listener.run(port, encryption));
+        Ok(())
+    }
+
+    fn spawn_tasks(&self) {
+        let mut tasks = self.lock_tasks();
+        let node = &self.node;
+        let spiller = Arc::clone(node.spiller());
+        tasks.spawn(spill::run(spiller, node.options().spill.pause));
+        tasks.spawn(hosting::run(Arc::clone(node), Arc::clone(&self.replicas)));
+        tasks.spawn(leaders::run(Arc::clone(node)));
+        tasks.spawn(mirror::run(Arc::clone(node)));
+        tasks.spawn(Arc::clone(&self.exports).run_expiry());
+        tasks.spawn(leader_balance::run(Arc::clone(node)));
+        let own = Arc::clone(node);
+        tasks.spawn(catalog_follower::forget(
+            Arc::clone(node.meta()),
+            move || own.data_routes(),
+        ));
+        tasks.spawn(Arc::clone(&self.controller).run(node.is_new()));
+        tasks.spawn(version::run(Arc::clone(node), node.is_new()));
+        tasks.spawn(removed::run(Arc::clone(node)));
+    }
+
+    fn lock_tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
+        self.tasks
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    /// Forms the cluster, or goes on with it.
+    async fn begin(&self) -> Result<(), Fault> {
+        let has_cluster = self.membership.own.cluster_now().is_some();
+        let founders = self.membership.own.founders();
+        if self.membership.own.stored().is_joining {
+            self.lock_tasks().spawn(join::run(Arc::clone(&self.node)));
+        } else if has_cluster && !founders.is_empty() {
+            formation::form(&self.node, &self.membership, founders).await?;
+        } else if !has_cluster && self.is_first_alone() {
+            let own = self
+                .membership
+                .founding
+                .list
+                .get(&self.membership.own.node)
+                .cloned();
+            let address = own.unwrap_or_else(|| self.node.options().peer_listen.to_string());
+            formation::alone(&self.node, &self.membership, &address).await?;
+        } else if !has_cluster {
+            let (node, membership) = (Arc::clone(&self.node), Arc::clone(&self.membership));
+            self.lock_tasks()
+                .spawn(formation::together(node, membership));
+        }
+        self.recover().await?;
+        version::raise_alone(&self.node).await;
+        if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
+            self.lock_tasks().spawn(hold::run(Arc::clone(&self.node)));
+        }
+        self.lock_tasks()
+            .spawn(Arc::clone(&self.node).watch_space());
+        self.lock_tasks()
+            .spawn(reservation::maintain(Arc::clone(&self.node)));
+        Ok(())
+    }
+
+    /// Waits until a node that is the only voter has applied what its log held. Others cannot tell
+    /// before they hear from a leader, and a leader applies all before it answers anything.
+    async fn recover(&self) -> Result<(), Fault> {
+        for group in self.node.groups() {
+            let recovered = self.recover_group(&group).await;
+            self.node.possible_routes()[group.id().0 as usize].unless_halted(recovered)?;
+        }
+        self.warn_of_list().await
+    }
+
+    async fn recover_group(&self, group: &Group) -> Result<(), Fault> {
+        /// A log of many segments takes a while to be applied again.
+        const PATIENCE: Duration = Duration::from_secs(600);
+        let (_, voters) = group.members().await?;
+        if !voters.iter().eq([&self.membership.own.node]) || !group.is_past_fence() {
+            return Ok(());
+        }
+        // The only voter need not wait for an election timeout.
+        let elected = group.raft().trigger().elect(false).await;
+        elected.map_err(|error| Fault::new("recover", error))?;
+        let recovered = group.raft().wait_for_recovery(Some(PATIENCE)).await;
+        recovered
+            .map_err(|error| Fault::new("recover", format!("group {}: {error}", group.id())))?;
+        let deadline = Instant::now() + PATIENCE;
+        let leadership = self.node.possible_routes()[group.id().0 as usize].leadership();
+        let mut leader = leadership.subscribe();
+        let _ =
+            tokio::time::timeout_at(deadline, leader.wait_for(|it| *it != Leader::Unknown)).await;
+        Ok(())
+    }
+
+    /// Warns if `--cluster` differs from the actual members. The list counts at the first start
+    /// only.
+    async fn warn_of_list(&self) -> Result<(), Fault> {
+        let (members, _) = self.node.meta().members().await?;
+        let list = &self.membership.founding.list;
+        if self.node.options().join.is_some() {
+            if members.len() == 1 && self.membership.own.founders().len() == 1 {
+                let reason = "this data directory holds a cluster of its own: use an empty one";
+                return Err(Fault::new("join a cluster", reason));
+            }
+        } else if !members.is_empty() && !list.is_empty() && !list.keys().eq(&members) {
+            tracing::warn!(
+                ?members,
+                "the cluster's members differ from --cluster; using the stored members"
+            );
+        }
+        Ok(())
+    }
+
+    /// Ready when a group has failed, with the reason. The process must end then: it never serves
+    /// on without agreement.
+    pub fn failed(&self) -> BoxFuture<'_, Fault> {
+        // Raft's metrics change with every batch, so this polls.
+        Box::pin(async move {
+            loop {
+                let routes = self
+                    .node
+                    .possible_routes()
+                    .iter()
+                    .filter(|it| it.replica().is_some());
+                // A group that waits for its disk must not hide the failure of another.
+                let failures =
+                    join_all(routes.map(|it| tokio::time::timeout(FAILURE_INTERVAL, it.failure())))
+                        .await;
+                if let Some(fault) = failures.into_iter().flatten().flatten().next() {
+                    return fault;
+                }
+                tokio::time::sleep_until(millrace_transport::next_tick(FAILURE_INTERVAL)).await;
+            }
+        })
+    }
+
+    /// The entry of group 0 that could not be applied, if that is why the node has failed.
+    #[must_use]
+    pub fn bad_catalog_entry(&self) -> Option<&BadEntry> {
+        self.node.meta_route().bad_entry()
+    }
+
+    /// Hands every group that this node leads to another voter that is up to date, if there is one;
+    /// within a few seconds. For a planned stop: nobody waits for an election then.
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async { drop(join_all(self.node.groups().map(hand_over)).await) })
+    }
+
+    /// Refuses to add this node to itself, and any node that could not reach this one.
+    fn check_addition(&self, new: u64) -> Result<(), ChangeError> {
+        let own = self.membership.own.node;
+        let itself = (new == own).then(|| {
+            format!("node {own} is this node and already a member: add a node with another number")
+        });
+        let alone = (!self.listens).then(|| {
+            format!(
+                "other nodes cannot reach node {own} yet: restart node {own} with \
+                 --peer-listen :PORT --cluster {own}=HOST:PORT"
+            )
+        });
+        let reasons: Vec<_> = itself.into_iter().chain(alone).collect();
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        Err(ChangeError::Conflict(reasons.join("; ")))
+    }
+
+    /// Which formats each member supports.
+    fn formats(&self) -> Vec<NodeFormats> {
+        let members = self.membership.members.get();
+        self.membership.formats.of(members.keys().copied())
+    }
+
+    /// Ends the long polls: each answers with what it has.
+    pub fn drain(&self) {
+        self.node.waiters().close();
+    }
+
+    /// Stops the groups, makes everything durable and closes log and tables.
+    ///
+    /// # Errors
+    /// A [`Fault`] when something could not be made durable.
+    pub fn stop(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(self.close())
+    }
+
+    async fn close(&self) -> Result<(), Fault> {
+        self.drain();
+        // Locked first, so that no replica is left half started or half stopped.
+        let mut replicas = self.replicas.lock().await;
+        let mut tasks = std::mem::take(&mut *self.lock_tasks());
+        tasks.shutdown().await;
+        self.exports.close_all();
+        replicas.close().await?;
+        self.node.peers().close();
+        spill::settled(self.node.spiller()).await;
+        self.node
+            .log()
+            .close()
+            .map_err(|error| Fault::new("close the log", error))
+    }
+}
+
+/// Hands a group that this node leads to another voter.
+async fn hand_over(group: Arc<Group>) {
+    if group.leader() != Leader::Here {
+        return;
+    }
+    let Some(to) = members::successor(&group) else {
+        return;
+    };
+    if let Err(error) = members::transfer(&group, to, HAND_OVER_MAX).await
+        && group.is_leader()
+    {
+        tracing::warn!(group = %group.id(), to, %error, "leadership transfer failed");
+    }
+}
+
+impl ClusterAdmin for Cluster {
+    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            let routes = self.node.routes();
+            let groups = routes.iter().map(|group| change::status(&self.node, group));
+            let groups = join_all(groups).await;
+            Status {
+                halted: node_reports::halted(&self.node, &groups).await,
+                groups,
+                nodes: self.formats(),
+                addresses: self
+                    .membership
+                    .members
+                    .get()
+                    .iter()
+                    .map(|(node, it)| (*node, it.address.clone()))
+                    .collect(),
+                ..self.status()
+            }
+        })
+    }
+
+    fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
+        Box::pin(backup::take(&self.node, &self.exports))
+    }
+
+    fn plan(
+        &self,
+        change: Option<LayoutChange>,
+    ) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
+        Box::pin(self.controller.plan(change))
+    }
+
+    fn admit_move(
+        &self,
+        request: MoveRequest,
+    ) -> BoxFuture<'_, Result<(Vec<Movable>, GroupId), ChangeError>> {
+        Box::pin(self.controller.admit_move(request))
+    }
+
+    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            match change {
+                MemberChange::Add { node, .. } => self.check_addition(node)?,
+                MemberChange::Remove { node } if self.node.is_balanced() => {
+                    return self.controller.evict(node).await;
+                }
+                _ => {}
+            }
+            Ok(change::change_members(&self.node, change).await?)
+        })
+    }
+}
+
+impl NodeReports for Cluster {
+    fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>> {
+        Box::pin(node_reports::logs(&self.node, query))
+    }
+
+    fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, ByNode<Score>> {
+        Box::pin(node_reports::scores(&self.node, deployment))
+    }
+
+    fn backtests(&self, wanted: BacktestsWanted) -> BoxFuture<'_, ByNode<Vec<BacktestTask>>> {
+        Box::pin(node_reports::backtests(&self.node, wanted))
+    }
+
+    fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, Activity>>> {
+        Box::pin(node_reports::links(&self.node))
+    }
+
+    fn push_attempts(&self, queue: QueueId) -> BoxFuture<'_, ByNode<PushHistory>> {
+        Box::pin(node_reports::push_attempts(&self.node, queue))
+    }
+
+    fn reports(&self) -> BoxFuture<'_, ByNode<Report>> {
+        Box::pin(node_reports::reports(&self.node))
+    }
+}

@@ -1,0 +1,413 @@
+//! The port for the other nodes: lets members of the cluster in, and answers their requests.
+
+mod requests;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use millrace_model::{Fault, GroupId};
+use millrace_transport::{
+    Admission, Admitted, Answer, Answers, Caller, Handler, Request, Requests,
+};
+use openraft::EntryPayload;
+use openraft::raft::AppendEntriesRequest;
+use serde::Serialize;
+use tokio::sync::mpsc;
+
+use crate::backup::Exports;
+use crate::group::Group;
+use crate::membership::handshake::{self, Hello, Purpose, Refused};
+use crate::node::Node;
+use crate::peer::message::{
+    self, AppendReply, TransferAnswer, TransferForward, Verb, VoteAnswer, VoteForward,
+};
+use crate::peer::network::APPENDS_IN_FLIGHT_MAX;
+use crate::peer::snapshot::{Installed, SnapshotHead};
+use crate::placement::controller::Controller;
+use crate::placement::join;
+use crate::raft::incoming_snapshot::{self, Arriving};
+use crate::raft::state_machine::Raft;
+use crate::raft::types::{Body, Entry, TypeConfig, Vote};
+
+/// Lets members of the cluster in.
+#[derive(Clone)]
+pub(crate) struct PeerPort {
+    pub(crate) node: Arc<Node>,
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) exports: Arc<Exports>,
+}
+
+/// A connection from a member, or from a node that wants to become one.
+pub(crate) enum Session {
+    Member(PeerHandler),
+    Applicant(join::Sponsor),
+}
+
+impl Handler for Session {
+    async fn take(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
+        match self {
+            Self::Member(handler) => handler.take(request, requests).await,
+            Self::Applicant(sponsor) => sponsor.take(&request, requests),
+        }
+    }
+}
+
+impl Admission for PeerPort {
+    type Handler = Session;
+
+    fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<Admitted<Session>, String> {
+        if hello.starts_with(join::HELLO) {
+            let sponsor = join::Sponsor::new(&self.node, &self.controller, caller);
+            return Ok(Admitted {
+                welcome: sponsor.challenge(),
+                handler: Some(Session::Applicant(sponsor)),
+            });
+        }
+        let membership = self.node.membership();
+        let admitted = handshake::decode_hello(hello, &membership.formats.versions())
+            .and_then(|hello| check_certificate(caller, hello))
+            .and_then(|hello| Ok((membership.admit(&hello)?, hello)));
+        match admitted {
+            Ok((welcome, hello)) => Ok(Admitted {
+                welcome: handshake::encode_welcome(&welcome),
+                handler: (hello.purpose != Purpose::Greeting)
+                    .then(|| Session::Member(PeerHandler::new(self))),
+            }),
+            Err(refused) => {
+                self.turned_away(caller.from, &refused.reason);
+                Err(refused.reason)
+            }
+        }
+    }
+
+    fn turned_away(&self, from: SocketAddr, reason: &str) {
+        let sentence = format!("{}: {reason}", from.ip());
+        if self.node.membership().is_news(&sentence) {
+            tracing::warn!(%from, "rejected a peer: {reason}");
+        }
+    }
+
+    fn trouble(&self, reason: &str) {
+        self.node.membership().object(0, reason);
+    }
+}
+
+/// Nobody speaks as a node whose certificate it does not have.
+fn check_certificate(caller: &Caller, hello: Hello) -> Result<Hello, Refused> {
+    match &caller.nodes {
+        Some(nodes) if !nodes.contains(&hello.from) => {
+            let nodes: Vec<_> = nodes.iter().map(u64::to_string).collect();
+            Err(Refused::new(format!(
+                "node {} presented the certificate of node {}",
+                hello.from,
+                nodes.join(" and ")
+            )))
+        }
+        _ => Ok(hello),
+    }
+}
+
+/// Answers the requests of one peer over one connection.
+pub(crate) struct PeerHandler {
+    port: Arc<PeerPort>,
+    /// The stream of appends to each group.
+    streams: BTreeMap<u32, Appends>,
+    arriving: Arriving,
+}
+
+/// The stream of appends to one group.
+struct Appends {
+    stream: u64,
+    appends: mpsc::Sender<(u64, AppendEntriesRequest<TypeConfig>)>,
+}
+
+fn failed(reason: &impl ToString) -> Answer {
+    Err(reason.to_string())
+}
+
+fn replied<T: Serialize>(answer: &T) -> Answer {
+    Ok(vec![message::head(answer)])
+}
+
+fn done(result: Result<(), Fault>) -> Answer {
+    match result {
+        Ok(()) => replied(&()),
+        Err(fault) => failed(&fault),
+    }
+}
+
+impl Handler for PeerHandler {
+    async fn take(&mut self, request: Request, requests: &mut Requests) -> io::Result<()> {
+        let Request { verb, id, body } = request;
+        let unknown = || invalid(format!("a peer sent the unknown verb {verb}"));
+        let verb = Verb::of(verb).ok_or_else(unknown)?;
+        match verb {
+            Verb::StreamAppend => return self.stream_append(id, &body, requests).await,
+            Verb::Append => self.append(id, &body, requests)?,
+            Verb::Vote | Verb::PreVote => self.vote(id, verb, &body, requests)?,
+            Verb::Transfer => self.transfer(id, &body, requests)?,
+            Verb::Request => {
+                let port = Arc::clone(&self.port);
+                requests.spawn(id, async move { Ok(requests::answer(&port, body).await) });
+            }
+            Verb::SnapshotBegin | Verb::SnapshotEnd => self.snapshot(id, verb, &body, requests)?,
+            Verb::SnapshotChunk => {
+                let arriving = Arc::clone(&self.arriving);
+                requests.spawn(id, async move {
+                    done(incoming_snapshot::push(&arriving, body).await)
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a replica accepts messages from the leader with this vote.
+fn follows(vote: Vote) -> impl FnOnce(&Group) -> bool {
+    move |group| group.fence().admits_leader(vote.leader_id().term)
+}
+
+fn invalid(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
+impl PeerHandler {
+    fn new(port: &PeerPort) -> Self {
+        Self {
+            port: Arc::new(port.clone()),
+            streams: BTreeMap::new(),
+            arriving: Arriving::default(),
+        }
+    }
+
+    /// The replica of `group`, if it `admits` the message. Otherwise fails request `id`.
+    fn replica(
+        &self,
+        (id, requests): (u64, &mut Requests),
+        group: u32,
+        admits: impl FnOnce(&Group) -> bool,
+    ) -> Option<Arc<Group>> {
+        let reason = match self.port.node.group(GroupId(group)) {
+            Ok(replica) if admits(&replica) => return Some(replica),
+            Ok(_) => format!("the message is for an earlier replica of group {group}"),
+            Err(_) => format!("this node has no group {group}"),
+        };
+        requests.spawn(id, async { Err(reason) });
+        None
+    }
+
+    /// Refuses entries that this node's log has no room for: Raft would treat the log's refusal as
+    /// a disk failure, and shut down.
+    fn check_sizes(
+        &self,
+        group: u32,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> io::Result<()> {
+        let Ok(group) = self.port.node.group(GroupId(group)) else {
+            return Ok(());
+        };
+        let most = group.log().body_bytes_max();
+        let body = |entry: &Entry| match &entry.payload {
+            EntryPayload::Normal(Body(body)) => body.len(),
+            _ => 0,
+        };
+        match request.entries.iter().map(body).max() {
+            Some(bytes) if bytes > most => Err(invalid(format!(
+                "a peer sent an entry of {bytes} bytes; the limit of this log is {most}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn append(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
+        let (group, _, request) = message::open_append(body)?;
+        self.check_sizes(group, &request)?;
+        if let Some(group) = self.replica((id, requests), group, follows(request.vote)) {
+            let raft = group.raft().clone();
+            requests.spawn(id, async move {
+                match raft.append_entries(request).await {
+                    Ok(result) => replied(&AppendReply::from(&result)),
+                    Err(error) => failed(&error),
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn vote(&self, id: u64, verb: Verb, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
+        let (question, _) = message::open::<VoteForward>(body)?;
+        let admits = |group: &Group| group.fence().is_reached_by(question.last().as_ref());
+        if let Some(group) = self.replica((id, requests), question.group, admits) {
+            let raft = group.raft().clone();
+            requests.spawn(id, async move {
+                let request = match raft.with_raft_state(|state| *state.vote_ref()).await {
+                    Ok(own) => question.request(own),
+                    Err(error) => return failed(&error),
+                };
+                let answered = match verb {
+                    Verb::Vote => raft.vote(request).await,
+                    _ => raft.pre_vote(request).await,
+                };
+                match answered {
+                    Ok(response) => replied(&VoteAnswer::from(&response)),
+                    Err(error) => failed(&error),
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn transfer(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
+        let (question, _) = message::open::<TransferForward>(body)?;
+        if let Some(group) = self.replica((id, requests), question.group, Group::is_past_fence) {
+            let raft = group.raft().clone();
+            requests.spawn(id, async move {
+                match raft.handle_transfer_leader(question.request()).await {
+                    Ok(response) => replied(&TransferAnswer::from(&response)),
+                    Err(error) => failed(&error),
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn snapshot(
+        &self,
+        id: u64,
+        verb: Verb,
+        body: &Bytes,
+        requests: &mut Requests,
+    ) -> io::Result<()> {
+        let (head, _) = message::open::<SnapshotHead>(body)?;
+        let arriving = Arc::clone(&self.arriving);
+        let Some(group) = self.replica((id, requests), head.group, follows(head.vote.into()))
+        else {
+            return Ok(());
+        };
+        requests.spawn(id, async move {
+            if verb == Verb::SnapshotBegin {
+                return done(group.receiving().begin(&arriving, head.vote.term()).await);
+            }
+            match install(&arriving, &group, head).await {
+                Ok(installed) => replied(&installed),
+                Err(fault) => failed(&fault),
+            }
+        });
+        Ok(())
+    }
+
+    /// Hands an append to the stream that it belongs to; a new stream takes the place of the one
+    /// before.
+    async fn stream_append(
+        &mut self,
+        id: u64,
+        body: &Bytes,
+        requests: &mut Requests,
+    ) -> io::Result<()> {
+        let (group, stream, request) = message::open_append(body)?;
+        self.check_sizes(group, &request)?;
+        let is_known = self
+            .streams
+            .get(&group)
+            .is_some_and(|known| known.stream == stream);
+        if !is_known {
+            let Some(replica) = self.replica((id, requests), group, follows(request.vote)) else {
+                return Ok(());
+            };
+            let raft = replica.raft().clone();
+            let (appends, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
+            requests.serve(|answers| append_in_order(raft, receiver, answers));
+            self.streams.insert(group, Appends { stream, appends });
+        }
+        // A stream that has ended takes nothing more; its sender has seen why.
+        let _ = self.streams[&group].appends.send((id, request)).await;
+        Ok(())
+    }
+}
+
+/// Installs the snapshot that came in.
+async fn install(
+    arriving: &Arriving,
+    group: &Group,
+    head: SnapshotHead,
+) -> Result<Installed, Fault> {
+    let snapshot = incoming_snapshot::finish(arriving).await?;
+    let installed = group
+        .raft()
+        .install_full_snapshot(head.vote.into(), snapshot);
+    let response = installed
+        .await
+        .map_err(|fatal| Fault::new("install a snapshot", fatal))?;
+    tracing::info!(group = %group.id(), "installed a snapshot from the leader");
+    Ok(Installed::new(&response.vote))
+}
+
+/// Takes appends in their order, many before the first is on the disk, and answers in the same
+/// order.
+async fn append_in_order(
+    raft: Raft,
+    requests: mpsc::Receiver<(u64, AppendEntriesRequest<TypeConfig>)>,
+    answers: Answers,
+) {
+    let (taken, mut ids) = mpsc::unbounded_channel();
+    let requests = futures::stream::unfold(requests, move |mut requests| {
+        let taken = taken.clone();
+        async move {
+            let (id, request) = requests.recv().await?;
+            taken.send(id).ok()?;
+            Some((request, requests))
+        }
+    });
+    let mut results = pin!(raft.stream_append(requests));
+    while let Some(result) = results.next().await {
+        let Some(id) = ids.recv().await else { return };
+        let answer = match &result {
+            Ok(result) => replied(&AppendReply::from(result)),
+            Err(fatal) => failed(fatal),
+        };
+        if !answers.send(id, answer).await {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::handshake::Versions;
+    use crate::raft::types::Incarnation;
+
+    #[test]
+    fn nobody_speaks_as_a_node_whose_certificate_it_does_not_have() {
+        let hello = Hello {
+            from: 3,
+            incarnation: Incarnation::new(),
+            to: 1,
+            to_incarnation: None,
+            cluster: None,
+            purpose: Purpose::Control,
+            list: BTreeMap::new(),
+            data_groups: 1,
+            versions: Versions::default(),
+        };
+        let check = |nodes: Option<Vec<u64>>| {
+            let from = SocketAddr::from(([127, 0, 0, 1], 1));
+            let checked = check_certificate(&Caller { from, nodes }, hello.clone());
+            checked.map(|hello| hello.from)
+        };
+        assert_eq!(
+            check(None),
+            Ok(3),
+            "without certificates anybody may say so"
+        );
+        assert_eq!(check(Some(vec![2, 3])), Ok(3));
+        let refused = check(Some(vec![2])).expect_err("that of another node");
+        assert_eq!(refused.reason, "node 3 presented the certificate of node 2");
+        check(Some(vec![])).expect_err("a certificate of no node");
+    }
+}

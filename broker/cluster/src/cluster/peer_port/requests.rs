@@ -1,0 +1,202 @@
+//! Answers to requests of clients that another node has forwarded to this one, since it leads the
+//! group.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::log::command::Receive;
+use millrace_model::log::outcome::Lease;
+use millrace_model::ports::Message;
+use millrace_model::{GroupId, Proposal, Revision, Unavailable, base::row};
+use tokio::time::Instant;
+
+use super::PeerPort;
+use crate::node::Node;
+use crate::node::exchange;
+use crate::peer::message::{self, cut, length};
+use crate::raft::leadership::Leader;
+use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
+use crate::routing::forward::{AnswerForm, Reply, Request};
+use crate::{
+    admin::version, backup, hosting, node::leaders, observe::mirror, observe::node_reports,
+    placement::controller, transfer::delivery_wait, transfer::reservation,
+};
+
+/// Longest wait of a forwarded receive, whatever the frame says.
+const WAIT_MAX: Duration = Duration::from_secs(millrace_model::limit::WAIT_SECONDS_MAX as u64);
+
+/// Does what a peer asks, if this node leads; the parts of the answer.
+pub(crate) async fn answer(port: &PeerPort, body: Bytes) -> Vec<Bytes> {
+    let answered = match message::open::<Request>(&body) {
+        Ok((request, follows)) => serve(port, request, follows).await,
+        Err(error) => Err(Unavailable::NotReady(error.to_string())),
+    };
+    let (reply, follows) =
+        answered.unwrap_or_else(|unavailable| (Reply::Unavailable(unavailable.into()), Vec::new()));
+    let mut parts = vec![message::head(&reply)];
+    parts.extend(follows);
+    parts
+}
+
+type Served = Result<(Reply, Vec<Bytes>), Unavailable>;
+
+async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
+    let node = &*port.node;
+    let bare = |reply| Ok((reply, Vec::new()));
+    match request {
+        Request::Commit { group, commands } => commit(node, group, commands, follows).await,
+        Request::Receive {
+            group,
+            receive,
+            wait_ms,
+        } => lease(node, group, receive, Duration::from_millis(wait_ms)).await,
+        Request::SettleAndReceive {
+            group,
+            receive,
+            settle,
+            will_wait,
+        } => {
+            let (outcome, messages) =
+                exchange::as_leader(leads(node, group)?, group, settle, receive, will_wait).await?;
+            Ok(with_events(messages, |leases, lengths| {
+                Reply::SettledAndReceived(outcome, leases, lengths)
+            }))
+        }
+        Request::Query { group, query } => {
+            let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
+            let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
+            bare(Reply::Answer(answer.ok_or_else(own)?))
+        }
+        Request::Payloads { group, places } => {
+            let events = leads(node, group)?.payloads(group, &places).await?;
+            Ok((Reply::Payloads(events.iter().map(length).collect()), events))
+        }
+        Request::ReadIndex { group } => {
+            let deadline = node.commit_deadline();
+            let index = leads(node, group)?.group(group)?.linear(deadline).await?;
+            bare(Reply::Index(index))
+        }
+        Request::Status { group } => bare(Reply::Status(node.group(group)?.status())),
+        Request::Change { group, change } => {
+            let group = leads(node, group)?.group(group)?;
+            let changed = version::change_members(node, &group, change).await;
+            bare(Reply::Changed(changed))
+        }
+        Request::Prepare { version } => {
+            node.membership().formats.record(version)?;
+            bare(Reply::Prepared)
+        }
+        // Boxed, to keep the future small for forwarded events.
+        Request::Placement(request) => Box::pin(placement(port, request)).await,
+        Request::Room => {
+            let lacking = node.log().lacking_bytes()?;
+            bare(Reply::Room { lacking })
+        }
+        Request::PluginLog(query) => bare(Reply::PluginLog(node_reports::own_log(node, &query))),
+        Request::Report => bare(Reply::Report(Box::new(
+            node_reports::own_report(node).await,
+        ))),
+        Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
+        Request::Space => bare(Reply::Space(node.remainder())),
+        Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
+        Request::Links => bare(node_reports::own_links(node)),
+        Request::PushAttempts(queue) => bare(Reply::PushAttempts(
+            node.options().push_status.history(queue),
+        )),
+        Request::Backtests(wanted) => {
+            let tasks = node_reports::own_backtests(node, &wanted);
+            bare(Reply::Backtests(row::encode_json(&tasks)))
+        }
+        Request::FullScore(deployment) => bare(node_reports::own_full_score(node, deployment)),
+        Request::Score(deployment) => bare(Reply::Score(node_reports::own_score(node, deployment))),
+    }
+}
+
+async fn placement(port: &PeerPort, request: PlacementRequest) -> Served {
+    use PlacementRequest as R;
+    let (node, mut follows) = (&*port.node, Vec::new());
+    let reply = match request {
+        R::Claims { seen } => leaders::claims(node, seen).await,
+        R::Survey => PlacementReply::Survey(controller::survey(node).await),
+        R::Control(control) => port.controller.serve(control).await?,
+        R::Excludes { group, node: other } => hosting::excludes(node, group, other).await?,
+        R::Flush { group, to } => delivery_wait::flush_as_leader(node, group, &to).await?,
+        R::Statistics { group, after } => mirror::page(leads(node, group)?.route(group)?, after),
+        R::PauseRelays { group, is_paused } => backup::pause_relays(node.route(group)?, is_paused),
+        R::OpenExport { group } => port.exports.open(node, group).await?,
+        R::ReadExport(id) => {
+            follows.extend(port.exports.read(id).await?);
+            PlacementReply::Done
+        }
+        R::CloseExport(id) => {
+            port.exports.close(id);
+            PlacementReply::Done
+        }
+    };
+    Ok((Reply::Placement(reply), follows))
+}
+
+/// The node, if it leads `group`.
+fn leads(node: &Node, group: GroupId) -> Result<&Node, Unavailable> {
+    match node.group(group)?.leader() {
+        Leader::Here | Leader::Alone => Ok(node),
+        Leader::At(_) | Leader::Unknown => Err(Unavailable::NoQuorum),
+    }
+}
+
+/// Proposes all commands, and waits for their outcomes then: they go into one batch.
+async fn commit(node: &Node, group: GroupId, commands: Vec<Vec<u32>>, follows: Bytes) -> Served {
+    let proposals = proposals(commands, follows);
+    let proposals = proposals.map_err(|error| Unavailable::NotReady(error.to_string()))?;
+    let node = leads(node, group)?;
+    let proposed = proposals.into_iter();
+    let proposed: Vec<_> = proposed.map(|it| node.commit_here(group, it)).collect();
+    let mut outcomes = Vec::with_capacity(proposed.len());
+    for outcome in proposed {
+        outcomes.push(outcome.await.map_err(Into::into));
+    }
+    let revision = *node.meta().view().revision.borrow();
+    Ok((Reply::Outcomes(outcomes, revision), Vec::new()))
+}
+
+/// The commands, each with its payloads.
+fn proposals(commands: Vec<Vec<u32>>, follows: Bytes) -> io::Result<Vec<Proposal>> {
+    let counts: Vec<_> = commands.iter().map(Vec::len).collect();
+    let mut parts = cut(follows, commands.into_iter().flatten())?.into_iter();
+    let mut padded = Vec::new();
+    let proposal = |count: usize| {
+        let command = parts.next().filter(|_| count > 0);
+        let command = command.ok_or(io::ErrorKind::InvalidData)?;
+        // A command may omit an empty last field, which the log also reads as zero.
+        padded.clear();
+        padded.extend_from_slice(&command);
+        padded.push(0);
+        let command = postcard::from_bytes(&padded).map_err(io::Error::other)?;
+        let payloads = parts.by_ref().take(count - 1).collect();
+        Ok(Proposal { command, payloads })
+    };
+    counts.into_iter().map(proposal).collect()
+}
+
+async fn lease(node: &Node, group: GroupId, receive: Receive, wait: Duration) -> Served {
+    let until = Instant::now() + wait.min(WAIT_MAX);
+    match leads(node, group)?.receive(group, receive, until).await? {
+        Err(refusal) => Ok((Reply::Refused(refusal), Vec::new())),
+        Ok(messages) => Ok(with_events(messages, Reply::Received)),
+    }
+}
+
+fn with_events(
+    messages: Vec<Message>,
+    reply: impl FnOnce(Vec<Lease>, Vec<u32>) -> Reply,
+) -> (Reply, Vec<Bytes>) {
+    let (leases, events): (Vec<_>, Vec<_>) =
+        messages.into_iter().map(|it| (it.lease, it.event)).unzip();
+    (reply(leases, events.iter().map(length).collect()), events)
+}
+
+async fn reserve(node: &Node, revision: Revision, bytes: u64) -> Result<Reply, Unavailable> {
+    Box::pin(reservation::grant(node, revision, bytes)).await?;
+    Ok(Reply::Reserved)
+}

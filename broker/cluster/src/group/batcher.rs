@@ -1,0 +1,378 @@
+//! Many requests become one log entry.
+
+mod gather;
+
+use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use millrace_model::{Batch, Catalog, Command, GroupId, Proposal, Unavailable, limit};
+use openraft::errors::ClientWriteError;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, Sleep};
+
+use crate::raft::clock::Clock;
+use crate::raft::leadership::{Leader, Leadership};
+use crate::raft::state_machine::Raft;
+use crate::raft::types::{Body, Callback, Outcomes, WriteResult};
+use crate::waiting::backlog::{Answered, Load, Waiting};
+use crate::waiting::piggyback;
+use crate::waiting::returns::{Awaited, Returns};
+use crate::waiting::waiters::WaitersByQueue;
+use gather::gather;
+
+/// The time between two checks whether this node still leads, while a batch is unanswered.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// After this many checks in a row without the leadership, the batch's outcome is reported as
+/// unknown. After a planned handover, the new leader commits the batch long before that.
+const LOOKS_WITHOUT_LEAD: u32 = 7;
+
+/// Collects the commands of one group and proposes them, many to an entry.
+///
+/// A batch leaves as soon as no other is in flight, with all commands that have arrived meanwhile,
+/// unless all of them are deferrable. So an idle broker answers at once, and a busy one makes large
+/// batches. With 64 clients a batch has 24 commands. Two batches in flight would have 14 each; four
+/// would have 8 each and need three times the syncs.
+///
+/// Every submitted command gets an answer: one task with one timer watches the batch in flight.
+pub(crate) struct Batcher {
+    queue: mpsc::UnboundedSender<Waiting>,
+    load: Arc<Load>,
+    returns: Returns,
+    /// Largest command that the log takes, in bytes.
+    command_bytes_max: usize,
+}
+
+/// Receivers of a group that sleep.
+pub(crate) struct Receivers {
+    /// The group.
+    pub(crate) group: GroupId,
+    /// The receivers of all groups.
+    pub(crate) waiters: Arc<WaitersByQueue>,
+    /// Its format version decides how the leases of receivers that left are given back.
+    pub(crate) catalog: Arc<ArcSwap<Catalog>>,
+}
+
+impl Batcher {
+    /// Starts the batcher of a group. The batcher also proposes receives on behalf of the sleeping
+    /// `receivers`. If the log has not answered a batch after `patience`, the outcome is reported
+    /// as unknown. `body_bytes_max` is the largest entry body that the log takes.
+    pub(crate) fn start(
+        raft: Raft,
+        clock: Arc<Clock>,
+        leadership: Arc<Leadership>,
+        receivers: Receivers,
+        patience: Duration,
+        body_bytes_max: usize,
+    ) -> Self {
+        let (queue, waiting) = mpsc::unbounded_channel();
+        let load = Arc::new(Load::default());
+        let returns = Returns::new(&queue, &load, Arc::clone(&receivers.catalog));
+        let proposer = Proposer {
+            raft,
+            clock,
+            leadership,
+            receivers,
+            load: Arc::clone(&load),
+            returns: returns.clone(),
+            patience,
+            body_bytes_max,
+        };
+        tokio::spawn(proposer.run(waiting));
+        Self {
+            queue,
+            load,
+            returns,
+            command_bytes_max: command_bytes_max(body_bytes_max),
+        }
+    }
+
+    /// Submits `proposal` and returns a future for its outcome. The proposal is submitted at once,
+    /// so that no future holds the command: each enclosing future would copy it again.
+    ///
+    /// # Errors
+    /// [`Unavailable::TooLarge`] when the log has no room for it, [`Unavailable::Overloaded`] when
+    /// too much waits (the queue is bounded by count and bytes, not by the channel),
+    /// [`Unavailable::NotReady`] when the group has stopped or its log does not answer,
+    /// [`Unavailable::NoQuorum`] when it was not proposed since this node leads no more,
+    /// [`Unavailable::OutcomeUnknown`] when it was.
+    pub(crate) fn propose(
+        &self,
+        proposal: Proposal,
+        is_deferrable: bool,
+    ) -> impl Future<Output = Answered> + use<> {
+        let submitted = self.submit(proposal, is_deferrable);
+        async move { submitted?.answered().await }
+    }
+
+    fn submit(&self, proposal: Proposal, is_deferrable: bool) -> Result<Awaited, Unavailable> {
+        let (reply, answer) = oneshot::channel();
+        let bytes = proposal.bytes();
+        if bytes > self.command_bytes_max {
+            return Err(too_large(bytes, self.command_bytes_max));
+        }
+        self.load.admit(bytes)?;
+        let waiting = Waiting {
+            proposal,
+            bytes,
+            is_deferrable,
+            reply,
+        };
+        let sent = self.queue.send(waiting);
+        sent.map_err(|_| Unavailable::NotReady("the group has stopped".to_owned()))?;
+        Ok(Awaited::new(answer, self.returns.clone()))
+    }
+
+    /// Gives back leases whose receiver has left.
+    pub(crate) fn returns(&self) -> &Returns {
+        &self.returns
+    }
+
+    /// The counters of waiting and proposed commands.
+    pub(crate) fn load(&self) -> &Load {
+        &self.load
+    }
+}
+
+/// The largest command whose batch the log takes, when the batch brings as many receives along as
+/// it may.
+fn command_bytes_max(body_bytes_max: usize) -> usize {
+    let beside = Batch::FRAME_BYTES_MAX + limit::BATCH_COMMANDS_MAX * piggyback::RECEIVE_BYTES_MAX;
+    limit::COMMAND_BYTES_MAX.min(body_bytes_max.saturating_sub(beside))
+}
+
+fn too_large(bytes: usize, limit: usize) -> Unavailable {
+    Unavailable::TooLarge {
+        bytes: bytes as u64,
+        limit: limit as u64,
+    }
+}
+
+/// The requests that wait for the batch under way. The log answers them, or the task that watches
+/// the batch, whichever is first.
+#[derive(Clone)]
+struct Replies(Arc<Mutex<Vec<oneshot::Sender<Answered>>>>);
+
+impl Replies {
+    fn take(&self) -> Vec<oneshot::Sender<Answered>> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// The batch under way.
+struct UnderWay {
+    replies: Replies,
+    /// Ready when the log has answered.
+    done: oneshot::Receiver<()>,
+    /// How often the disk had hung before.
+    hangs: u64,
+}
+
+/// The task that proposes.
+struct Proposer {
+    raft: Raft,
+    clock: Arc<Clock>,
+    leadership: Arc<Leadership>,
+    receivers: Receivers,
+    load: Arc<Load>,
+    returns: Returns,
+    patience: Duration,
+    body_bytes_max: usize,
+}
+
+impl Proposer {
+    async fn run(self, mut queue: mpsc::UnboundedReceiver<Waiting>) {
+        let mut left_over = None;
+        // Postponing a timer is much cheaper than registering one for each batch.
+        let mut timer = pin!(tokio::time::sleep(LOOK_EVERY));
+        loop {
+            let first = match left_over.take() {
+                Some(first) => first,
+                None => match queue.recv().await {
+                    Some(first) => first,
+                    None => return,
+                },
+            };
+            let (batch, next) = gather(first, &mut queue, self.load.waiting()).await;
+            left_over = next;
+            let mut under_way = self.send(batch).await;
+            if !self.watch(&mut under_way, timer.as_mut()).await {
+                if let Some(waiting) = left_over.take() {
+                    self.refuse(waiting);
+                }
+                self.refuse_all(&mut queue, under_way.done).await;
+            }
+        }
+    }
+
+    /// Adds the receives of sleeping receivers whose queues get entries from this batch.
+    fn piggyback(&self, batch: &mut Vec<Waiting>) {
+        let Receivers { group, waiters, .. } = &self.receivers;
+        if waiters.waiting() == 0 {
+            return;
+        }
+        let arrivals = piggyback::arrivals(batch.iter().map(|waiting| &waiting.proposal));
+        if arrivals.is_empty() {
+            return;
+        }
+        let room = limit::BATCH_COMMANDS_MAX - batch.len();
+        let sleepers = waiters.piggyback(*group, &arrivals, room);
+        let count = sleepers.len() as u64;
+        self.load.piggybacked.fetch_add(count, Ordering::Relaxed);
+        batch.extend(sleepers.into_iter().map(|sleeper| Waiting {
+            proposal: Proposal::bare(Command::Receive(sleeper.receive)),
+            bytes: piggyback::RECEIVE_BYTES_MAX,
+            is_deferrable: false,
+            reply: sleeper.reply,
+        }));
+    }
+
+    async fn send(&self, mut batch: Vec<Waiting>) -> UnderWay {
+        let count = |batch: &[Waiting]| batch.iter().map(|waiting| waiting.bytes).sum::<usize>();
+        self.load.leave(batch.len(), count(&batch));
+        self.piggyback(&mut batch);
+        self.load.batches.fetch_add(1, Ordering::Relaxed);
+        let commands = batch.len() as u64;
+        self.load.proposed.fetch_add(commands, Ordering::Relaxed);
+        let proposals = batch.iter().map(|waiting| &waiting.proposal);
+        let body = Batch::encode_sized(self.clock.now(), proposals, count(&batch));
+        let replies = batch.into_iter().map(|waiting| waiting.reply).collect();
+        let replies = Replies(Arc::new(Mutex::new(replies)));
+        let (answered, done) = oneshot::channel();
+        let hangs = self.leadership.hangs();
+        if body.len() > self.body_bytes_max {
+            // Raft would treat the log's refusal as a disk failure, and shut down.
+            let refused = too_large(body.len(), self.body_bytes_max);
+            tracing::error!(%refused, "could not propose a batch");
+            answer_all(replies.take(), &refused);
+            let _ = answered.send(());
+            return UnderWay {
+                replies,
+                done,
+                hangs,
+            };
+        }
+        let (waiting, returns) = (replies.clone(), self.returns.clone());
+        let (load, began) = (Arc::clone(&self.load), Instant::now());
+        let callback = Callback::new(move |result: WriteResult| {
+            if result.is_ok() {
+                load.commits.observe(began.elapsed());
+            }
+            answer(result, waiting.take(), &returns);
+            // Whoever watches may have stopped.
+            let _ = answered.send(());
+        });
+        let proposed = self.raft.client_write_ff(Body(body), Some(callback)).await;
+        if let Err(fatal) = proposed {
+            tracing::error!(%fatal, "the group no longer accepts commands");
+        }
+        UnderWay {
+            replies,
+            done,
+            hangs,
+        }
+    }
+
+    /// Waits until the log has answered the batch, and returns whether it has. After a timeout or a
+    /// loss of the leadership, the callers are told that the outcome is unknown.
+    async fn watch(&self, under_way: &mut UnderWay, mut timer: Pin<&mut Sleep>) -> bool {
+        let deadline = Instant::now() + self.patience;
+        let mut looks = 0;
+        while looks < LOOKS_WITHOUT_LEAD && Instant::now() < deadline {
+            let look_at = deadline.min(Instant::now() + LOOK_EVERY);
+            timer.as_mut().reset(look_at);
+            tokio::select! {
+                biased;
+                _ = &mut under_way.done => return true,
+                () = &mut timer => {}
+            }
+            // The batch cannot be applied here while this disk hangs, whoever leads.
+            if self.leadership.hangs() != under_way.hangs {
+                break;
+            }
+            looks = if self.leadership.is_here() {
+                0
+            } else {
+                looks + 1
+            };
+        }
+        answer_all(under_way.replies.take(), &Unavailable::OutcomeUnknown);
+        false
+    }
+
+    /// Refuses new commands until the log has answered: they would wait behind a batch that may
+    /// never finish.
+    async fn refuse_all(
+        &self,
+        queue: &mut mpsc::UnboundedReceiver<Waiting>,
+        mut done: oneshot::Receiver<()>,
+    ) {
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut done => return,
+                waiting = queue.recv() => match waiting {
+                    Some(waiting) => self.refuse(waiting),
+                    None => return,
+                },
+            }
+        }
+    }
+
+    /// Refuses a command that was not proposed and never will be, so another node may take it.
+    fn refuse(&self, waiting: Waiting) {
+        self.load.leave(1, waiting.bytes);
+        let unavailable = match self.leadership.leader() {
+            Leader::Alone => Unavailable::NotReady(
+                "the log is not responding: its disk may be stalled".to_owned(),
+            ),
+            _ => Unavailable::NoQuorum,
+        };
+        let _ = waiting.reply.send(Err(unavailable));
+    }
+}
+
+fn answer(result: WriteResult, replies: Vec<oneshot::Sender<Answered>>, returns: &Returns) {
+    if replies.is_empty() {
+        // The clients have had an answer already: that the outcome is unknown.
+        let outcomes = result.map_or_else(|_| Vec::new(), |response| response.data.0);
+        outcomes.iter().for_each(|outcome| returns.untold(outcome));
+        return;
+    }
+    match result {
+        Ok(response) => {
+            let Outcomes(outcomes) = response.data;
+            assert_eq!(
+                outcomes.len(),
+                replies.len(),
+                "the machine gives one outcome for each command"
+            );
+            for (reply, outcome) in replies.into_iter().zip(outcomes) {
+                // A client that went away does not read its outcome; the command took effect all
+                // the same.
+                if let Err(Ok(outcome)) = reply.send(Ok(outcome)) {
+                    returns.untold(&outcome);
+                }
+            }
+        }
+        Err(error) => answer_all(replies, &unavailable(&error)),
+    }
+}
+
+fn answer_all(replies: Vec<oneshot::Sender<Answered>>, unavailable: &Unavailable) {
+    for reply in replies {
+        // A client that went away does not read it.
+        let _ = reply.send(Err(unavailable.clone()));
+    }
+}
+
+fn unavailable(error: &ClientWriteError<crate::raft::types::TypeConfig>) -> Unavailable {
+    match error {
+        // Refused before it was appended: it did not and will not take effect.
+        ClientWriteError::ForwardToLeader(_) => Unavailable::NoQuorum,
+        _ => Unavailable::OutcomeUnknown,
+    }
+}

@@ -1,0 +1,433 @@
+//! Who the members of a group are: added, promoted, removed; and who leads it. Done by the group's
+//! leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::ports::ChangeError;
+use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::group::Group;
+use crate::raft::leadership::Leader;
+use crate::raft::types::{Member, TypeConfig};
+
+/// Entries that a learner may lack when it becomes a voter: it has the rest in a blink.
+pub(crate) const LAG_MAX: u64 = 256;
+
+/// How long a transfer of the leadership may take.
+pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(5);
+
+/// How long one step of a change of members may take.
+const STEP_MAX: Duration = Duration::from_secs(10);
+
+/// The time between two checks of the members' progress.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// A change of one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GroupChange {
+    /// A node becomes a learner, and a voter when it has caught up.
+    Add(u64, Member),
+    /// A node is no member any more.
+    Remove(u64),
+    /// A voter leads from now on.
+    Transfer(u64),
+}
+
+/// Why a group is not changed, as its leader says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum GroupChangeError {
+    /// There is nothing to change: the group has had the change before, or the node is no member of
+    /// it.
+    #[error("{0}")]
+    NothingToDo(ChangeError),
+    /// Another node leads by now, and can be asked.
+    #[error("another node is now the leader")]
+    LeaderChanged,
+    /// Any other reason.
+    #[error("{0}")]
+    Refused(ChangeError),
+}
+
+impl From<ChangeError> for GroupChangeError {
+    fn from(error: ChangeError) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<GroupChangeError> for ChangeError {
+    fn from(error: GroupChangeError) -> Self {
+        match error {
+            GroupChangeError::NothingToDo(error) | GroupChangeError::Refused(error) => error,
+            GroupChangeError::LeaderChanged => Self::Unavailable(error.to_string()),
+        }
+    }
+}
+
+type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
+
+/// Changes a group that this node leads.
+///
+/// # Errors
+/// [`GroupChangeError`].
+pub(crate) async fn change(
+    group: &Arc<Group>,
+    change: GroupChange,
+) -> Result<(), GroupChangeError> {
+    if !matches!(change, GroupChange::Transfer(_)) {
+        // A new leader may change the members only after it has committed an entry. Without a
+        // majority, the checks below have the better error.
+        let _ = group.linear(Instant::now() + STEP_MAX).await;
+    }
+    match change {
+        GroupChange::Add(node, member) => add(group, node, member).await,
+        GroupChange::Remove(node) => remove(group, node, false).await,
+        GroupChange::Transfer(node) => transfer(group, node, TRANSFER_MAX).await,
+    }
+}
+
+/// The members, and which of them vote; refuses while a change is under way.
+pub(crate) fn settled(
+    group: &Group,
+) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>), ChangeError> {
+    let metrics = group.raft().server_metrics().borrow_watched().clone();
+    let membership = metrics.membership_config.membership();
+    let is_committed = metrics.membership_config == metrics.committed_membership_config;
+    // A voter can be elected during its own removal. It then leads briefly without being a member,
+    // and openraft accepts no further change from it.
+    let is_removed = membership.get_node(&metrics.id).is_none();
+    if membership.get_joint_config().len() > 1 || !is_committed || is_removed {
+        let reason = format!("a membership change of group {} is in progress", group.id());
+        return Err(ChangeError::Conflict(reason));
+    }
+    let nodes = membership.nodes();
+    let members = nodes.map(|(node, member)| (*node, member.clone()));
+    Ok((members.collect(), membership.voter_ids().collect()))
+}
+
+async fn add(group: &Arc<Group>, node: u64, member: Member) -> Result<(), GroupChangeError> {
+    let (members, voters) = settled(group)?;
+    match members.get(&node) {
+        Some(known) if *known != member => {
+            let reason = format!(
+                "node {node} is already a member with other data or another address: remove \
+                 it first"
+            );
+            return Err(ChangeError::Conflict(reason).into());
+        }
+        Some(_) if voters.contains(&node) || group.is_observer(node) => {
+            let reason = format!("node {node} is already a member of group {}", group.id());
+            return Err(GroupChangeError::NothingToDo(ChangeError::Conflict(reason)));
+        }
+        Some(_) => {}
+        None => {
+            let nodes = ChangeMembers::AddNodes(BTreeMap::from([(node, member)]));
+            propose(group, nodes, true).await?;
+        }
+    }
+    let group = Arc::clone(group);
+    tokio::spawn(promote(group, node));
+    Ok(())
+}
+
+/// Gives a learner a vote when it has caught up; ends when it has one, is no member, or this node
+/// leads no more. The next leader goes on.
+async fn promote(group: Arc<Group>, node: u64) {
+    while group.is_leader() {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let Ok((members, voters)) = settled(&group) else {
+            continue;
+        };
+        if voters.contains(&node) || !members.contains_key(&node) || group.is_observer(node) {
+            return;
+        }
+        if lag(&group, node).is_none_or(|lag| lag > LAG_MAX) {
+            continue;
+        }
+        let voters = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
+        match propose(&group, voters, true).await {
+            Ok(()) => {
+                tracing::info!(
+                    group = %group.id(), node,
+                    "learner caught up and was promoted to voter"
+                );
+            }
+            Err(error) => {
+                tracing::warn!(group = %group.id(), node, %error, "learner is not promoted yet");
+            }
+        }
+    }
+}
+
+/// Goes on with what an earlier leader has begun: a change of voters in two steps, and learners
+/// that catch up.
+pub(crate) fn take_over(group: &Arc<Group>) {
+    tokio::spawn(finish(Arc::clone(group)));
+    // Not `Raft::learner_ids`: it reads other metrics, which openraft updates after those that
+    // announced this leader, so just after a start it knows no members.
+    let metrics = group.raft().server_metrics().borrow_watched().clone();
+    for node in metrics.membership_config.membership().non_write_voter_ids() {
+        tokio::spawn(promote(Arc::clone(group), node));
+    }
+}
+
+/// Updates this node's address in the membership if it differs from the one in `--cluster`: the
+/// node was alone before, or has moved.
+pub(crate) fn correct_address(group: &Arc<Group>, address: Option<&String>) {
+    if let Some(address) = address {
+        tokio::spawn(correct(Arc::clone(group), address.clone()));
+    }
+}
+
+async fn correct(group: Arc<Group>, address: String) {
+    let node = group_node(&group);
+    while group.is_leader() {
+        if let Ok((members, _)) = settled(&group) {
+            let Some(known) = members.get(&node).filter(|known| known.address != address) else {
+                return;
+            };
+            let incarnation = known.incarnation;
+            let address = address.clone();
+            let corrected = Member {
+                address,
+                incarnation,
+            };
+            let nodes = ChangeMembers::SetNodes(BTreeMap::from([(node, corrected)]));
+            if let Err(error) = propose(&group, nodes, true).await {
+                tracing::warn!(
+                    group = %group.id(), %error,
+                    "could not update the address of this node"
+                );
+            }
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Does the second step of a change of voters that was broken off after the first.
+async fn finish(group: Arc<Group>) {
+    while group.is_leader() {
+        let metrics = group.raft().server_metrics().borrow_watched().clone();
+        let membership = metrics.membership_config.membership();
+        let is_committed = metrics.membership_config == metrics.committed_membership_config;
+        if membership.get_joint_config().len() < 2 && is_committed {
+            return;
+        }
+        // The read brings the layout up to date. Another task may finish the change meanwhile.
+        if is_committed
+            && group.linear(Instant::now() + STEP_MAX).await.is_ok()
+            && *group.raft().server_metrics().borrow_watched() == metrics
+        {
+            let retain = membership.voter_ids().any(|node| group.is_observer(node));
+            let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
+            let finished = group.raft().change_membership(nothing, retain);
+            let finished = tokio::time::timeout(STEP_MAX, finished).await;
+            if let Ok(Err(error)) = finished {
+                tracing::warn!(group = %group.id(), %error, "a change of voters is not finished yet");
+            }
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Entries of the leader's log that `node` is not known to have.
+pub(crate) fn lag(group: &Group, node: u64) -> Option<u64> {
+    let status = group.status();
+    let at = |node| {
+        let mut members = status.members.iter();
+        members.find(|member| member.node == node)?.match_index
+    };
+    Some(at(group_node(group))?.saturating_sub(at(node)?))
+}
+
+fn group_node(group: &Group) -> u64 {
+    *group.raft().node_id()
+}
+
+/// Removes a member. With `retain`, a voter stays as a learner.
+pub(crate) async fn remove(
+    group: &Arc<Group>,
+    node: u64,
+    retain: bool,
+) -> Result<(), GroupChangeError> {
+    let (members, voters) = settled(group)?;
+    if !members.contains_key(&node) {
+        return Err(GroupChangeError::NothingToDo(ChangeError::NotFound(node)));
+    }
+    if !voters.contains(&node) {
+        let nodes = ChangeMembers::RemoveNodes(BTreeSet::from([node]));
+        return Ok(propose(group, nodes, false).await?);
+    }
+    let rest: BTreeSet<u64> = voters.into_iter().filter(|voter| *voter != node).collect();
+    if rest.is_empty() {
+        let reason = format!("node {node} is the only member of group {}", group.id());
+        return Err(ChangeError::Conflict(reason).into());
+    }
+    let alive = wait_for_majority(group, &rest).await;
+    if alive * 2 <= rest.len() {
+        let reason = format!(
+            "without node {node} only {alive} of {} voters of group {} would be reachable, which \
+             is no majority; restore another node first",
+            rest.len(),
+            group.id()
+        );
+        return Err(ChangeError::Conflict(reason).into());
+    }
+    if node == group_node(group) {
+        // Its successor removes it: a leader that removed itself would have to step down, and
+        // nobody would lead.
+        let to = successor(group);
+        let to = to.ok_or_else(|| {
+            ChangeError::Conflict("no other voter is up to date: retry shortly".into())
+        })?;
+        transfer(group, to, TRANSFER_MAX).await?;
+        return Err(GroupChangeError::LeaderChanged);
+    }
+    let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
+    Ok(propose(group, voter, retain).await?)
+}
+
+/// How many of `voters` answer. One that has just come back is given the time to answer its first
+/// heartbeat.
+async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
+    const HEARD_MAX: Duration = Duration::from_secs(2);
+    let deadline = Instant::now() + HEARD_MAX;
+    loop {
+        let alive = voters.iter().filter(|voter| group.hears(**voter));
+        let alive = alive.count();
+        if alive * 2 > voters.len() || Instant::now() >= deadline {
+            return alive;
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// The voter with the longest log, of those that answer.
+pub(crate) fn successor(group: &Group) -> Option<u64> {
+    let (_, voters) = settled(group).ok()?;
+    let others = group.status().members.into_iter().filter(|member| {
+        member.node != group_node(group)
+            && voters.contains(&member.node)
+            && group.hears(member.node)
+    });
+    let best = others.max_by_key(|member| member.match_index)?;
+    Some(best.node)
+}
+
+/// The other voters that answer and lack next to nothing: any of them can lead at once.
+pub(crate) fn up_to_date(group: &Group) -> Vec<u64> {
+    let Ok((_, voters)) = settled(group) else {
+        return Vec::new();
+    };
+    let own = group_node(group);
+    let others = voters.into_iter().filter(|voter| *voter != own);
+    let ready = others.filter(|voter| group.hears(*voter));
+    ready
+        .filter(|voter| lag(group, *voter).is_some_and(|lag| lag <= LAG_MAX))
+        .collect()
+}
+
+/// Hands the leadership to `to`.
+///
+/// # Errors
+/// [`GroupChangeError`] when it has no vote, does not answer, or does not lead in time.
+pub(crate) async fn transfer(
+    group: &Arc<Group>,
+    to: u64,
+    patience: Duration,
+) -> Result<(), GroupChangeError> {
+    let (members, voters) = settled(group)?;
+    if !members.contains_key(&to) {
+        return Err(GroupChangeError::NothingToDo(ChangeError::NotFound(to)));
+    }
+    if to == group_node(group) {
+        // Only an operator's request names the current leader as the target.
+        group.wish();
+        return Ok(());
+    }
+    if !voters.contains(&to) || !group.hears(to) {
+        let reason = format!(
+            "node {to} is not a voter of group {} or is not responding",
+            group.id()
+        );
+        return Err(ChangeError::Conflict(reason).into());
+    }
+    let stopped =
+        |fatal: openraft::errors::Fatal<TypeConfig>| ChangeError::Unavailable(fatal.to_string());
+    group
+        .raft()
+        .trigger()
+        .transfer_leader(to)
+        .await
+        .map_err(stopped)?;
+    let deadline = Instant::now() + patience;
+    while Instant::now() < deadline {
+        match group.leader() {
+            Leader::At(leader) if leader == to => return Ok(()),
+            // The target was too slow, and another node was elected: openraft's leader steps down
+            // as soon as it begins a transfer. The new leader can hand over in turn.
+            Leader::At(_) => return Err(GroupChangeError::LeaderChanged),
+            now => group.leadership().change(now, deadline).await,
+        }
+    }
+    let reason = format!("node {to} does not lead group {} yet", group.id());
+    Err(ChangeError::Unavailable(reason).into())
+}
+
+/// Proposes a change of the members. A change of voters can take two steps, so it runs in its own
+/// task and outlives the caller. It can fail between the steps while this node stays the leader,
+/// after a transfer that nobody took up. `finish` then completes it, because a half-done change
+/// would block all others until the next election.
+pub(crate) async fn propose(
+    group: &Arc<Group>,
+    change: ChangeMembers<u64, Member>,
+    retain: bool,
+) -> Result<(), ChangeError> {
+    let own = Arc::clone(group);
+    let proposed = tokio::spawn(async move {
+        let changed = own.raft().change_membership(change, retain).await;
+        let changed = changed.map(|_| ()).map_err(|error| refusal(&own, error));
+        if let Err(ChangeError::Unavailable(_)) = &changed {
+            tokio::spawn(finish(own));
+        }
+        changed
+    });
+    match tokio::time::timeout(STEP_MAX, proposed).await {
+        Ok(Ok(changed)) => changed,
+        Ok(Err(panic)) => Err(ChangeError::Unavailable(format!(
+            "group {}: {panic}",
+            group.id()
+        ))),
+        Err(_) => {
+            let reason = format!(
+                "group {} did not finish in time; the change continues",
+                group.id()
+            );
+            Err(ChangeError::Unavailable(reason))
+        }
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "an error is taken apart")]
+fn refusal(group: &Group, error: WriteError) -> ChangeError {
+    match &error {
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_),
+        )) => {
+            let reason = format!("a membership change of group {} is in progress", group.id());
+            ChangeError::Conflict(reason)
+        }
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        )) => ChangeError::Unavailable(format!("group {} has a new leader: retry", group.id())),
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) => {
+            ChangeError::Conflict(format!("group {}: {error}", group.id()))
+        }
+        _ => ChangeError::Unavailable(format!("group {}: {error}", group.id())),
+    }
+}

@@ -1,0 +1,467 @@
+//! One Raft group of this node.
+//!
+//! This folder holds all that a running replica does by itself: batching, member changes and log
+//! purges. It may use `peer`, `raft` and `waiting`.
+
+pub(crate) mod batcher;
+mod check;
+pub(crate) mod members;
+pub(crate) mod purge;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::ports::{GroupStatus, MemberStatus};
+use millrace_model::{
+    Answer, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Timestamp, Unavailable,
+};
+use millrace_store::log::GroupLog;
+use millrace_store::spill::Payloads;
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{Config, LinearizerOption, RaftMetrics, ServerState, SnapshotPolicy};
+use tokio::time::Instant;
+
+use crate::group::batcher::{Batcher, Receivers};
+use crate::options::ClusterOptions;
+use crate::peer::network::Network;
+use crate::peer::peers::Peers;
+use crate::raft::apply::{ApplyLane, View};
+use crate::raft::clock::Clock;
+use crate::raft::codec;
+use crate::raft::confirmations::Confirmations;
+use crate::raft::fence::Fence;
+use crate::raft::incoming_snapshot::Receiving;
+use crate::raft::leadership::{Leader, Leadership};
+use crate::raft::log_store::LogStore;
+use crate::raft::state_machine::{Raft, StateMachine};
+use crate::raft::types::{Member, TypeConfig};
+use crate::waiting::backlog::Load;
+use crate::waiting::returns::Returns;
+
+pub(crate) use check::check_whole;
+
+/// How long a read waits for a majority to answer a heartbeat.
+const HEARTBEAT_MAX: Duration = Duration::from_millis(500);
+
+/// How long a read waits in total for the leadership to be confirmed: a node whose disk hangs sends
+/// no heartbeat.
+pub(crate) const SURE_MAX: Duration = Duration::from_secs(1);
+
+/// How long balancing leaves a leader alone that an operator has chosen.
+const WISHED_FOR: Duration = Duration::from_secs(600);
+
+/// One Raft group of this node: its agreement, its batcher, its apply lane.
+pub(crate) struct Group {
+    id: GroupId,
+    raft: Raft,
+    fence: Fence,
+    batcher: Batcher,
+    applier: ApplyLane,
+    payloads: Payloads,
+    view: Arc<View>,
+    clock: Arc<Clock>,
+    leadership: Arc<Leadership>,
+    receiving: Receiving,
+    confirmations: Confirmations,
+    damage: OnceLock<Fault>,
+    /// The term and the time at which an operator chose this node as the leader.
+    wished: Mutex<Option<(u64, Instant)>>,
+}
+
+impl Group {
+    /// Starts the group on its log and tables. A group that has no members yet waits for
+    /// [`Group::found`], or for a leader to take it in.
+    pub(crate) async fn start(
+        applier: ApplyLane,
+        fence: Fence,
+        view: Arc<View>,
+        peers: Arc<Peers>,
+        options: &ClusterOptions,
+    ) -> Result<Self, Fault> {
+        let (id, log) = (applier.tables().id(), applier.log().clone());
+        let fault = |error: &dyn std::fmt::Display| Fault::new("start the group", error);
+        let config = Config {
+            enable_elect: reaches(&log, fence),
+            ..config(id)
+        };
+        let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
+        let stores = (LogStore(log.clone()), StateMachine(applier.clone()));
+        let network = Network {
+            group: id.0,
+            peers,
+            catalog: Arc::clone(&view.catalog),
+        };
+        let raft = Raft::new(options.node, config, network, stores.0, stores.1)
+            .await
+            .map_err(|error| fault(&error))?;
+        let clock = Arc::new(Clock::new(Arc::clone(&view)));
+        let leadership = Arc::new(Leadership::of(&raft));
+        let receivers = Receivers {
+            group: id,
+            waiters: Arc::clone(&view.waiters),
+            catalog: Arc::clone(&view.catalog),
+        };
+        let batcher = Batcher::start(
+            raft.clone(),
+            Arc::clone(&clock),
+            Arc::clone(&leadership),
+            receivers,
+            options.commit_timeout,
+            log.body_bytes_max(),
+        );
+        Ok(Self {
+            id,
+            raft,
+            fence,
+            batcher,
+            payloads: applier.payloads(),
+            receiving: Receiving::new(id, applier.clone()),
+            applier,
+            view,
+            clock,
+            leadership,
+            confirmations: Confirmations::default(),
+            damage: OnceLock::new(),
+            wished: Mutex::new(None),
+        })
+    }
+
+    /// Which group.
+    pub(crate) fn id(&self) -> GroupId {
+        self.id
+    }
+
+    /// Separates this replica from an earlier one on this node.
+    pub(crate) fn fence(&self) -> Fence {
+        self.fence
+    }
+
+    /// Whether the replica may stand for election. Before its fence, it replays memberships that
+    /// name the earlier replica as a voter.
+    pub(crate) fn is_past_fence(&self) -> bool {
+        reaches(self.log(), self.fence)
+    }
+
+    /// Whether the layout wants `node` to follow this group without a vote.
+    pub(crate) fn is_observer(&self, node: u64) -> bool {
+        self.id == GroupId::CATALOG
+            && self.view.catalog.load().layout.assigns(self.id, node) == Some(false)
+    }
+
+    /// Its Raft instance.
+    pub(crate) fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// Gives access to its state machine and tables.
+    pub(crate) fn applier(&self) -> &ApplyLane {
+        &self.applier
+    }
+
+    /// Its log.
+    pub(crate) fn log(&self) -> &GroupLog {
+        self.applier.log()
+    }
+
+    /// The stored events that its rows refer to.
+    pub(crate) fn payloads(&self) -> &Payloads {
+        &self.payloads
+    }
+
+    /// The events at `places`, if this replica has applied them and needs no disk. Stored events
+    /// never change, so the replica need not lead or be current.
+    pub(crate) fn cached_payloads(&self, places: &[PayloadRef]) -> Option<Vec<Bytes>> {
+        let applied = self.view.applied.load(Ordering::Acquire);
+        if places.iter().any(|it| it.index > applied) {
+            return None;
+        }
+        self.payloads.at_hand(places)
+    }
+
+    /// What is applied here.
+    pub(crate) fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// Takes in snapshots of other nodes.
+    pub(crate) fn receiving(&self) -> &Receiving {
+        &self.receiving
+    }
+
+    /// Its time, as this node would propose it.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Who leads it, to be watched.
+    pub(crate) fn leadership(&self) -> &Leadership {
+        &self.leadership
+    }
+
+    /// How many commands wait, and how many went through.
+    pub(crate) fn load(&self) -> &Load {
+        self.batcher.load()
+    }
+
+    /// Gives back leases whose receiver has left.
+    pub(crate) fn returns(&self) -> &Returns {
+        self.batcher.returns()
+    }
+
+    /// Writes down the first members. Every founder does so, with the same list; an election
+    /// follows.
+    ///
+    /// # Errors
+    /// A [`Fault`] when the log refuses the entry.
+    pub(crate) async fn found(&self, founders: &BTreeMap<u64, Member>) -> Result<(), Fault> {
+        let fault = |error: &dyn std::fmt::Display| Fault::new("initialize the group", error);
+        let begun = self.raft.is_initialized().await;
+        if begun.map_err(|error| fault(&error))? {
+            return Ok(());
+        }
+        match self.raft.initialize(founders.clone()).await {
+            Ok(()) => Ok(()),
+            // A leader was faster with the same members.
+            Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => Ok(()),
+            Err(error) => Err(fault(&error)),
+        }
+    }
+
+    /// The members, and which of them vote. Asks the core itself: the metrics come later.
+    ///
+    /// # Errors
+    /// A [`Fault`] when the core has stopped.
+    pub(crate) async fn members(&self) -> Result<(BTreeSet<u64>, BTreeSet<u64>), Fault> {
+        let members = self.raft.with_raft_state(|state| {
+            let membership = state.membership_state.effective().membership();
+            let members = membership.nodes().map(|(node, _)| *node).collect();
+            (members, membership.voter_ids().collect())
+        });
+        members
+            .await
+            .map_err(|fatal| Fault::new("start the group", fatal))
+    }
+
+    /// Who leads the group.
+    pub(crate) fn leader(&self) -> Leader {
+        self.leadership.leader()
+    }
+
+    /// Confirms that this node leads, and waits until it has applied all committed entries. A
+    /// majority must answer a heartbeat that was sent after the call.
+    ///
+    /// # Errors
+    /// [`Unavailable::NoQuorum`] when it does not lead, or cannot be sure of it before `deadline`,
+    /// or within a second.
+    pub(crate) async fn linear(&self, deadline: Instant) -> Result<u64, Unavailable> {
+        let sure = self.confirmations.sure(|| confirm(&self.raft));
+        let deadline = deadline.min(Instant::now() + SURE_MAX);
+        let sure = tokio::time::timeout_at(deadline, sure).await;
+        sure.unwrap_or(Err(Unavailable::NoQuorum))
+    }
+
+    /// Waits until entry `index` is applied here.
+    ///
+    /// # Errors
+    /// [`Unavailable::NoQuorum`] when that takes until `deadline`.
+    pub(crate) async fn applied(&self, index: u64, deadline: Instant) -> Result<(), Unavailable> {
+        if self.view.applied.load(Ordering::Acquire) >= index {
+            return Ok(());
+        }
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let wait = self.raft.wait(Some(patience));
+        let applied = wait.applied_index_at_least(Some(index), "a linearizable read");
+        applied.await.map(|_| ()).map_err(|_| Unavailable::NoQuorum)
+    }
+
+    /// Proposes a command to the group, which this node leads.
+    ///
+    /// # Errors
+    /// As [`Batcher::propose`].
+    pub(crate) fn propose(
+        &self,
+        proposal: Proposal,
+    ) -> impl Future<Output = Result<Outcome, Unavailable>> + use<> {
+        self.batcher.propose(proposal, false)
+    }
+
+    pub(crate) fn batcher(&self) -> &Batcher {
+        &self.batcher
+    }
+
+    /// Answers a query from the local replica, without confirming the leadership.
+    pub(crate) async fn query(&self, query: Query) -> Result<Answer, Unavailable> {
+        let applied = Arc::clone(&self.view);
+        let answer = self.applier.ask(move |applier| {
+            let mut answer = applier.machine.query(&query)?;
+            if let Answer::Audit(audit) = &mut answer {
+                audit.applied = applied.applied.load(Ordering::Acquire);
+            }
+            Ok(answer)
+        });
+        Ok(answer?)
+    }
+
+    /// Whether this node leads the group.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leadership.is_here()
+    }
+
+    /// Records that an operator chose this node, which already leads, as the leader.
+    pub(crate) fn wish(&self) {
+        let term = self.raft.metrics().borrow_watched().current_term;
+        let mut wished = self.wished.lock().unwrap_or_else(PoisonError::into_inner);
+        *wished = Some((term, Instant::now()));
+    }
+
+    /// Whether an operator recently chose this node as the leader. A new term ends the choice.
+    pub(crate) fn is_wished(&self) -> bool {
+        let wished = *self.wished.lock().unwrap_or_else(PoisonError::into_inner);
+        let term = self.raft.metrics().borrow_watched().current_term;
+        wished.is_some_and(|(since, at)| since == term && at.elapsed() < WISHED_FOR)
+    }
+
+    /// Whether a member has answered one of the last heartbeats; none has when this node does not
+    /// lead.
+    pub(crate) fn hears(&self, node: u64) -> bool {
+        heard(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
+    }
+
+    /// How the group stands, as this node knows it: only a leader knows how far the others are.
+    pub(crate) fn status(&self) -> GroupStatus {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let membership = metrics.membership_config.membership();
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let member = |node: u64| MemberStatus {
+            node,
+            state: if !voters.contains(&node) && self.is_observer(node) {
+                "observer"
+            } else if node == metrics.id {
+                state(metrics.state)
+            } else if metrics.current_leader == Some(node) {
+                "leader"
+            } else if voters.contains(&node) {
+                "follower"
+            } else {
+                "learner"
+            }
+            .to_owned(),
+            match_index: match &metrics.replication {
+                None => None,
+                Some(_) if node == metrics.id => metrics.last_log_index,
+                Some(replication) => replication
+                    .get(&node)
+                    .and_then(|matched| matched.as_ref())
+                    .map(|matched| matched.index),
+            },
+            reachable: heard(&metrics, node),
+        };
+        // `self.leader()` lags a moment behind the metrics. Do not report the leader of the
+        // previous term as the leader of this term.
+        let leader = self.leader().node(metrics.id);
+        GroupStatus {
+            id: self.id,
+            leader: leader.filter(|leader| metrics.current_leader == Some(*leader)),
+            term: metrics.current_term,
+            applied: self.view.applied.load(Ordering::Acquire),
+            members: membership.nodes().map(|(node, _)| member(*node)).collect(),
+        }
+    }
+
+    /// Stops a replica that was removed, and releases everything that waits on it.
+    pub(crate) async fn shut_down(&self) -> Result<(), Fault> {
+        self.leadership.set(Leader::Unknown);
+        self.view.waiters.wake_all();
+        let stopped = self.raft.shutdown().await;
+        self.receiving.abandon().await;
+        stopped.map_err(|error| Fault::new("stop a group", error))
+    }
+
+    /// Records that data of this group is damaged. The node stops soon.
+    pub(crate) fn damaged(&self, fault: &Fault) {
+        self.damage.get_or_init(|| fault.clone());
+    }
+
+    /// Why the group has failed, if it has.
+    pub(crate) async fn failure(&self) -> Option<Fault> {
+        if let Some(damage) = self.damage.get() {
+            return Some(damage.clone());
+        }
+        // Asks the core itself: one that has panicked leaves its metrics as they were.
+        let fatal = self.raft.is_initialized().await.err()?;
+        Some(Fault::new(&format!("group {}", self.id), fatal))
+    }
+}
+
+fn reaches(log: &GroupLog, fence: Fence) -> bool {
+    fence.is_reached_by(log.last().map(codec::from_log).as_ref())
+}
+
+/// Whether a member has answered one of the last heartbeats; `None` where this node does not lead.
+fn heard(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
+    /// A few heartbeats.
+    const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+    let last = metrics.heartbeat.as_ref()?.get(&node);
+    let last = last.and_then(Option::as_ref);
+    Some(node == metrics.id || last.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN))
+}
+
+/// Asks a majority whether this node leads; gives the entry to have applied.
+///
+/// openraft would take the answer to an earlier heartbeat for a lease, and save the round. A lease
+/// is as good as the clock that it is measured by, and no clock of a guest is good enough: the
+/// monotonic one stands still while the machine is suspended, and all of them may while its host
+/// pauses the guest. The others elect a leader meanwhile, and this node would answer from before
+/// that until its clock has caught up.
+async fn confirm(raft: &Raft) -> Result<u64, Unavailable> {
+    let now = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(HEARTBEAT_MAX);
+    let sure = raft.ensure_linearizable(now).await;
+    sure.map(|position| position.index())
+        .map_err(|error| match error {
+            RaftError::APIError(LinearizableReadError::ForwardToLeader(_))
+            | RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
+                Unavailable::NoQuorum
+            }
+            RaftError::Fatal(fatal) => Unavailable::NotReady(fatal.to_string()),
+        })
+}
+
+fn state(state: ServerState) -> &'static str {
+    match state {
+        ServerState::Leader => "leader",
+        ServerState::Follower => "follower",
+        ServerState::Candidate => "candidate",
+        ServerState::Learner => "learner",
+        ServerState::Shutdown => "stopped",
+    }
+}
+
+/// Timers are slower than openraft's defaults, which flap under stalls of the disk (25 to 110 ms
+/// here). They make the time of a fail-over: a follower waits for the lease, which is the longest
+/// election timeout, **and then** for its own timeout, so it stands for election 1.5 to 1.9 s after
+/// the last heartbeat of a leader that died; the target is 3 s. Sizes are ours: the log and the
+/// batcher count bytes, where openraft counts entries.
+fn config(id: GroupId) -> Config {
+    Config {
+        cluster_name: format!("millrace-{id}"),
+        // Every second tick of `platform::Runtime`.
+        heartbeat_interval: 190,
+        election_timeout_min: 600,
+        election_timeout_max: 900,
+        enable_pre_vote: Some(true),
+        // A leader may commit, by the others, entries that its own disk does not have yet. Were it
+        // to go on in its term after a crash, it would put others in their place. So it stands for
+        // election like everybody.
+        enable_leader_restore: Some(false),
+        max_payload_entries: 64,
+        snapshot_policy: SnapshotPolicy::Never,
+        // Openraft purges nothing by itself: `purge` decides, by bytes.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        ..Config::default()
+    }
+}

@@ -1,0 +1,119 @@
+//! The log is purged by bytes, not by entries.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver as _;
+
+use crate::group::Group;
+
+/// Bytes of log that stay behind a snapshot when the group has other members, 64 MiB: a follower
+/// that was away for a moment goes on from the log, one that was away for longer gets a snapshot.
+/// Counted in whole segments. What rows refer to, and what a replay needs, stays anyway: see
+/// `millrace_store::refs`.
+const KEEP_BYTES: u64 = if cfg!(simulation) {
+    256 << 10
+} else {
+    64 << 20
+};
+
+/// How long to wait for a snapshot to be built, which takes a flush of the tables.
+const BUILD_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The time between two checks whether the snapshot is built.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// The time between two checks whether old entries of the group keep segments of the shared log.
+const OLD_EVERY: Duration = Duration::from_secs(5);
+
+/// Takes a snapshot and purges the log behind it whenever `bytes` of bodies were applied since the
+/// last one, or the group has entries that lie as far back in the log of the node.
+pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
+    let mut applied = group.view().applied_bytes.subscribe();
+    let mut next = bytes;
+    loop {
+        let enough = async {
+            while *applied.borrow_and_update() < next {
+                // Otherwise every batch would wake this task.
+                tokio::time::sleep(LOOK_EVERY).await;
+                if applied.changed().await.is_err() {
+                    return false;
+                }
+            }
+            true
+        };
+        let waited =
+            tokio::time::timeout_at(millrace_transport::next_tick(OLD_EVERY), enough).await;
+        match waited {
+            Ok(true) => {}
+            Ok(false) => return,
+            Err(_) if has_old_entries(&group, bytes) => {}
+            Err(_) => continue,
+        }
+        next = *applied.borrow() + bytes;
+        if let Err(fatal) = snapshot_and_purge(&group).await {
+            tracing::error!(group = %group.id(), %fatal, "cannot build a snapshot");
+            return;
+        }
+    }
+}
+
+/// Whether applied entries of the group lie more than `bytes` before the part of the log that
+/// stays. All groups share the log, so one entry of a quiet group keeps a whole segment; and the
+/// count of applied bytes begins again at each start.
+fn has_old_entries(group: &Group, bytes: u64) -> bool {
+    let applied = group.view().applied.load(Ordering::Acquire);
+    let purged = group.log().purged().map_or(0, |purged| purged.index);
+    let kept = if has_others(group) { KEEP_BYTES } else { 0 };
+    let old = || group.log().before_last_bytes(bytes.saturating_add(kept));
+    // A full disk takes no more entries, so it would never reach `bytes`.
+    applied > purged && (group.log().space().full || old().is_some_and(|old| old > purged))
+}
+
+async fn snapshot_and_purge(
+    group: &Group,
+) -> Result<(), openraft::errors::Fatal<crate::raft::types::TypeConfig>> {
+    let wanted = group.view().applied.load(Ordering::Acquire);
+    group.raft().trigger().snapshot().await?;
+    let built = async {
+        loop {
+            let snapshot = snapshot_index(group);
+            if snapshot.is_some_and(|index| index >= wanted) {
+                return snapshot;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    // If the snapshot is late, the log is purged after the next snapshot.
+    let Ok(Some(index)) = tokio::time::timeout(BUILD_PATIENCE, built).await else {
+        tracing::warn!(group = %group.id(), "the snapshot is not built yet; the log is not purged");
+        return Ok(());
+    };
+    match upto(group, index) {
+        Some(upto) => group.raft().trigger().purge_log(upto).await,
+        None => Ok(()),
+    }
+}
+
+fn snapshot_index(group: &Group) -> Option<u64> {
+    let metrics = group.raft().metrics();
+    let snapshot = metrics.borrow_watched().snapshot.as_ref()?.index;
+    Some(snapshot)
+}
+
+/// Whether the group has other members than this node.
+fn has_others(group: &Group) -> bool {
+    let metrics = group.raft().metrics();
+    let metrics = metrics.borrow_watched();
+    metrics.membership_config.membership().nodes().count() > 1
+}
+
+/// The last entry that may go, of those up to `snapshot`.
+fn upto(group: &Group, snapshot: u64) -> Option<u64> {
+    if !has_others(group) || group.log().space().full {
+        return Some(snapshot);
+    }
+    let before = group.log().before_last_bytes(KEEP_BYTES)?;
+    Some(before.min(snapshot))
+}

@@ -1,0 +1,122 @@
+//! Events that topics keep give way when the disk of a member is nearly full: no queue refuses an
+//! event for lack of room while a topic of its group keeps some.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::{Command, Outcome, Proposal, Unavailable};
+use tokio::time::Instant;
+
+use crate::group::Group;
+use crate::node::Node;
+use crate::routing::forward::{self, Reply, Request};
+
+/// How often the leader looks whether there is room.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// How long the disk takes to follow: the log gets room back once the tables are flushed.
+const REST: Duration = Duration::from_secs(15);
+
+/// How long a member may take to tell how much room it has.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// Checks the disks for as long as the group lives. Skips the check while topics keep no events.
+pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
+    loop {
+        tokio::time::sleep_until(millrace_transport::next_tick(LOOK_EVERY)).await;
+        if kept(&group) == 0 || !group.is_leader() {
+            continue;
+        }
+        let (lacking, fullest) = match lacking(&node, &group).await {
+            Ok((0, _)) => continue,
+            Ok(lacking) => lacking,
+            Err(unavailable) => {
+                tracing::debug!(group = %group.id(), %unavailable, "cannot determine disk usage");
+                continue;
+            }
+        };
+        let before = kept(&group);
+        let all = kept_on(&node, fullest);
+        if let Err(unavailable) = give_way(&group, share(lacking, before, all)).await {
+            tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
+        }
+        let dropped = before.saturating_sub(kept(&group));
+        tracing::warn!(
+            group = %group.id(), dropped, lacking,
+            "a disk is nearly full: reducing topic retention"
+        );
+        tokio::time::sleep(REST).await;
+    }
+}
+
+/// Bytes of events that the topics of the group keep.
+fn kept(group: &Group) -> u64 {
+    group.view().kept_bytes.load(Ordering::Relaxed)
+}
+
+/// Bytes of events that topics keep in all groups on node `member`.
+fn kept_on(node: &Node, member: u64) -> u64 {
+    let catalog = node.catalog();
+    let held = node
+        .data_routes()
+        .into_iter()
+        .filter(|it| catalog.layout.assigns(it.id(), member) != Some(false));
+    held.map(|route| route.kept_bytes()).sum()
+}
+
+/// The part of `lacking` bytes that a group drops, if it keeps `own` of `all` kept bytes. All
+/// groups share the disk and look at it at the same time, so none drops all that is lacking.
+fn share(lacking: u64, own: u64, all: u64) -> u64 {
+    let share = (u128::from(lacking) * u128::from(own)).div_ceil(u128::from(all.max(own).max(1)));
+    u64::try_from(share).unwrap_or(lacking)
+}
+
+/// Bytes that the fullest disk of the group lacks, and its node. Silent members do not count, nor
+/// do replicas that the controller is adding or removing.
+async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> {
+    let ((mut members, voters), own) = (group.members().await?, node.options().node);
+    if let Some(assigned) = node.catalog().layout.replicas.get(&group.id()) {
+        members = assigned & &voters;
+    }
+    members.remove(&own);
+    let deadline = Instant::now() + ANSWER_MAX;
+    let asked = members.into_iter().map(|member| async move {
+        let request = Request::Room;
+        match forward::ask(node.peers(), member, &request, Vec::new(), deadline).await {
+            Ok((Reply::Room { lacking }, _)) => (lacking, member),
+            _ => (0, member),
+        }
+    });
+    let others = join_all(asked).await.into_iter().max();
+    Ok((node.log().lacking_bytes()?, own).max(others.unwrap_or_default()))
+}
+
+/// Lets topics drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
+/// the remaining events.
+async fn give_way(group: &Group, bytes: u64) -> Result<(), Unavailable> {
+    let left = kept(group).saturating_sub(bytes);
+    while kept(group) > left {
+        let bytes = kept(group) - left;
+        let proposal = Proposal::bare(Command::GiveWay { bytes });
+        if group.propose(proposal).await? == (Outcome::Ticked { work: 0 }) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::share;
+
+    #[test]
+    fn groups_together_drop_the_bytes_that_are_lacking() {
+        let kept = [6 << 30, 2 << 30, 0];
+        let shares = kept.map(|own| share(400 << 20, own, 8 << 30));
+        assert_eq!(shares, [300 << 20, 100 << 20, 0]);
+        assert_eq!(share(400, 1, 1), 400);
+        assert_eq!(share(1, 1, u64::MAX), 1);
+    }
+}

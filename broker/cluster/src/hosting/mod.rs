@@ -1,0 +1,435 @@
+//! Starts and deletes the replicas of this node as the layout changes.
+//!
+//! A replica is deleted only if the layout excludes this node and the group's leader, confirmed by
+//! a majority, does too. The deletion is recorded in the identity first, so a restart finishes it.
+//! A dissolved group needs no confirmation, because the catalog has checked that it is empty.
+//!
+//! This folder also holds the background tasks of a replica. It may use `transfer`, `node` and the
+//! folders below that.
+
+pub(crate) mod disk_relief;
+pub(crate) mod reconcile;
+pub(crate) mod succession;
+pub(crate) mod ticker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::admin::layout::Layout;
+use millrace_model::{Fault, GroupId, Revision, Unavailable};
+use tokio::task::JoinSet;
+
+use crate::group::{Group, check_whole};
+use crate::node::{Lanes, Node};
+use crate::raft::apply::{Applier, ApplyLane};
+use crate::raft::fence::{Dropped, Fence};
+use crate::raft::log_store::durable;
+use crate::raft::types::Member;
+use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
+use crate::routing::route::Route;
+use crate::{
+    group::purge, node::leaders, node::request, platform, raft::spill, routing::catalog_follower,
+    transfer::outbox_relay, transfer::queue_mover, transfer::topic_mover,
+};
+
+const RETRY: Duration = Duration::from_millis(250);
+const CONFIRM_MAX: Duration = Duration::from_secs(2);
+
+/// The groups whose tables are open on this node.
+pub(crate) struct Replicas {
+    node: Arc<Node>,
+    slots: BTreeMap<GroupId, Slot>,
+}
+
+/// The tables stay open when a replica is deleted, so that keyspace names are never reused.
+struct Slot {
+    route: Arc<Route>,
+    lane: ApplyLane,
+    dropped: Option<Dropped>,
+    tasks: JoinSet<()>,
+}
+
+impl Replicas {
+    /// Starts the replicas that are on the disk, without their background tasks.
+    pub(crate) async fn open(node: &Arc<Node>, mut lanes: Lanes) -> Result<Self, Fault> {
+        let meta = Slot {
+            route: Arc::clone(node.meta_route()),
+            lane: node.meta().applier().clone(),
+            dropped: None,
+            tasks: JoinSet::new(),
+        };
+        let mut slots = BTreeMap::from([(GroupId::CATALOG, meta)]);
+        let stored = node.membership().own.stored();
+        let mut known: BTreeSet<_> = (1..=stored.data_groups).map(GroupId).collect();
+        known.retain(|it| !node.is_dissolved(*it));
+        known.extend(node.log().groups().iter().chain(stored.dropped.keys()));
+        for route in node.possible_routes()[1..]
+            .iter()
+            .filter(|it| known.contains(&it.id()))
+        {
+            let dropped = stored.dropped.get(&route.id()).copied();
+            let slot = match lanes.remove(&route.id()) {
+                Some(lane) => Slot::new(node, route, lane, dropped).await?,
+                None => Slot::open(node, route, dropped).await?,
+            };
+            if !slot.is_dropped() {
+                route.unless_halted(slot.start(node).await)?;
+            }
+            slots.insert(route.id(), slot);
+        }
+        let node = Arc::clone(node);
+        Ok(Self { node, slots })
+    }
+
+    pub(crate) fn spawn_tasks(&mut self) {
+        self.slots
+            .values_mut()
+            .for_each(|slot| slot.spawn_tasks(&self.node));
+    }
+
+    /// Stops all replicas, and makes their tables durable.
+    pub(crate) async fn close(&mut self) -> Result<(), Fault> {
+        for slot in self.slots.values_mut() {
+            slot.tasks.shutdown().await;
+        }
+        for slot in self
+            .slots
+            .values()
+            .filter(|it| it.route.bad_entry().is_none())
+        {
+            slot.lane.call_blocking(Applier::flush).await?;
+            if let Some(group) = slot.route.replica() {
+                group.raft().shutdown().await.map_err(stop_failed)?;
+            }
+            slot.lane.stop();
+        }
+        Ok(())
+    }
+
+    /// Moves one group towards the layout. Returns whether it matches.
+    async fn adjust(&mut self, route: &Arc<Route>) -> Result<bool, Fault> {
+        let (node, id) = (&self.node, route.id());
+        if let Some(slot) = self
+            .slots
+            .get_mut(&id)
+            .filter(|_| route.bad_entry().is_some())
+        {
+            // Its data stays, whatever the layout says.
+            slot.stop().await?;
+            return spill::remove(node.spiller(), id).await.map(|()| true);
+        }
+        let layout = Arc::clone(&node.catalog().layout);
+        let is_dissolved = layout.dissolved.contains(&id);
+        #[cfg(simulation)]
+        let is_dissolved = is_dissolved
+            || layout.retiring == Some(id)
+                && millrace_store::simulation::DISSOLVES_EARLY
+                    .load(std::sync::atomic::Ordering::Relaxed);
+        if is_dissolved {
+            // Catalog changes that began before the dissolution may still wait for this group.
+            route.note_adopted(Revision(u64::MAX));
+            route.mirror.store(None);
+            return match self.slots.get_mut(&id) {
+                Some(slot) => slot.dissolve(node).await,
+                None => Ok(true),
+            };
+        }
+        let Some(is_assigned) = layout.assigns(id, node.options().node) else {
+            return Ok(true);
+        };
+        if is_assigned && !self.slots.contains_key(&id) {
+            self.slots.insert(id, Slot::open(node, route, None).await?);
+        }
+        let Some(slot) = self.slots.get_mut(&id) else {
+            return Ok(true);
+        };
+        if !is_assigned && !slot.is_dropped() {
+            slot.try_drop(node).await?;
+        }
+        if slot.is_dropped() {
+            slot.erase(node).await?;
+            if !is_assigned {
+                return Ok(true);
+            }
+            slot.record(
+                node,
+                Dropped {
+                    fence: slot.fence(),
+                    has_returned: true,
+                },
+            )?;
+        }
+        if route.replica().is_none() {
+            slot.start(node).await?;
+            slot.spawn_tasks(node);
+            tracing::info!(group = %id, "started a replica");
+        }
+        slot.found(node, &layout).await?;
+        Ok(is_assigned)
+    }
+}
+
+/// Follows the layout. Never ends.
+pub(crate) async fn run(node: Arc<Node>, replicas: Arc<tokio::sync::Mutex<Replicas>>) {
+    let mut layouts = node.meta().view().layout.subscribe();
+    loop {
+        layouts.mark_unchanged();
+        let mut matches = true;
+        for route in &node.possible_routes()[1..] {
+            matches &= replicas
+                .lock()
+                .await
+                .adjust(route)
+                .await
+                .unwrap_or_else(|fault| {
+                    if node.membership().is_news(&fault.to_string()) {
+                        tracing::warn!(group = %route.id(), %fault, "cannot adjust a replica");
+                    }
+                    false
+                });
+        }
+        tokio::select! {
+            _ = layouts.changed() => {}
+            () = tokio::time::sleep(RETRY), if !matches => {}
+        }
+    }
+}
+
+impl Slot {
+    async fn open(
+        node: &Node,
+        route: &Arc<Route>,
+        dropped: Option<Dropped>,
+    ) -> Result<Self, Fault> {
+        let id = route.id();
+        let tables = platform::waiting(|| node.tables().group(id))?;
+        if dropped.is_none_or(|it| it.has_returned) {
+            check_whole(&tables, node.log())?;
+        }
+        let lane = ApplyLane::open(id, tables, node.log().group(id), Arc::clone(&route.view))?;
+        Self::new(node, route, lane, dropped).await
+    }
+
+    async fn new(
+        node: &Node,
+        route: &Arc<Route>,
+        lane: ApplyLane,
+        dropped: Option<Dropped>,
+    ) -> Result<Self, Fault> {
+        spill::add(node.spiller(), lane.tables().clone()).await?;
+        Ok(Self {
+            route: Arc::clone(route),
+            lane,
+            dropped,
+            tasks: JoinSet::new(),
+        })
+    }
+
+    fn is_dropped(&self) -> bool {
+        self.dropped.is_some_and(|it| !it.has_returned)
+    }
+
+    fn fence(&self) -> Fence {
+        self.dropped.map(|it| it.fence).unwrap_or_default()
+    }
+
+    async fn start(&self, node: &Node) -> Result<(), Fault> {
+        let (view, peers) = (Arc::clone(&self.route.view), Arc::clone(node.peers()));
+        let group = Group::start(self.lane.clone(), self.fence(), view, peers, node.options());
+        let group = group.await?;
+        #[cfg(simulation)]
+        if self.dropped.is_some()
+            && millrace_store::simulation::IGNORES_FENCES.load(std::sync::atomic::Ordering::Relaxed)
+        {
+            let mut own = std::collections::BTreeMap::clone(&node.membership().members.get());
+            own.retain(|it, _| *it == node.options().node);
+            group.found(&own).await?;
+        }
+        self.route.set_replica(Some(Arc::new(group)));
+        Ok(())
+    }
+
+    fn spawn_tasks(&mut self, node: &Arc<Node>) {
+        let Some(replica) = self.route.replica() else {
+            return;
+        };
+        let (group, route, own) = (
+            || Arc::clone(&replica),
+            || Arc::clone(&self.route),
+            || Arc::clone(node),
+        );
+        let tasks = &mut self.tasks;
+        tasks.spawn(succession::follow(
+            group(),
+            route(),
+            Arc::clone(node.peers()),
+        ));
+        tasks.spawn(leaders::announce(own(), group(), route()));
+        tasks.spawn(ticker::run(Arc::clone(node), group()));
+        tasks.spawn(purge::run(group(), node.options().snapshot_bytes));
+        tasks.spawn(reconcile::run(own(), group()));
+        if replica.id() != GroupId::CATALOG {
+            tasks.spawn(catalog_follower::follow(Arc::clone(node.meta()), group()));
+            tasks.spawn(disk_relief::run(own(), group()));
+            tasks.spawn(outbox_relay::run(own(), group()));
+            tasks.spawn(queue_mover::run(own(), group()));
+            tasks.spawn(topic_mover::run(own(), group()));
+            tasks.spawn(enable_elections(group()));
+            tasks.spawn(report_halt(own(), route()));
+        }
+    }
+
+    /// Writes the first membership of a new group, if this replica is one of its founders.
+    async fn found(&self, node: &Node, layout: &Layout) -> Result<(), Fault> {
+        let forming = layout
+            .forming
+            .as_ref()
+            .filter(|it| it.group == self.route.id());
+        let (Some(forming), Some(group), None) = (forming, self.route.replica(), self.dropped)
+        else {
+            return Ok(());
+        };
+        let founders: BTreeMap<u64, Member> = serde_json::from_str(&forming.founders)
+            .map_err(|error| Fault::new("read the founders of a group", error))?;
+        let own = &node.membership().own;
+        if founders
+            .get(&own.node)
+            .is_some_and(|it| it.incarnation == own.incarnation)
+        {
+            group.found(&founders).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops the replica and records its deletion, if the group has removed it.
+    async fn try_drop(&mut self, node: &Node) -> Result<(), Fault> {
+        if Arc::strong_count(&self.route.readers) > 1 {
+            return Ok(());
+        }
+        // Without a mirror, the group's statistics would vanish for a moment.
+        if self.route.mirror.load().is_none() || self.exclusion(node).await.is_none() {
+            return Ok(());
+        }
+        self.stop().await?;
+        // The group may have added the replica again, and counted its acknowledgements. Only a
+        // confirmation from after the stop rules that out.
+        if let Some(fence) = self.exclusion(node).await {
+            self.record(
+                node,
+                Dropped {
+                    fence,
+                    has_returned: false,
+                },
+            )?;
+            tracing::info!(group = %self.route.id(), "deleting a replica that has moved away");
+        }
+        Ok(())
+    }
+
+    /// Deletes the replica of a dissolved group, unless a backup still reads it.
+    async fn dissolve(&mut self, node: &Node) -> Result<bool, Fault> {
+        if Arc::strong_count(&self.route.readers) > 1 {
+            return Ok(false);
+        }
+        self.stop().await?;
+        self.erase(node).await?;
+        Ok(true)
+    }
+
+    async fn exclusion(&self, node: &Node) -> Option<Fence> {
+        let (group, own) = (self.route.id(), node.options().node);
+        let request = PlacementRequest::Excludes { group, node: own };
+        let reply = request::at_leader(node, &self.route, request, || async {
+            Ok(PlacementReply::Excluded(None))
+        });
+        match tokio::time::timeout(CONFIRM_MAX, reply).await {
+            Ok(Ok(PlacementReply::Excluded(fence))) => fence,
+            _ => None,
+        }
+    }
+
+    async fn stop(&mut self) -> Result<(), Fault> {
+        let Some(group) = self.route.replica() else {
+            return Ok(());
+        };
+        self.route.set_replica(None);
+        self.tasks.shutdown().await;
+        group.shut_down().await?;
+        // A new Raft instance would take entries that still wait for the disk to be durable.
+        durable(|done| self.lane.log().append(Vec::new(), done))
+            .await
+            .map_err(stop_failed)?;
+        let lane = self.lane.clone();
+        self.lane = platform::blocking(move || lane.detach())
+            .await
+            .map_err(stop_failed)?;
+        Ok(())
+    }
+
+    /// If the write fails, the file may have either state. So the replica counts as dropped from
+    /// before the write of a deletion until after the write of a return.
+    fn record(&mut self, node: &Node, dropped: Dropped) -> Result<(), Fault> {
+        self.dropped = Some(Dropped {
+            has_returned: false,
+            ..dropped
+        });
+        let id = self.route.id();
+        node.membership()
+            .own
+            .update(|it| _ = it.dropped.insert(id, dropped))?;
+        self.dropped = Some(dropped);
+        Ok(())
+    }
+
+    /// Deletes the data. The tables go first, because their rows refer to the log.
+    async fn erase(&mut self, node: &Node) -> Result<(), Fault> {
+        self.record(
+            node,
+            Dropped {
+                fence: self.fence(),
+                has_returned: false,
+            },
+        )?;
+        self.lane.call_blocking(Applier::erase).await?;
+        let log = self.lane.log();
+        if log.last().is_some() || log.read_vote().is_some() {
+            let reset = durable(|done| log.reset(done)).await;
+            reset.map_err(|error| Fault::new("delete the log of a group", error))?;
+        }
+        Ok(())
+    }
+}
+
+fn stop_failed(error: impl std::fmt::Display) -> Fault {
+    Fault::new("stop a group", error)
+}
+
+/// Wakes [`run`] when the replica halts.
+async fn report_halt(node: Arc<Node>, route: Arc<Route>) {
+    route.view.halted.notified().await;
+    node.meta().view().layout.send_modify(|_| {});
+}
+
+async fn enable_elections(group: Arc<Group>) {
+    while !group.is_past_fence() {
+        tokio::time::sleep(RETRY).await;
+    }
+    group.raft().runtime_config().elect(true);
+}
+
+/// Confirms, as the leader, that `other` is in neither the latest nor the committed membership.
+pub(crate) async fn excludes(
+    node: &Node,
+    group: GroupId,
+    other: u64,
+) -> Result<PlacementReply, Unavailable> {
+    let group = node.group(group)?;
+    group.linear(node.commit_deadline()).await?;
+    let (latest, _) = group.members().await?;
+    let (applied, committed) = group.applier().ask(|applier| Ok(applier.state()))?;
+    let is_member = latest.contains(&other) || committed.membership().get_node(&other).is_some();
+    Ok(PlacementReply::Excluded(
+        applied.as_ref().filter(|_| !is_member).map(Fence::at),
+    ))
+}

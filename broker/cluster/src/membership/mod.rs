@@ -1,0 +1,163 @@
+//! This node's view of the cluster membership: its own identity, the initial and current members,
+//! the format versions that they support, and why connections were rejected.
+//!
+//! This folder also holds the node's identity file. It may use `raft`.
+
+mod admission;
+mod formats;
+mod founding;
+pub(crate) mod handshake;
+pub(crate) mod identity;
+mod members;
+mod objections;
+mod own;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use millrace_model::Fault;
+use millrace_transport::Encryption;
+
+use crate::membership::identity::IdentityFile;
+use crate::options::ClusterOptions;
+use crate::raft::types::{ClusterId, Incarnation, Member};
+use formats::Formats;
+use founding::Founding;
+use handshake::{Hello, Purpose, Refused};
+pub(crate) use members::Doubt;
+use members::Members;
+use objections::Objections;
+use own::Own;
+
+/// The membership state of this node, across all groups.
+pub(crate) struct MembershipView {
+    /// This node's identity.
+    pub(crate) own: Arc<Own>,
+    /// The initial members of a new cluster.
+    pub(crate) founding: Founding,
+    /// The current members.
+    pub(crate) members: Members,
+    /// The format versions that they support.
+    pub(crate) formats: Formats,
+    /// Whether connections to the other nodes are encrypted.
+    pub(crate) encryption: Encryption,
+    /// The reasons for which other nodes refused this one.
+    objections: Objections,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // Each is whole between any two statements under its lock.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl MembershipView {
+    pub(crate) fn new(identity: IdentityFile, options: &ClusterOptions) -> Self {
+        let (own, members) = (Arc::new(Own::new(identity)), Members::default());
+        members.set_doubt(own.cluster_now().map(|_| Doubt::Unconfirmed));
+        Self {
+            founding: Founding::new(Arc::clone(&own), options.members.clone()),
+            members,
+            formats: Formats::new(Arc::clone(&own), options.format_version_max),
+            encryption: options.encryption.clone(),
+            objections: Objections::default(),
+            own,
+        }
+    }
+
+    /// Makes the node a member of a cluster, for good.
+    ///
+    /// # Errors
+    /// A [`Fault`] when it is a member of another, or that cannot be written down.
+    pub(crate) fn join(
+        &self,
+        cluster: ClusterId,
+        founders: BTreeMap<u64, Member>,
+    ) -> Result<(), Fault> {
+        self.own.join(cluster, founders)?;
+        self.objections.settle();
+        Ok(())
+    }
+
+    /// The hello for node `to`. `known` is the incarnation that `to` is expected to have.
+    pub(crate) fn hello(&self, to: u64, known: Option<Incarnation>, purpose: Purpose) -> Hello {
+        Hello {
+            from: self.own.node,
+            incarnation: self.own.incarnation,
+            to,
+            to_incarnation: known,
+            cluster: self.own.cluster_now(),
+            purpose,
+            list: self.founding.list.clone(),
+            data_groups: self.own.data_groups,
+            versions: self.formats.versions(),
+        }
+    }
+
+    /// Records the incarnation of a node of the list.
+    ///
+    /// # Errors
+    /// [`Refused`] when another one of that number was heard just now.
+    pub(crate) fn hear(&self, node: u64, incarnation: Incarnation) -> Result<(), Refused> {
+        if self.founding.hear(node, incarnation) {
+            return Ok(());
+        }
+        let reason = format!("two nodes are started as node {node}: give each its own number");
+        self.object(node, &reason);
+        Err(Refused::new(reason))
+    }
+
+    /// Records why this node and node `peer` cannot talk, and logs it at most once a minute.
+    pub(crate) fn object(&self, peer: u64, reason: &str) {
+        if self.own.cluster_now().is_none() {
+            self.objections.note(reason);
+        }
+        if !self.is_news(&format!("{peer}: {reason}")) {
+            return;
+        }
+        // Expected while a new node waits for `cluster add`. Refusals travel as text.
+        if reason.contains(admission::NOT_ADDED) {
+            tracing::info!(peer, "{reason}");
+        } else {
+            tracing::warn!(peer, "{reason}");
+        }
+    }
+
+    /// Whether `sentence` was not logged recently.
+    pub(crate) fn is_news(&self, sentence: &str) -> bool {
+        self.objections.is_news(sentence)
+    }
+
+    /// Why the node is in no cluster; `None` when it is in one.
+    pub(crate) fn waits_for(&self) -> Option<String> {
+        if self.members.is_removed() {
+            return Some(format!(
+                "node {} was removed from the cluster: stop it; to reuse it, empty its directory \
+                 and add it again, preferably with a new number",
+                self.own.node
+            ));
+        }
+        if self.own.cluster_now().is_some() {
+            // Without the members, it can neither forward a request nor learn of its removal.
+            let lacks_members = self.members.get().is_empty();
+            return lacks_members.then(|| "this node has not received the members yet".to_owned());
+        }
+        if let Some(objection) = self.objections.last() {
+            return Some(objection);
+        }
+        if self.founding.list.len() == 1 {
+            return Some("this node has not joined its cluster yet".to_owned());
+        }
+        let unheard: Vec<_> = self
+            .founding
+            .unheard()
+            .map(|node| node.to_string())
+            .collect();
+        Some(format!(
+            "the cluster is not formed yet: no contact with node {}",
+            unheard.join(", ")
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,27 @@
+//! Waits for events of topics.
+
+use std::future::pending;
+
+use millrace_model::observe::board::Thing;
+use millrace_model::observe::metric::{Figures as _, TopicFigures};
+use millrace_model::{GroupId, TopicId};
+
+use crate::node::Node;
+
+/// Ready when a topic has an event behind the sequence `after`, as applied here.
+pub(crate) async fn next_event(node: &Node, group: GroupId, topic: TopicId, after: u64) {
+    let Ok(group) = node.group(group) else {
+        return pending().await;
+    };
+    let view = group.view();
+    let mut applied = view.applied_bytes.subscribe();
+    let last = || {
+        let figures = view.board.get(Thing::Topic(topic))?;
+        Some(TopicFigures::read(&figures)?.state.published)
+    };
+    while last().unwrap_or(0) <= after {
+        if applied.changed().await.is_err() {
+            return pending().await;
+        }
+    }
+}

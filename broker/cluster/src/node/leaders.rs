@@ -1,0 +1,128 @@
+//! Tracks the leaders of groups that have no replica on this node.
+//!
+//! With balancing on, each node keeps one long poll open at every other node. It returns when that
+//! node gains or loses a group, or one of its groups adopts a catalog revision.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use millrace_model::GroupId;
+use millrace_transport::next_tick;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use crate::group::Group;
+use crate::node::Node;
+use crate::routing::forward::placement::{Claim, PlacementReply, PlacementRequest};
+use crate::routing::forward::{self, Reply, Request};
+use crate::routing::route::Route;
+
+/// A poll returns within this time without a change, which refreshes the groups' progress.
+const POLL_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_MAX: Duration = Duration::from_secs(3);
+const RETRY: Duration = Duration::from_millis(100);
+const MEMBERS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Polls all other members. Never ends.
+pub(crate) async fn run(node: Arc<Node>) {
+    node.balanced().await;
+    let (mut polled, mut polls) = (
+        BTreeSet::from([node.options().node]),
+        FuturesUnordered::new(),
+    );
+    loop {
+        for peer in node.membership().members.get().keys() {
+            if polled.insert(*peer) {
+                polls.push(poll(&node, *peer));
+            }
+        }
+        tokio::select! {
+            Some(peer) = polls.next() => polled.retain(|it| *it != peer),
+            () = sleep_until(next_tick(MEMBERS_INTERVAL)) => {}
+        }
+    }
+}
+
+/// Follows the claims of `peer`, and returns its number when it has left the cluster.
+async fn poll(node: &Node, peer: u64) -> u64 {
+    let (mut seen, mut claimed) = (None, Vec::new());
+    while node.membership().members.get().contains_key(&peer) {
+        let request = Request::Placement(PlacementRequest::Claims { seen: seen.take() });
+        let reply =
+            forward::ask_safely(node.peers(), peer, &request, Instant::now() + RESPONSE_MAX).await;
+        if let Ok((Reply::Placement(PlacementReply::Claims { counter, claims }), _)) = reply {
+            seen = Some(counter);
+            record(node, peer, &mut claimed, &claims);
+        } else {
+            record(node, peer, &mut claimed, &[]);
+            sleep(RETRY).await;
+        }
+    }
+    record(node, peer, &mut claimed, &[]);
+    peer
+}
+
+/// `claimed` holds the groups of the peer's previous claims.
+fn record(node: &Node, peer: u64, claimed: &mut Vec<GroupId>, claims: &[Claim]) {
+    let mut lost = std::mem::replace(claimed, claims.iter().map(|it| it.status.id).collect());
+    lost.retain(|it| !claimed.contains(it));
+    for route in claimed
+        .iter()
+        .chain(&lost)
+        .filter_map(|it| node.possible_routes().get(it.0 as usize))
+    {
+        route.set_claim(
+            peer,
+            claims.iter().find(|it| it.status.id == route.id()).cloned(),
+        );
+    }
+}
+
+/// Responds to a peer's poll.
+pub(crate) async fn claims(node: &Node, seen: Option<u64>) -> PlacementReply {
+    let mut changes = node.claim_changes.subscribe();
+    let _ = timeout_at(
+        next_tick(POLL_MAX),
+        changes.wait_for(|now| Some(*now) != seen),
+    )
+    .await;
+    let counter = *changes.borrow();
+    let claim = |group: Arc<Group>| {
+        let mut status = group.status();
+        // Raft's metrics can lag behind the leadership for a moment.
+        status.leader = Some(node.options().node);
+        Claim {
+            status,
+            revision: *group.view().revision.borrow(),
+            kept_bytes: group.view().kept_bytes.load(Ordering::Relaxed),
+        }
+    };
+    let claims = node
+        .groups()
+        .filter(|it| it.is_leader())
+        .map(claim)
+        .collect();
+    PlacementReply::Claims { counter, claims }
+}
+
+/// Passes the changes of a local replica on to its route, and to the peers' polls. Never ends.
+pub(crate) async fn announce(node: Arc<Node>, group: Arc<Group>, route: Arc<Route>) {
+    let (mut leader, mut revision) = (
+        group.leadership().subscribe(),
+        group.view().revision.subscribe(),
+    );
+    let mut led = false;
+    loop {
+        route.note_adopted(*revision.borrow_and_update());
+        if std::mem::replace(&mut led, group.is_leader()) || led {
+            node.claim_changes.send_modify(|counter| *counter += 1);
+        }
+        tokio::select! {
+            _ = leader.changed() => {}
+            _ = revision.changed() => {}
+        }
+    }
+}

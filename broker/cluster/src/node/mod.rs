@@ -1,0 +1,457 @@
+//! All groups of this node: what it does itself, for its own clients and for those of its peers.
+//!
+//! This folder also holds the operations that choose between the local leader and another node. It
+//! may use `routing` and the folders below that.
+
+pub(crate) mod arrivals;
+mod commit;
+pub(crate) mod exchange;
+mod groups;
+mod lanes;
+pub(crate) mod leaders;
+mod readiness;
+pub(crate) mod request;
+mod space;
+mod storage;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use millrace_model::log::command::Receive;
+use millrace_model::log::outcome::Lease;
+use millrace_model::ports::Message;
+use millrace_model::{
+    Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId,
+    Refusal, Revision, Timestamp, Unavailable, limit,
+};
+use millrace_store::log::Log;
+use millrace_store::spill::{Moved, Spiller};
+use millrace_store::tables::{Outside, TableStore};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::group::Group;
+use crate::membership::MembershipView;
+use crate::options::ClusterOptions;
+use crate::peer::peers::Peers;
+use crate::raft::apply::View;
+use crate::raft::fence::Fence;
+use crate::raft::leadership::Leader;
+use crate::routing::command_forwarder::Relay;
+use crate::routing::forward::Remainder;
+use crate::routing::route::Route;
+use crate::waiting::returns::Unread;
+use crate::waiting::waiters::{Waiters, WaitersByQueue};
+use crate::{platform, raft::spill};
+
+pub(crate) use lanes::Lanes;
+pub(crate) use storage::open;
+
+/// The log, the tables and the groups of this node.
+pub(crate) struct Node {
+    options: ClusterOptions,
+    log: Arc<Log>,
+    tables: TableStore,
+    meta: Arc<Group>,
+    /// One for every possible group, by number.
+    routes: Vec<Arc<Route>>,
+    /// Counts the changes of this node's claims to lead groups.
+    pub(crate) claim_changes: watch::Sender<u64>,
+    catalog: Arc<ArcSwap<Catalog>>,
+    waiters: Arc<WaitersByQueue>,
+    peers: Arc<Peers>,
+    relay: Arc<Relay>,
+    moved: Arc<Moved>,
+    spiller: spill::Shared,
+    started_at: Timestamp,
+    /// Whether the node started without a cluster.
+    is_new: bool,
+    /// Whether the setting `balance` has not taken effect yet.
+    pub(crate) awaits_balancing: AtomicBool,
+    /// The same for `hold`.
+    pub(crate) awaits_hold: AtomicBool,
+    /// The other members whose disks take no events.
+    short_peers: ArcSwap<BTreeMap<u64, Remainder>>,
+    /// When a data group without a leader no longer keeps this node unready.
+    start_ends: std::sync::Mutex<Option<Instant>>,
+}
+
+/// The payloads that the rows of all groups refer to.
+#[derive(Debug, Default)]
+pub(crate) struct PayloadUse {
+    /// In the log: the lengths of payloads, once for each reference.
+    pub(crate) referred_bytes: u64,
+    /// Outside of it.
+    pub(crate) outside: Outside,
+}
+
+impl Node {
+    /// Ends a receive of zero messages, which only watches its queue, when entries are ready.
+    pub(crate) const HAS_ENTRIES: Refusal = Refusal::MessageLeased(0);
+
+    /// Starts group 0 on an open log and open tables. `hosting` starts the data groups, from
+    /// the returned lanes.
+    ///
+    /// # Errors
+    /// A [`Fault`] that says what is damaged or lost.
+    pub(crate) async fn start(
+        options: ClusterOptions,
+        log: Arc<Log>,
+        tables: TableStore,
+        peers: Arc<Peers>,
+    ) -> Result<(Self, Lanes), Fault> {
+        let catalog = Arc::new(ArcSwap::from_pointee(Catalog::default()));
+        let waiters = Arc::new(WaitersByQueue::default());
+        let route = |id| {
+            let view = View::new(Arc::clone(&waiters), Arc::clone(&catalog));
+            Arc::new(Route::new(GroupId(id), view))
+        };
+        let routes: Vec<_> = (0..=limit::GROUP_ID_MAX).map(route).collect();
+        let (id, view) = (GroupId::CATALOG, Arc::clone(&routes[0].view));
+        let dropped = peers.membership.own.stored().dropped;
+        let mut held: BTreeSet<_> = log.groups().into_iter().chain([id]).collect();
+        held.retain(|it| !dropped.contains_key(it));
+        let held = routes
+            .iter()
+            .filter(|it| held.contains(&it.id()))
+            .cloned()
+            .collect();
+        let mut lanes = lanes::open(held, &log, &tables).await?;
+        let lane = lanes.remove(&id).expect("group 0 is never dropped");
+        let (handles, references) = (
+            vec![lane.tables().clone()],
+            millrace_machine::references as _,
+        );
+        let spiller = Spiller::new(Arc::clone(&log), handles, references, options.spill);
+        let meta = Group::start(lane, Fence::default(), view, Arc::clone(&peers), &options);
+        let meta = Arc::new(meta.await?);
+        routes[0].set_replica(Some(Arc::clone(&meta)));
+        let node = Self {
+            awaits_balancing: AtomicBool::new(options.balance),
+            short_peers: ArcSwap::default(),
+            awaits_hold: AtomicBool::new(options.hold),
+            start_ends: std::sync::Mutex::default(),
+            is_new: peers.membership.own.cluster_now().is_none(),
+            options,
+            log,
+            tables,
+            meta,
+            routes,
+            claim_changes: watch::Sender::new(0),
+            catalog,
+            waiters,
+            relay: Relay::new(Arc::clone(&peers)),
+            peers,
+            moved: spiller.moved(),
+            spiller: Arc::new(std::sync::Mutex::new(spiller)),
+            started_at: Timestamp(platform::time_of_day_ms()),
+        };
+        Ok((node, lanes))
+    }
+
+    /// The settings of this node.
+    pub(crate) fn options(&self) -> &ClusterOptions {
+        &self.options
+    }
+
+    /// When the groups were started.
+    pub(crate) fn started_at(&self) -> Timestamp {
+        self.started_at
+    }
+
+    /// The log of all groups.
+    pub(crate) fn log(&self) -> &Arc<Log> {
+        &self.log
+    }
+
+    /// The tables of all groups.
+    pub(crate) fn tables(&self) -> &TableStore {
+        &self.tables
+    }
+
+    /// Group 0, which has the catalog.
+    pub(crate) fn meta(&self) -> &Arc<Group> {
+        &self.meta
+    }
+
+    /// The catalog, as applied here.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.load_full()
+    }
+
+    /// The receivers of all queues.
+    pub(crate) fn waiters(&self) -> &Arc<WaitersByQueue> {
+        &self.waiters
+    }
+
+    /// Forwards commands to leaders on other nodes.
+    pub(crate) fn relay(&self) -> &Arc<Relay> {
+        &self.relay
+    }
+
+    /// The connections to the other nodes.
+    pub(crate) fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
+
+    /// Where this node stands among the others.
+    pub(crate) fn membership(&self) -> &Arc<MembershipView> {
+        &self.peers.membership
+    }
+
+    /// Counts of the payloads that were moved out of the log.
+    pub(crate) fn moved(&self) -> &Moved {
+        &self.moved
+    }
+
+    /// What moves payloads out of the log.
+    pub(crate) fn spiller(&self) -> &spill::Shared {
+        &self.spiller
+    }
+
+    /// Takes over the format version that is applied here. It is written down already, unless a
+    /// snapshot brought it.
+    ///
+    /// # Errors
+    /// A [`Fault`] when this node does not support it, or cannot write it down.
+    pub(crate) fn note_version(&self) -> Result<(), Fault> {
+        self.membership().formats.apply(self.catalog().version)
+    }
+
+    /// What the groups' rows refer to.
+    pub(crate) fn payloads_used(&self) -> PayloadUse {
+        let mut sum = PayloadUse::default();
+        for group in self.groups() {
+            let tables = group.applier().tables();
+            let outside = tables.outside();
+            sum.outside.payloads += outside.payloads;
+            sum.outside.bytes += outside.bytes;
+            sum.referred_bytes += tables.referred_bytes();
+        }
+        sum
+    }
+
+    /// Leases entries in a group that this node leads; waits here for the first until `deadline`.
+    ///
+    /// # Errors
+    /// [`Unavailable::NoQuorum`] as soon as it leads no more: others may know of entries that this
+    /// node does not.
+    pub(crate) async fn receive(
+        &self,
+        group: GroupId,
+        receive: Receive,
+        deadline: Instant,
+    ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+        let group = &self.group(group)?;
+        let _waiting = self.waiters.enter().ok_or(Unavailable::Overloaded)?;
+        let mut is_sure = self.is_sole_voter(group.leader());
+        let (mut was_here, partitions) = (false, self.partitions_of(receive.queue));
+        loop {
+            if !group.is_leader() {
+                return Err(Unavailable::NoQuorum);
+            }
+            let waiters = self.waiters.get(group.id(), receive.queue);
+            was_here |= waiters.is_some();
+            if receive.max == 0 && waiters.as_ref().is_some_and(|it| it.free() > 0) {
+                return Ok(Err(Self::HAS_ENTRIES));
+            }
+            if let Some(waiters) = &waiters
+                && let Some(claim) = waiters.claim(receive.max)
+            {
+                let proposal = Proposal::bare(Command::Receive(receive));
+                let outcome = group.propose(proposal).await?;
+                drop(claim);
+                if let Some(received) = self.received(group, outcome).await? {
+                    waiters.count(receive, &received);
+                    return Ok(received);
+                }
+            }
+            if self.waiters.is_closed() {
+                return Ok(Ok(Vec::new()));
+            }
+            let has_time = Instant::now() < deadline;
+            match waiters {
+                Some(_) if has_time && self.partitions_of(receive.queue) > partitions => {
+                    return Ok(Err(Refusal::StalePlan(self.catalog.load().revision)));
+                }
+                Some(waiters) if has_time => {
+                    let until = (deadline, partitions);
+                    if let Some(received) = self.sleep(group, &waiters, receive, until).await? {
+                        waiters.count(receive, &received);
+                        return Ok(received);
+                    }
+                    is_sure = self.is_sole_voter(group.leader());
+                }
+                // Before answering "empty" or "no such queue", confirm that this node still leads
+                // and has applied everything. A receiver that goes to sleep skips this: a change of
+                // leader wakes it.
+                _ if !is_sure => {
+                    Box::pin(group.linear(self.commit_deadline())).await?;
+                    is_sure = true;
+                }
+                Some(waiters) => {
+                    let nothing = Ok(Vec::new());
+                    waiters.count(receive, &nothing);
+                    return Ok(nothing);
+                }
+                None => return Ok(Err(gone(receive, was_here))),
+            }
+        }
+    }
+
+    /// The number of partitions of the queue that `id` belongs to.
+    fn partitions_of(&self, id: QueueId) -> u32 {
+        let catalog = self.catalog.load();
+        if catalog.placement.partitions.is_empty() {
+            return 1;
+        }
+        catalog.whole_queue(id).map_or(1, |it| it.partition_count())
+    }
+
+    /// Sleeps until entries may be ready, or the queue has more than `partitions`. Returns the
+    /// result if a receive was proposed on the sleeper's behalf and got one.
+    async fn sleep(
+        &self,
+        group: &Group,
+        waiters: &Waiters,
+        receive: Receive,
+        (deadline, partitions): (Instant, u32),
+    ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
+        let stay = || {
+            group.is_leader()
+                && !self.waiters.is_closed()
+                && self.partitions_of(receive.queue) <= partitions
+        };
+        if receive.max == 0 {
+            Box::pin(waiters.watch(deadline, stay)).await;
+            return Ok(None);
+        }
+        let returns = group.returns();
+        let Some(answered) = waiters.sleep(receive, deadline, stay, returns).await else {
+            return Ok(None);
+        };
+        let received = self.received(group, answered?).await?;
+        if received.is_none() {
+            waiters.in_vain();
+        }
+        Ok(received)
+    }
+
+    /// The result of a receive; `None` if it leased nothing.
+    pub(crate) async fn received(
+        &self,
+        group: &Group,
+        outcome: Outcome,
+    ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
+        Ok(match outcome {
+            Outcome::Received(leases) if !leases.is_empty() => {
+                Some(Ok(self.messages(group, leases).await?))
+            }
+            // It was proposed for a queue that was here.
+            Outcome::Refused(Refusal::QueueNotFound(it)) => Some(Err(Refusal::QueueMoving(it))),
+            Outcome::Refused(refusal) => Some(Err(refusal)),
+            _ => None,
+        })
+    }
+
+    async fn messages(
+        &self,
+        group: &Group,
+        leases: Vec<Lease>,
+    ) -> Result<Vec<Message>, Unavailable> {
+        let places: Vec<_> = leases.iter().map(|lease| lease.payload).collect();
+        // Whoever waits may go away while the disk is read.
+        let unread = Unread::new(group.returns(), leases);
+        let bytes: u64 = places.iter().map(|place| u64::from(place.len)).sum();
+        let events = if bytes <= limit::RECEIVE_ALONG_BYTES_MAX {
+            read(group, &places).await?
+        } else {
+            vec![Bytes::new(); places.len()]
+        };
+        Ok(unread
+            .taken()
+            .into_iter()
+            .zip(events)
+            .map(|(lease, event)| Message { lease, event })
+            .collect())
+    }
+
+    /// Asks a group that this node leads.
+    ///
+    /// # Errors
+    /// As [`Group::linear`].
+    pub(crate) async fn query(&self, group: GroupId, query: Query) -> Result<Answer, Unavailable> {
+        let group = self.sure(group).await?;
+        group.query(query).await
+    }
+
+    /// Reads stored events of a group that this node leads.
+    ///
+    /// # Errors
+    /// As [`Group::linear`].
+    pub(crate) async fn payloads(
+        &self,
+        group: GroupId,
+        places: &[PayloadRef],
+    ) -> Result<Vec<Bytes>, Unavailable> {
+        if let Some(events) = self.group(group)?.cached_payloads(places) {
+            return Ok(events);
+        }
+        read(&*self.sure(group).await?, places).await
+    }
+
+    /// The group, which this node surely leads.
+    pub(crate) async fn sure(&self, group: GroupId) -> Result<Arc<Group>, Unavailable> {
+        let group = self.group(group)?;
+        if !self.is_sole_voter(group.leader()) {
+            group.linear(self.commit_deadline()).await?;
+        }
+        Ok(group)
+    }
+
+    /// The deadline for a commit that begins now.
+    pub(crate) fn commit_deadline(&self) -> Instant {
+        Instant::now() + self.options.commit_timeout
+    }
+
+    /// Waits until the catalog applied here is of `revision` or later; for a while only.
+    pub(crate) async fn catalog_at(&self, revision: Revision, patience: Duration) {
+        let mut applied = self.meta.view().revision.subscribe();
+        let _ = tokio::time::timeout(patience, applied.wait_for(|it| *it >= revision)).await;
+    }
+}
+
+/// The events at `places`. Reads that must wait for the disk run on a blocking thread, so that they
+/// hold up no other request. Reads from the page cache run inline: when a queue is drained, that
+/// costs 6 µs an event instead of 10.
+async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavailable> {
+    if let Some(found) = group.payloads().at_hand(places) {
+        return Ok(found);
+    }
+    let (payloads, places) = (group.payloads().clone(), places.to_vec());
+    let read = platform::blocking(move || payloads.read(&places)).await;
+    let read = read.unwrap_or_else(|panic| Err(Fault::new("read payloads", panic)));
+    if let Err(fault) = &read
+        && fault.is_damage()
+        && group.leader() != Leader::Alone
+    {
+        // Stop this node: the other members have intact copies, and one of them takes over. A node
+        // alone had better go on serving its other data.
+        group.damaged(fault);
+    }
+    Ok(read?)
+}
+
+/// `QueueMoving` says that the queue was here during the receive: it has left or was deleted.
+/// `QueueNotFound` leaves open whether the caller's catalog was merely behind.
+fn gone(receive: Receive, was_here: bool) -> Refusal {
+    if was_here {
+        Refusal::QueueMoving(receive.queue.into())
+    } else {
+        Refusal::QueueNotFound(receive.queue.into())
+    }
+}

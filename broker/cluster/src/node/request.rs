@@ -1,0 +1,413 @@
+//! How a request of a client finds the leader of its group, on this node or another one.
+
+use std::future::Future;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::log::command::Receive;
+use millrace_model::ports::Message;
+use millrace_model::{
+    Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
+    Revision, Unavailable,
+};
+use tokio::time::Instant;
+
+use crate::node::Node;
+use crate::peer::message;
+use crate::raft::leadership::Leader;
+use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
+use crate::routing::forward::{self, Reply, Request};
+use crate::routing::route::Route;
+
+/// How long a request waits for a leader, or for another one than the node that said it does not
+/// lead. A planned change takes a tenth of it; without a majority a client is told fast.
+const LEADER_MAX: Duration = Duration::from_millis(500);
+
+/// How long an answer waits for the catalog here to follow a change made elsewhere.
+const CATALOG_MAX: Duration = Duration::from_secs(1);
+
+/// Bytes of stored events that are asked of another node at once; a larger one travels alone.
+const EVENTS_AT_ONCE: u64 = 8 << 20;
+
+/// How much longer than its wait a forwarded receive may take.
+const RECEIVE_EXTRA: Duration = Duration::from_secs(10);
+
+/// Wait before the same leader is asked again that could not be reached, or did not lead.
+pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(20);
+
+/// Calls `attempt` with the leader of `group`: `None` for this node, else the leader's number.
+/// Retries for a short time while the result is `NoQuorum`, which means that nothing was done.
+///
+/// # Errors
+/// Those of `attempt`; [`Unavailable::NotReady`] when this node is in no cluster.
+pub(crate) async fn with_leader<T, F>(
+    node: &Node,
+    group: &Route,
+    deadline: Instant,
+    attempt: impl Fn(Option<u64>) -> F,
+) -> Result<T, Unavailable>
+where
+    F: Future<Output = Result<T, Unavailable>>,
+{
+    let mut patience = None;
+    let mut last_asked = None;
+    loop {
+        let (leader, began) = (group.leader(), last_asked.map(|_| Instant::now()));
+        let result = match leader.place() {
+            Ok(place) => attempt(place).await,
+            Err(unavailable) => Err(unavailable),
+        };
+        if !matches!(result, Err(Unavailable::NoQuorum)) {
+            return result;
+        }
+        let now = Instant::now();
+        // A new leader has held a long poll for a while, and lost it: the search begins again.
+        let is_new = last_asked.replace(leader) != Some(leader);
+        if is_new && began.is_some_and(|began| now > began + LEADER_MAX) {
+            patience = None;
+        }
+        let until = *patience.get_or_insert(now + LEADER_MAX);
+        if now >= until.min(deadline) {
+            return Err(no_leader(node));
+        }
+        let pause = match leader {
+            Leader::Unknown => until,
+            _ => now + ASK_AGAIN,
+        };
+        group.leadership().change(leader, pause.min(until)).await;
+    }
+}
+
+/// Sends an idempotent request to the leader of `group`, or runs `here` if this node leads.
+pub(crate) async fn at_leader<F>(
+    node: &Node,
+    group: &Route,
+    request: PlacementRequest,
+    here: impl Fn() -> F,
+) -> Result<PlacementReply, Unavailable>
+where
+    F: Future<Output = Result<PlacementReply, Unavailable>>,
+{
+    let deadline = node.commit_deadline();
+    let (request, here) = (&Request::Placement(request), &here);
+    let attempt = |leader| async move {
+        let Some(leader) = leader else {
+            return here().await;
+        };
+        match read_at(node, leader, group, request, deadline).await? {
+            (Reply::Placement(reply), _) => Ok(reply),
+            _ => Err(Unavailable::NoQuorum),
+        }
+    };
+    with_leader(node, group, deadline, attempt).await
+}
+
+/// What a client is told when there is no leader.
+fn no_leader(node: &Node) -> Unavailable {
+    match node.membership().waits_for() {
+        Some(reason) => Unavailable::NotReady(reason),
+        None => Unavailable::NoQuorum,
+    }
+}
+
+/// Commits a command in a group, wherever it is led.
+///
+/// # Errors
+/// [`Unavailable`]; [`Unavailable::OutcomeUnknown`] when the command may have been committed.
+pub(crate) fn commit(
+    node: &Node,
+    group: GroupId,
+    proposal: Proposal,
+) -> BoxFuture<'_, Result<Outcome, Unavailable>> {
+    let group = match node.route(group) {
+        Ok(group) => group,
+        Err(unavailable) => return Box::pin(async move { Err(unavailable) }),
+    };
+    if node.is_sole_voter(group.leader()) {
+        return Box::pin(node.commit_here(group.id(), proposal));
+    }
+    Box::pin(async move {
+        let deadline = node.commit_deadline();
+        let attempt = |leader| {
+            let proposal = &proposal;
+            async move {
+                match leader {
+                    None => node.commit_here(group.id(), proposal.clone()).await,
+                    Some(leader) => commit_at(node, leader, group, proposal, deadline).await,
+                }
+            }
+        };
+        let outcome = with_leader(node, group, deadline, attempt).await?;
+        if let Outcome::Refused(Refusal::StalePlan(revision)) = &outcome {
+            await_catalog(node, group, *revision).await;
+        }
+        Ok(outcome)
+    })
+}
+
+/// Like `commit`, for callers that retry by themselves: asks once, and keeps no copy of the
+/// command.
+///
+/// # Errors
+/// As [`commit`].
+pub(crate) async fn commit_once(
+    node: &Node,
+    group: &Route,
+    proposal: Proposal,
+) -> Result<Outcome, Unavailable> {
+    match group.leader().place()? {
+        None => node.commit_here(group.id(), proposal).await,
+        Some(leader) => commit_at(node, leader, group, &proposal, node.commit_deadline()).await,
+    }
+}
+
+/// Commits a command in a group that node `leader` leads.
+async fn commit_at(
+    node: &Node,
+    leader: u64,
+    group: &Route,
+    proposal: &Proposal,
+    deadline: Instant,
+) -> Result<Outcome, Unavailable> {
+    let changes_catalog = matches!(proposal.command, Command::Catalog(_));
+    let relayed = node
+        .relay()
+        .commit((group.id(), leader), proposal, deadline)
+        .await;
+    let (outcome, revision) = relayed?;
+    if changes_catalog {
+        // A client that made the change through this node finds it on this node.
+        node.catalog_at(revision, CATALOG_MAX).await;
+    }
+    Ok(outcome)
+}
+
+/// After a stale plan: waits until this node's catalog or the group, whichever is behind, has
+/// caught up.
+async fn await_catalog(node: &Node, group: &Route, revision: Revision) {
+    let here = node.catalog().revision;
+    if here < revision {
+        node.catalog_at(revision, CATALOG_MAX).await;
+    } else if here > revision {
+        group.stands_at(here, CATALOG_MAX).await;
+    }
+}
+
+/// Leases entries of a queue, wherever its group is led; waits for the first.
+///
+/// # Errors
+/// [`Unavailable`].
+pub(crate) async fn receive(
+    node: &Node,
+    group: GroupId,
+    receive: Receive,
+    wait: Duration,
+) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+    let until = Instant::now() + wait;
+    let group = node.route(group)?;
+    if node.is_sole_voter(group.leader()) {
+        return node.receive(group.id(), receive, until).await;
+    }
+    let deadline = until + RECEIVE_EXTRA;
+    let attempt = |leader| async move {
+        match leader {
+            None => node.receive(group.id(), receive, until).await,
+            Some(leader) => receive_at(node, leader, group.id(), receive, until).await,
+        }
+    };
+    // Boxed, to keep the future small for a node alone.
+    Box::pin(with_leader(node, group, deadline, attempt)).await
+}
+
+/// See [`millrace_model::ReplicatedLog::ready`].
+pub(crate) async fn ready(
+    node: &Node,
+    group: GroupId,
+    queue: QueueId,
+    wait: Duration,
+) -> Result<Result<bool, Refusal>, Unavailable> {
+    let probe = Receive {
+        queue,
+        max: 0,
+        visibility_ms: None,
+        nonce: 0,
+    };
+    Ok(match receive(node, group, probe, wait).await? {
+        Ok(_) => Ok(false),
+        Err(Node::HAS_ENTRIES) => Ok(true),
+        Err(refusal) => Err(refusal),
+    })
+}
+
+async fn receive_at(
+    node: &Node,
+    leader: u64,
+    group: GroupId,
+    receive: Receive,
+    until: Instant,
+) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+    let _waiting = node.waiters().enter().ok_or(Unavailable::Overloaded)?;
+    let wait = until.saturating_duration_since(Instant::now());
+    let request = Request::Receive {
+        group,
+        receive,
+        wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
+    };
+    let deadline = until + RECEIVE_EXTRA;
+    match forward::ask_safely(node.peers(), leader, &request, deadline).await? {
+        (Reply::Received(leases, lengths), events) => {
+            let messages = forward::messages(leases, lengths, events);
+            messages.map(Ok).map_err(|_| Unavailable::NoQuorum)
+        }
+        (Reply::Refused(refusal), _) => Ok(Err(refusal)),
+        _ => Err(Unavailable::NoQuorum),
+    }
+}
+
+/// Sends a read to the leader of `group`, and gives up when the leader changes: a leader whose disk
+/// hangs may never answer, and the next one can.
+async fn read_at(
+    node: &Node,
+    leader: u64,
+    group: &Route,
+    request: &Request,
+    deadline: Instant,
+) -> Result<(Reply, Bytes), Unavailable> {
+    tokio::select! {
+        answer = forward::ask_safely(node.peers(), leader, request, deadline) => answer,
+        () = group.leadership().change(Leader::At(leader), deadline) => Err(Unavailable::NoQuorum),
+    }
+}
+
+/// Asks a group, wherever it is led.
+///
+/// # Errors
+/// [`Unavailable`].
+pub(crate) async fn query(
+    node: &Node,
+    group: GroupId,
+    query: Query,
+) -> Result<Answer, Unavailable> {
+    let group = node.route(group)?;
+    match &query {
+        Query::Audit => return node.group(group.id())?.query(query).await,
+        Query::Catalog => {
+            fresh(node, group).await?;
+            return node.group(group.id())?.query(query).await;
+        }
+        // A component is named by its digest, so the local copy cannot be stale.
+        Query::Component(_) => match node.group(group.id())?.query(query.clone()).await? {
+            Answer::Refused(_) => {}
+            found => return Ok(found),
+        },
+        _ => {}
+    }
+    let deadline = node.commit_deadline();
+    let attempt = |leader| {
+        let query = query.clone();
+        async move {
+            let Some(leader) = leader else {
+                return node.query(group.id(), query).await;
+            };
+            let request = Request::Query {
+                group: group.id(),
+                query,
+            };
+            match read_at(node, leader, group, &request, deadline).await? {
+                (Reply::Answer(form), _) => Ok(form.into()),
+                _ => Err(Unavailable::NoQuorum),
+            }
+        }
+    };
+    with_leader(node, group, deadline, attempt).await
+}
+
+/// Reads stored events of a group, wherever it is led.
+///
+/// # Errors
+/// [`Unavailable`].
+pub(crate) async fn payloads(
+    node: &Node,
+    group: GroupId,
+    places: &[PayloadRef],
+) -> Result<Vec<Bytes>, Unavailable> {
+    let group = node.route(group)?;
+    let deadline = node.commit_deadline();
+    let mut events = Vec::with_capacity(places.len());
+    for some in portions(places) {
+        let attempt = |leader| async move {
+            let Some(leader) = leader else {
+                return node.payloads(group.id(), some).await;
+            };
+            if let Some(events) = group.replica().and_then(|it| it.cached_payloads(some)) {
+                return Ok(events);
+            }
+            let request = Request::Payloads {
+                group: group.id(),
+                places: some.to_vec(),
+            };
+            match read_at(node, leader, group, &request, deadline).await? {
+                (Reply::Payloads(lengths), events) => {
+                    message::cut(events, lengths).map_err(|_| Unavailable::NoQuorum)
+                }
+                _ => Err(Unavailable::NoQuorum),
+            }
+        };
+        events.extend(with_leader(node, group, deadline, attempt).await?);
+    }
+    Ok(events)
+}
+
+/// Ready when everything is applied here that the group had committed when this was called.
+///
+/// # Errors
+/// [`Unavailable`].
+pub(crate) async fn fresh(node: &Node, group: &Route) -> Result<(), Unavailable> {
+    if group.leader() == Leader::Alone {
+        return Ok(());
+    }
+    let deadline = node.commit_deadline();
+    let replica = &node.group(group.id())?;
+    let attempt = |leader| async move {
+        let Some(leader) = leader else {
+            return replica.linear(deadline).await;
+        };
+        let request = Request::ReadIndex { group: group.id() };
+        match read_at(node, leader, group, &request, deadline).await? {
+            (Reply::Index(index), _) => Ok(index),
+            _ => Err(Unavailable::NoQuorum),
+        }
+    };
+    let index = with_leader(node, group, deadline, attempt).await?;
+    replica.applied(index, deadline).await
+}
+
+/// See [`millrace_model::ReplicatedLog::adopted`].
+pub(crate) async fn adopted(
+    node: &Node,
+    group: GroupId,
+    revision: Revision,
+) -> Result<(), Unavailable> {
+    let (group, deadline) = (node.route(group)?, node.commit_deadline());
+    while *group.adopted.borrow() < revision {
+        if Instant::now() >= deadline || group.leader() == Leader::Unknown {
+            return Err(no_leader(node));
+        }
+        group.stands_at(revision, LEADER_MAX).await;
+    }
+    Ok(())
+}
+
+/// Splits `places` so that the events of each part fit into one answer.
+fn portions(places: &[PayloadRef]) -> Vec<&[PayloadRef]> {
+    let mut bytes = 0;
+    let together = move |before: &PayloadRef, next: &PayloadRef| {
+        bytes += u64::from(before.len);
+        let fits = bytes + u64::from(next.len) <= EVENTS_AT_ONCE;
+        if !fits {
+            bytes = 0;
+        }
+        fits
+    };
+    places.chunk_by(together).collect()
+}

@@ -1,0 +1,131 @@
+//! Copies the statistics of queues and topics from groups that have no current replica here, so
+//! that every node can record history and evaluate alarms.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_model::Unavailable;
+use millrace_model::observe::board::{Board, BoardWriter, Thing};
+use millrace_transport::tick_after;
+use tokio::time::Instant;
+
+use crate::node::Node;
+use crate::node::request::at_leader;
+use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
+use crate::routing::route::Route;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Rest for each page of a round, so that a million queues are copied every 20 s.
+const PAGE_REST: Duration = Duration::from_millis(20);
+
+struct Mirror {
+    board: Arc<Board>,
+    writer: BoardWriter,
+    /// The leader's applied index before the last complete copy.
+    applied: Option<u64>,
+}
+
+/// Keeps the mirrors of all data groups current. Never ends.
+pub(crate) async fn run(node: Arc<Node>) {
+    node.balanced().await;
+    let mut mirrors = BTreeMap::new();
+    loop {
+        let routes = node.data_routes();
+        mirrors.retain(|id, _| routes.iter().any(|it| it.id() == *id));
+        for route in &routes {
+            mirrors.entry(route.id()).or_insert(None);
+        }
+        let began = Instant::now();
+        let updates = routes.iter().zip(mirrors.values_mut());
+        let pages = join_all(updates.map(|(route, mirror)| update(&node, route, mirror))).await;
+        let is_missing = routes
+            .iter()
+            .any(|it| it.replica().is_none() && it.mirror.load().is_none());
+        tokio::time::sleep_until(tick_after(
+            began,
+            if is_missing { INTERVAL / 10 } else { INTERVAL },
+        ))
+        .await;
+        if let pages @ 1.. = pages.into_iter().sum::<u32>() {
+            tokio::time::sleep(PAGE_REST * pages).await;
+        }
+    }
+}
+
+/// Switches between the local replica and a mirror. Returns the number of copied pages.
+async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 {
+    let leader_applied = route.claimed().map(|status| status.applied);
+    let is_assigned = node
+        .catalog()
+        .layout
+        .assigns(route.id(), node.options().node)
+        == Some(true);
+    // A replica that is catching up would make the totals jump back.
+    let has_caught_up =
+        leader_applied.is_some_and(|it| it <= route.view.applied.load(Ordering::Acquire));
+    if route.leadership().is_here() || (is_assigned && has_caught_up) {
+        route.mirror.store(None);
+        *mirror = None;
+        return 0;
+    }
+    let mirror = mirror.get_or_insert_with(|| {
+        let board = Arc::new(Board::default());
+        Mirror {
+            writer: BoardWriter::new(Arc::clone(&board)),
+            board,
+            applied: None,
+        }
+    });
+    if leader_applied.is_none() || leader_applied == mirror.applied {
+        return 0;
+    }
+    let Ok(pages) = copy(node, route, mirror).await else {
+        return 0;
+    };
+    mirror.applied = leader_applied;
+    route.mirror.store(Some(Arc::clone(&mirror.board)));
+    pages
+}
+
+async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Unavailable> {
+    let (mut present, mut pages) = (BTreeSet::new(), 0);
+    loop {
+        let after = present.last().copied();
+        let request = PlacementRequest::Statistics {
+            group: route.id(),
+            after,
+        };
+        let reply = at_leader(node, route, request, || async { Ok(page(route, after)) });
+        let PlacementReply::Statistics(items) = reply.await? else {
+            return Err(Unavailable::NoQuorum);
+        };
+        if items.is_empty() {
+            break;
+        }
+        pages += 1;
+        for (resource, mut values) in items {
+            values.resize(resource.count(), 0);
+            mirror.writer.write_values(resource, &values);
+            present.insert(resource);
+        }
+    }
+    mirror.board.each(|resource, _| {
+        if !present.contains(&resource) {
+            mirror.writer.remove(resource);
+        }
+    });
+    Ok(pages)
+}
+
+/// One page of the local replica's statistics, without trailing zeros.
+pub(crate) fn page(route: &Route, after: Option<Thing>) -> PlacementReply {
+    let mut items = Vec::new();
+    route.view.board.page(after, |resource, values| {
+        let used = values.iter().rposition(|it| *it > 0).map_or(0, |at| at + 1);
+        items.push((resource, values[..used].to_vec()));
+    });
+    PlacementReply::Statistics(items)
+}

@@ -1,0 +1,323 @@
+//! Collects unreplicated data from every node: plugin logs, deployment scores, backtests and node
+//! statistics.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use millrace_machine::Outbox;
+use millrace_model::config::link::Activity;
+use millrace_model::observe::metric::{GroupFigures, NodeFigures, ReceiverFigures};
+use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
+use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::report::{Counts, Report, Usage};
+use millrace_model::ports::GroupStatus;
+use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
+use millrace_model::rollout::score::{DeploymentId, Score};
+use millrace_model::{Feature, GroupId, QueueId, Timestamp};
+use tokio::time::Instant;
+
+use crate::group::Group;
+use crate::node::Node;
+use crate::platform;
+use crate::raft::apply::Applier;
+use crate::routing::forward::{self, Reply, Request};
+
+/// How long another node may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// The log of this node; empty when no plugin runs here.
+pub(crate) fn own_log(node: &Node, query: &LogQuery) -> NodeLog {
+    let log = node.options().plugin_log.as_ref();
+    log.map_or_else(NodeLog::default, |log| log.read(node.options().node, query))
+}
+
+/// The score of a deployment on this node; empty when no plugin runs here.
+pub(crate) fn own_score(node: &Node, deployment: DeploymentId) -> Score {
+    let scores = node.options().scores.as_ref();
+    scores.map_or_else(Score::default, |scores| scores.score(deployment))
+}
+
+pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
+    let score = own_score(node, deployment);
+    let newly_failed = score.newly_failed;
+    Reply::FullScore {
+        score,
+        newly_failed,
+    }
+}
+
+/// The logs of all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<NodeLog>> {
+    let own = own_log(node, &query);
+    let read = |reply| match reply {
+        Reply::PluginLog(log) => Some(log),
+        _ => None,
+    };
+    all(node, own, Request::PluginLog(query), read).await
+}
+
+/// The scores of a deployment on all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u64, Option<Score>> {
+    let own = own_score(node, deployment);
+    let read = |reply| match reply {
+        Reply::FullScore {
+            score,
+            newly_failed,
+        } => Some(Score {
+            newly_failed,
+            ..score
+        }),
+        // Older nodes count only totals, whose difference is a lower bound.
+        Reply::Score(score) => Some(Score {
+            newly_failed: score.to.failed.saturating_sub(score.from.failed),
+            ..score
+        }),
+        _ => None,
+    };
+    let request = match node.catalog().has(Feature::MoveQueries) {
+        true => Request::FullScore(deployment),
+        false => Request::Score(deployment),
+    };
+    all(node, own, request, read).await
+}
+
+/// The backtests of this node.
+pub(crate) fn own_backtests(node: &Node, wanted: &BacktestsWanted) -> Vec<BacktestTask> {
+    let backtests = node.options().backtests.as_ref();
+    backtests.map_or_else(Vec::new, |backtests| backtests.query(wanted))
+}
+
+/// The backtests of all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn backtests(
+    node: &Node,
+    wanted: BacktestsWanted,
+) -> BTreeMap<u64, Option<Vec<BacktestTask>>> {
+    let own = own_backtests(node, &wanted);
+    let read = |reply| match reply {
+        Reply::Backtests(tasks) => serde_json::from_slice(&tasks).ok(),
+        _ => None,
+    };
+    all(node, own, Request::Backtests(wanted), read).await
+}
+
+/// The push attempts of all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn push_attempts(
+    node: &Node,
+    queue: QueueId,
+) -> BTreeMap<u64, Option<PushHistory>> {
+    let own = node.options().push_status.history(queue);
+    if !node.catalog().has(Feature::PushAttempts) {
+        let mut histories: BTreeMap<_, _> = node
+            .membership()
+            .members
+            .get()
+            .keys()
+            .map(|it| (*it, None))
+            .collect();
+        histories.insert(node.options().node, Some(own));
+        return histories;
+    }
+    let read = |reply| match reply {
+        Reply::PushAttempts(history) => Some(history),
+        _ => None,
+    };
+    all(node, own, Request::PushAttempts(queue), read).await
+}
+
+/// The links of this node, for another one.
+pub(crate) fn own_links(node: &Node) -> Reply {
+    Reply::Links(serde_json::to_vec(&*node.options().push_status.links.lock()).unwrap_or_default())
+}
+
+/// The links of all members, by node; `None` for one that cannot be asked.
+pub(crate) async fn links(node: &Node) -> BTreeMap<u64, Option<BTreeMap<u64, Activity>>> {
+    let own = node.options().push_status.links.lock().clone();
+    let read = |reply| match reply {
+        Reply::Links(json) => serde_json::from_slice(&json).ok(),
+        _ => None,
+    };
+    all(node, own, Request::Links, read).await
+}
+
+/// Why replicas on this node have halted.
+pub(crate) fn own_halted(node: &Node) -> BTreeMap<GroupId, String> {
+    let routes = node.routes();
+    let halted = routes
+        .iter()
+        .filter_map(|it| Some((it.id(), it.bad_entry()?.to_string())));
+    halted.collect()
+}
+
+/// The halted replicas of this node, and those of other nodes in `groups` without a leader. A
+/// follower does not halt if its leader did so before it announced the commit of the bad entry.
+pub(crate) async fn halted(node: &Node, groups: &[GroupStatus]) -> BTreeMap<GroupId, String> {
+    let mut halted = own_halted(node);
+    let is_leaderless = |id: &GroupId| groups.iter().any(|it| it.id == *id && it.leader.is_none());
+    let is_unexplained = |it: &GroupStatus| it.leader.is_none() && !halted.contains_key(&it.id);
+    if !groups.iter().any(is_unexplained) || !node.catalog().has(Feature::MoveQueries) {
+        return halted;
+    }
+    let mut members = Vec::from_iter(node.membership().members.get().keys().copied());
+    members.retain(|it| *it != node.options().node && node.peers().reaches(*it));
+    let deadline = Instant::now() + ANSWER_MAX;
+    let asked = members
+        .into_iter()
+        .map(|it| forward::ask(node.peers(), it, &Request::Halted, Vec::new(), deadline));
+    for answer in join_all(asked).await {
+        if let Ok((Reply::Halted(theirs), _)) = answer {
+            for (id, reason) in theirs.into_iter().filter(|(id, _)| is_leaderless(id)) {
+                halted.entry(id).or_insert(reason);
+            }
+        }
+    }
+    halted
+}
+
+/// What this node tells of itself.
+pub(crate) async fn own_report(node: &Node) -> Report {
+    let groups = node.statuses();
+    let certificates = node.options().certificates.as_ref();
+    let ends = certificates.and_then(|certificates| certificates.first_end());
+    let scores = node.options().scores.as_ref();
+    let usage = usage(node);
+    let writing = node.log().metrics().writing_for();
+    let commits = node.groups();
+    let commits = commits.map(|group| (group.id(), group.load().commits.spent()));
+    let mut report = Report {
+        at: Timestamp(platform::time_of_day_ms()),
+        started_at: node.started_at(),
+        node: NodeFigures {
+            up: 1,
+            ready: node.reasons(&groups).is_empty().into(),
+            // What is left of a full disk is reserved for acks, however large its share is.
+            disk_used: match node.is_full() {
+                true => NodeFigures::DISK_FULL,
+                false => node.log().disk_used().unwrap_or_default(),
+            },
+            certificate_ends: ends.unwrap_or_default(),
+            sync_micros: u64::try_from(writing.as_micros()).unwrap_or(u64::MAX),
+            memory: usage.memory_bytes,
+            files: usage.open_files * 1_000_000 / usage.open_files_max.max(1),
+            ..NodeFigures::default()
+        },
+        usage,
+        commits: commits.collect(),
+        receivers: receivers(node),
+        counts: scores.map_or_else(Counts::default, |scores| scores.counts()),
+        ..Report::default()
+    };
+    for group in node.groups().filter(|group| group.is_leader()) {
+        report.groups.push((group.id(), figures(&group)));
+        let subscriptions = |applier: &mut Applier| {
+            let machine = &applier.machine;
+            let followers = machine.cursors();
+            let followers = followers.map(|(id, it, last)| (id, it.lag(last), it.missed));
+            Ok((machine.parked_events().collect(), followers.collect()))
+        };
+        // A group that has failed stops the node.
+        let found = group.applier().call_blocking(subscriptions).await;
+        let (parked, followers): (Vec<_>, Vec<_>) = found.unwrap_or_default();
+        report.parked.extend(parked);
+        report.followers.extend(followers);
+    }
+    report
+}
+
+/// What this node has taken of its machine.
+fn usage(node: &Node) -> Usage {
+    Usage {
+        syncs: node.log().metrics().syncs().spent(),
+        ..(node.options().usage)()
+    }
+}
+
+/// Who receives from queues at this node, pushes among them.
+fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
+    let mut receivers = node.waiters().figures();
+    for queue in node.options().push_status.failing() {
+        receivers.entry(queue).or_default().push_fails = 1;
+    }
+    receivers
+}
+
+/// The figures of a group that this node leads.
+fn figures(group: &Group) -> GroupFigures {
+    let status = group.status();
+    let known = status.members.iter().map(|it| it.match_index.unwrap_or(0));
+    let (last, least) = (known.clone().max(), known.min());
+    let outboxes = group.view().outboxes.borrow();
+    GroupFigures {
+        has_leader: 1,
+        lag_entries: last.unwrap_or(0) - least.unwrap_or(0),
+        waiting: group.load().waiting() as u64,
+        outbox: outboxes.values().map(Outbox::rows).sum(),
+        ..GroupFigures::default()
+    }
+}
+
+/// What all members tell of themselves, by node; `None` for one that cannot be asked.
+pub(crate) async fn reports(node: &Node) -> BTreeMap<u64, Option<Report>> {
+    let here = node.options().node;
+    let members = node.membership().members.get();
+    let others = members.keys().copied().filter(|member| *member != here);
+    let asked = others.map(|member| async move { (member, report_of(node, member).await) });
+    let mut answers: BTreeMap<_, _> = join_all(asked).await.into_iter().collect();
+    answers.insert(here, Some(own_report(node).await));
+    answers
+}
+
+async fn report_of(node: &Node, member: u64) -> Option<Report> {
+    let before = platform::time_of_day_ms();
+    let Reply::Report(mut report) = ask(node, member, &Request::Report).await? else {
+        return None;
+    };
+    let after = platform::time_of_day_ms();
+    report.node.clock_offset = apart(report.at.0, before, after) * 1_000;
+    Some(*report)
+}
+
+/// The least possible difference between this clock and another one, which said `at` at some moment
+/// between `before` and `after`.
+fn apart(at: u64, before: u64, after: u64) -> u64 {
+    before.saturating_sub(at).max(at.saturating_sub(after))
+}
+
+async fn all<T>(
+    node: &Node,
+    own: T,
+    request: Request,
+    read: fn(Reply) -> Option<T>,
+) -> BTreeMap<u64, Option<T>> {
+    let here = node.options().node;
+    let mut answers = BTreeMap::from([(here, Some(own))]);
+    let members = node.membership().members.get();
+    let others = members.keys().copied().filter(|member| *member != here);
+    let asked = others.map(|member| {
+        let request = &request;
+        async move { (member, ask(node, member, request).await.and_then(read)) }
+    });
+    answers.extend(join_all(asked).await);
+    answers
+}
+
+pub(crate) async fn ask(node: &Node, member: u64, request: &Request) -> Option<Reply> {
+    if !node.peers().reaches(member) {
+        return None;
+    }
+    let deadline = Instant::now() + ANSWER_MAX;
+    let asked = forward::ask_safely(node.peers(), member, request, deadline);
+    asked.await.ok().map(|(reply, _)| reply)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_answer_tells_less_of_a_clock() {
+        assert_eq!(apart(1_000, 900, 1_100), 0);
+        assert_eq!(apart(1_000, 1_300, 1_400), 300);
+        assert_eq!(apart(1_000, 0, 400), 600);
+    }
+}

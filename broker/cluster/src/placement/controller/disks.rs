@@ -1,0 +1,111 @@
+//! The free space on the disks that hold each group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_model::GroupId;
+use millrace_model::admin::layout::{ClusterPlan, Disk};
+
+use super::state::{State, reserve};
+use crate::node::Node;
+use crate::transfer::reservation::with_overhead;
+
+/// The log keeps this much of a disk from events, although it counts as free.
+const UNUSABLE_BYTES: u64 = 256 << 20;
+
+/// The disks that hold each group.
+#[derive(Debug, Default)]
+pub(super) struct Disks {
+    nodes: BTreeMap<u64, Disk>,
+    groups: BTreeMap<GroupId, BTreeSet<u64>>,
+    /// The free space below which topics would drop retained events; 0 if they have none.
+    retention_margin: u64,
+}
+
+impl Disks {
+    pub(super) fn of_state(state: &State) -> Self {
+        let disk = |node| Disk {
+            free: state.free(node),
+            ..node.disk
+        };
+        let groups = state.groups.iter();
+        Self {
+            nodes: state.nodes.iter().map(|(id, it)| (*id, disk(it))).collect(),
+            groups: groups.map(|(id, it)| (*id, it.nodes.clone())).collect(),
+            retention_margin: 0,
+        }
+    }
+
+    pub(super) fn of_plan(plan: ClusterPlan) -> Self {
+        let groups = plan.groups.into_iter();
+        Self {
+            nodes: plan.nodes.iter().map(|it| (it.node, it.disk)).collect(),
+            groups: groups
+                .map(|it| (GroupId(it.group), BTreeSet::from_iter(it.nodes)))
+                .collect(),
+            retention_margin: 0,
+        }
+    }
+
+    /// At format 1 a node knows only its own disk, which holds all groups.
+    pub(super) fn of_node(node: &Node) -> Self {
+        let (own, routes) = (node.options().node, node.data_routes());
+        Self {
+            nodes: [(own, node.disk())].into(),
+            groups: routes.iter().map(|it| (it.id(), [own].into())).collect(),
+            retention_margin: 0,
+        }
+    }
+
+    /// Also refuses a copy that would cost topics their retained events.
+    pub(super) fn sparing_retention(mut self, node: &Node) -> Self {
+        if node.data_routes().iter().any(|it| it.kept_bytes() > 0) {
+            self.retention_margin = node.log().copy_margin_bytes();
+        }
+        self
+    }
+
+    /// Counts a copy that is under way.
+    pub(super) fn promise(&mut self, group: GroupId, bytes: u64) {
+        for node in self.groups.get(&group).into_iter().flatten() {
+            if let Some(disk) = self.nodes.get_mut(node) {
+                disk.free = disk.free.saturating_sub(bytes);
+            }
+        }
+    }
+
+    /// Whether a disk of `group` refuses events, or is about to.
+    pub(super) fn is_full(&self, group: GroupId) -> bool {
+        let nodes = self.groups.get(&group).into_iter().flatten();
+        let mut disks = nodes.filter_map(|node| self.nodes.get(node));
+        disks.any(|it| is_full(*it))
+    }
+
+    /// Why `group` cannot take a copy of `bytes`. Disks that have not been reported do not count.
+    pub(super) fn shortage(&self, group: GroupId, bytes: u64) -> Option<String> {
+        let nodes = self.groups.get(&group)?.iter();
+        let mut disks = nodes.filter_map(|node| Some((node, self.nodes.get(node)?)));
+        disks.find_map(|(node, disk)| {
+            let margin = reserve(*disk).max(UNUSABLE_BYTES.min(disk.size / 4));
+            let margin = margin.max(self.retention_margin);
+            let needed = with_overhead(bytes).saturating_add(margin.min(bytes.saturating_mul(16)));
+            (disk.size > 0 && disk.free < needed).then(|| {
+                format!(
+                    "a move to group {group} copies {} MiB, for which node {node} needs {} MiB \
+                     free but has {} MiB: consume, purge or retain less, or add disk space",
+                    mib(bytes),
+                    mib(needed),
+                    disk.free >> 20
+                )
+            })
+        })
+    }
+}
+
+/// Whether a disk refuses events, or is about to.
+pub(super) fn is_full(disk: Disk) -> bool {
+    disk.free < UNUSABLE_BYTES.min(disk.size / 4)
+}
+
+pub(super) fn mib(bytes: u64) -> u64 {
+    bytes.div_ceil(1 << 20)
+}

@@ -1,0 +1,114 @@
+//! Starts moves of topics and queues, and adds them to the plan.
+
+use millrace_model::admin::layout::{ClusterPlan, Layout, PlacementStep, StepAction};
+use millrace_model::catalog::{Movable, MoveCause, MoveRequest};
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::ports::ChangeError;
+use millrace_model::{Command, Feature, GroupId, Outcome, Proposal, Unavailable, limit};
+
+use super::disks::Disks;
+use super::state::State;
+use super::{Controller, admission, obstacles, report, spread, unavailable};
+
+/// Smaller moves need no survey of the disks: no move begins on a full one.
+const TRIVIAL_BYTES: u64 = 1 << 20;
+
+impl Controller {
+    /// See [`millrace_model::ClusterAdmin::admit_move`].
+    pub(crate) async fn admit_move(
+        &self,
+        request: MoveRequest,
+    ) -> Result<(Vec<Movable>, GroupId), ChangeError> {
+        let catalog = self.node.catalog();
+        let footprints = admission::measure(&self.node, &catalog, &request).await;
+        let footprints = footprints.map_err(unavailable)?;
+        let disks = if footprints.values().map(|it| it.bytes).sum::<u64>() < TRIVIAL_BYTES {
+            Disks::default()
+        } else if catalog.has(Feature::Layout) {
+            Disks::of_plan(self.plan(None).await?)
+        } else {
+            Disks::of_node(&self.node)
+        };
+        admission::decide(
+            &catalog,
+            &request,
+            &footprints,
+            disks.sparing_retention(&self.node),
+        )
+    }
+
+    pub(super) async fn report(&self, layout: &Layout, state: State) -> ClusterPlan {
+        let mut inventory = self.inventory.lock().await;
+        let resources = inventory.resources(&self.node, &state).await;
+        let next = spread::next_step(&state, resources);
+        let mut warnings = obstacles::warnings(&state, resources);
+        let is_stuck = obstacles::retirement(&state, resources).is_some();
+        let catalog = self.node.catalog();
+        warnings.extend(obstacles::full_target(&state, &catalog));
+        let mut plan = report::plan(layout, state);
+        let mut steps = plan.steps.iter();
+        let dissolution = steps.position(|it| it.action == StepAction::DissolveGroup);
+        let dissolution = dissolution.unwrap_or(plan.steps.len());
+        if is_stuck {
+            plan.steps.truncate(dissolution);
+        }
+        plan.steps
+            .splice(dissolution..dissolution, next.map(|(step, _)| step));
+        plan.warnings.extend(warnings);
+        plan.moves = report::moves(&catalog);
+        plan
+    }
+
+    /// Moves topics and queues, or adds partitions.
+    pub(super) async fn spread(&self, state: &State) -> Result<Option<PlacementStep>, Unavailable> {
+        let mut inventory = self.inventory.lock().await;
+        let resources = inventory.resources(&self.node, state).await;
+        let Some((mut step, mut command)) = spread::next_step(state, resources) else {
+            return Ok(None);
+        };
+        if let CatalogCommand::Move { resources, to } = &command {
+            let catalog = self.node.catalog();
+            let is_stray = step.reason.ends_with(spread::TIES);
+            let request = MoveRequest {
+                resources: match is_stray {
+                    true => Vec::from_iter(catalog.tied(resources[0].clone())),
+                    false => resources.clone(),
+                },
+                to: (!is_stray).then_some(*to),
+                cause: if is_stray {
+                    MoveCause::Ties
+                } else {
+                    MoveCause::Placement
+                },
+            };
+            let footprints = admission::measure(&self.node, &catalog, &request).await?;
+            let disks = Disks::of_state(state).sparing_retention(&self.node);
+            match admission::decide(&catalog, &request, &footprints, disks) {
+                Ok((resources, _)) if resources.is_empty() => return Ok(None),
+                Ok((mut resources, to)) if is_stray => {
+                    resources.truncate(limit::MOVE_QUEUES_MAX);
+                    (step, command) = spread::move_to(to, resources, spread::TIES);
+                }
+                Ok(_) if inventory.note_sizes(footprints.clone()) => return Ok(None),
+                Ok(_) => {}
+                Err(objection) => {
+                    // With the true sizes, the policy may find another step.
+                    if is_stray || !inventory.note_sizes(footprints) {
+                        inventory.note(command, Some(&objection.to_string()));
+                    }
+                    return Ok(None);
+                }
+            }
+        }
+        let proposal = Proposal::bare(Command::from(command.clone()));
+        let refusal = match self.node.meta().propose(proposal).await? {
+            Outcome::Refused(refusal) => Some(format!("{}, but {refusal}", step.reason)),
+            _ => None,
+        };
+        if let Some(reason) = &refusal {
+            tracing::warn!(reason, "placement step refused");
+        }
+        inventory.note(command, refusal.as_deref());
+        Ok(refusal.is_none().then_some(step))
+    }
+}

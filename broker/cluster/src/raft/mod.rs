@@ -1,0 +1,18 @@
+//! The adapters for openraft: its types, the log, the state machine, snapshots, and who leads.
+//!
+//! It may use `waiting`, and knows nothing of connections.
+
+pub(crate) mod apply;
+pub(crate) mod bad_entry;
+pub(crate) mod clock;
+pub(crate) mod codec;
+pub(crate) mod confirmations;
+pub(crate) mod fence;
+pub(crate) mod incoming_snapshot;
+pub(crate) mod leadership;
+pub(crate) mod log_store;
+pub(crate) mod position;
+pub(crate) mod snapshot;
+pub(crate) mod spill;
+pub(crate) mod state_machine;
+pub(crate) mod types;

@@ -1,0 +1,264 @@
+//! Commands for a leader elsewhere. Those that come while others are under way go together, in one
+//! message.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable, limit};
+use tokio::sync::oneshot;
+use tokio::task::yield_now;
+use tokio::time::{Instant, timeout_at};
+
+use crate::peer::message::length;
+use crate::peer::peers::Peers;
+use crate::routing::forward::{self, Reply, Request};
+
+/// Most messages to one leader that are not answered yet: while one is in its log, the next one
+/// waits there already.
+const UNDER_WAY_MAX: usize = 2;
+
+/// The result of a command: the outcome, and the revision of the catalog after it.
+type Relayed = Result<(Outcome, Revision), Unavailable>;
+
+/// A group and the node that leads it. A former leader that does not answer must not hold up what
+/// goes to the next.
+type Leader = (GroupId, u64);
+
+/// Forwards commands to leaders on other nodes, in batches.
+pub(crate) struct Relay {
+    peers: Arc<Peers>,
+    ways: Mutex<BTreeMap<Leader, Way>>,
+}
+
+/// The commands on their way to the leader of one group.
+///
+/// The next message leaves when none is under way, or when as many commands wait as are under way.
+/// Sent sooner, a message would have few commands, and each message is a batch in the leader's log:
+/// with 64 clients such batches had 15 commands, against 29 when the clients ask the leader
+/// directly.
+#[derive(Default)]
+struct Way {
+    waiting: VecDeque<Waiting>,
+    /// Whether somebody is about to send what waits.
+    is_gathering: bool,
+    /// Messages that are not answered yet.
+    messages: usize,
+    /// The commands in them.
+    commands: usize,
+}
+
+/// A command on its way.
+struct Parcel {
+    /// The encoded command, and its payloads.
+    parts: Vec<Bytes>,
+    deadline: Instant,
+}
+
+/// A command that waits for the next message.
+struct Waiting {
+    parcel: Parcel,
+    reply: oneshot::Sender<Relayed>,
+}
+
+impl Parcel {
+    fn new(proposal: &Proposal, deadline: Instant) -> Self {
+        let command = postcard::to_stdvec(&proposal.command).expect("commands have a binary form");
+        let mut parts = Vec::with_capacity(1 + proposal.payloads.len());
+        parts.push(command.into());
+        parts.extend_from_slice(&proposal.payloads);
+        Self { parts, deadline }
+    }
+
+    fn bytes(&self) -> usize {
+        self.parts.iter().map(Bytes::len).sum()
+    }
+}
+
+impl Relay {
+    pub(crate) fn new(peers: Arc<Peers>) -> Arc<Self> {
+        Arc::new(Self {
+            peers,
+            ways: Mutex::default(),
+        })
+    }
+
+    /// Commits a command in a group, at the node that leads it.
+    ///
+    /// # Errors
+    /// [`Unavailable`]; [`Unavailable::NoQuorum`] says that nothing was done.
+    pub(crate) async fn commit(
+        self: &Arc<Self>,
+        leader: Leader,
+        proposal: &Proposal,
+        deadline: Instant,
+    ) -> Relayed {
+        // A change of the catalog is answered only when all groups have adopted it. It is sent
+        // alone, so that no other command waits for that.
+        let is_alone = matches!(proposal.command, Command::Catalog(_));
+        let parcel = Parcel::new(proposal, deadline);
+        if is_alone {
+            return self.send_one(leader, parcel).await;
+        }
+        let _place = self.peers.place()?;
+        let (reply, answer) = oneshot::channel();
+        let waiting = Waiting { parcel, reply };
+        self.way(leader, |way| way.waiting.push_back(waiting));
+        self.go_on(leader);
+        let answered = timeout_at(deadline, answer).await;
+        answered.map_or(Err(Unavailable::OutcomeUnknown), |answered| {
+            answered.unwrap_or(Err(Unavailable::OutcomeUnknown))
+        })
+    }
+
+    /// Changes the way to a leader.
+    fn way<T>(&self, leader: Leader, change: impl FnOnce(&mut Way) -> T) -> T {
+        change(self.lock().entry(leader).or_default())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Leader, Way>> {
+        // Ways are whole between any two statements under the lock.
+        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends what waits, if another message may leave.
+    fn go_on(self: &Arc<Self>, leader: Leader) {
+        if self.way(leader, Way::begin) {
+            tokio::spawn(Arc::clone(self).send_waiting(leader));
+        }
+    }
+
+    async fn send_waiting(self: Arc<Self>, leader: Leader) {
+        // Requests that are ready go first: their commands come along.
+        yield_now().await;
+        let batch = self.way(leader, Way::next);
+        self.go_on(leader);
+        let count = batch.len();
+        self.send_all(leader, batch).await;
+        self.way(leader, |way| way.end(count));
+        self.go_on(leader);
+    }
+
+    async fn send_one(&self, leader: Leader, parcel: Parcel) -> Relayed {
+        let deadline = parcel.deadline;
+        let mut outcomes = self.send(leader, [parcel], deadline).await?;
+        outcomes.pop().expect("as many outcomes as commands")
+    }
+
+    async fn send_all(&self, leader: Leader, batch: Vec<Waiting>) {
+        let (parcels, replies): (Vec<_>, Vec<_>) = batch
+            .into_iter()
+            .map(|Waiting { parcel, reply }| (parcel, reply))
+            .unzip();
+        let deadline = parcels.iter().map(|parcel| parcel.deadline).max();
+        let deadline = deadline.expect("a message has commands");
+        let count = parcels.len();
+        let outcomes = self.send(leader, parcels, deadline).await;
+        let outcomes = outcomes.unwrap_or_else(|unavailable| vec![Err(unavailable); count]);
+        for (reply, outcome) in replies.into_iter().zip(outcomes) {
+            // Whoever waited may be gone.
+            let _ = reply.send(outcome);
+        }
+    }
+
+    /// Sends commands in one message: an outcome for each.
+    async fn send(
+        &self,
+        (group, leader): Leader,
+        parcels: impl IntoIterator<Item = Parcel>,
+        deadline: Instant,
+    ) -> Result<Vec<Relayed>, Unavailable> {
+        let (mut commands, mut follows) = (Vec::new(), Vec::new());
+        for parcel in parcels {
+            commands.push(parcel.parts.iter().map(length).collect());
+            follows.extend(parcel.parts);
+        }
+        let count = commands.len();
+        let request = Request::Commit { group, commands };
+        let (reply, _) =
+            forward::ask_change(&self.peers, leader, &request, follows, deadline).await?;
+        match reply {
+            Reply::Outcomes(outcomes, revision) if outcomes.len() == count => {
+                let relayed = |outcome: Result<Outcome, _>| match outcome {
+                    Ok(outcome) => Ok((outcome, revision)),
+                    Err(form) => Err(Unavailable::from(form)),
+                };
+                Ok(outcomes.into_iter().map(relayed).collect())
+            }
+            _ => Err(Unavailable::OutcomeUnknown),
+        }
+    }
+}
+
+impl Way {
+    /// Whether somebody must send what waits now.
+    fn begin(&mut self) -> bool {
+        let is_due = match self.messages {
+            0 => !self.waiting.is_empty(),
+            messages => messages < UNDER_WAY_MAX && self.waiting.len() >= self.commands,
+        };
+        is_due && !std::mem::replace(&mut self.is_gathering, true)
+    }
+
+    /// The commands of the next message: as much as a batch of the log takes.
+    fn next(&mut self) -> Vec<Waiting> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while let Some(next) = self.waiting.front()
+            && batch.len() < limit::BATCH_COMMANDS_MAX
+        {
+            bytes += next.parcel.bytes();
+            if bytes > limit::BATCH_BYTES_MAX && !batch.is_empty() {
+                break;
+            }
+            batch.extend(self.waiting.pop_front());
+        }
+        self.is_gathering = false;
+        self.messages += 1;
+        self.commands += batch.len();
+        batch
+    }
+
+    /// A message of so many commands was answered, or never will be.
+    fn end(&mut self, commands: usize) {
+        self.messages -= 1;
+        self.commands -= commands;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Way {
+        fn add(&mut self, commands: usize) -> bool {
+            let waiting = || Waiting {
+                parcel: Parcel {
+                    parts: vec!["command".into()],
+                    deadline: Instant::now(),
+                },
+                reply: oneshot::channel().0,
+            };
+            self.waiting.extend((0..commands).map(|_| waiting()));
+            self.begin()
+        }
+    }
+
+    #[test]
+    fn a_second_message_waits_for_as_many_commands_as_the_first_has_and_a_third_for_an_answer() {
+        let mut way = Way::default();
+        assert!(!way.begin(), "nothing waits");
+        assert!(way.add(1));
+        assert!(!way.add(2), "somebody gathers already");
+        assert_eq!(way.next().len(), 3);
+        assert!(!way.add(2));
+        assert!(way.add(1));
+        assert_eq!(way.next().len(), 3);
+        assert!(!way.add(9), "two are under way");
+        way.end(3);
+        assert!(way.begin());
+        assert_eq!(way.next().len(), 9);
+        way.end(3);
+        way.end(9);
+        assert!(!way.begin() && way.commands == 0);
+    }
+}

@@ -1,0 +1,400 @@
+//! Requests that go to another node because it leads the group: at most one hop. `peer_port`
+//! answers them.
+//!
+//! A node that does not lead says so, and the sender looks for the leader again. A request that was
+//! not sent, or was refused before it reached the log, is retried. A request that was sent and not
+//! answered has an unknown outcome, unless it changes nothing. A lost receive counts as changing
+//! nothing: its entries come back when their leases end.
+
+pub(crate) mod placement;
+
+use std::collections::BTreeMap;
+use std::io;
+
+use bytes::Bytes;
+use millrace_model::auth::audit::Linked;
+use millrace_model::config::queue::QueueCounters;
+use millrace_model::jobs::cursor::Cursor;
+use millrace_model::jobs::redrive::RedriveTask;
+use millrace_model::log::command::Receive;
+use millrace_model::log::command::Settle;
+use millrace_model::log::outcome::{Accepted, Lease};
+use millrace_model::log::query::Footprint;
+use millrace_model::log::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
+use millrace_model::messaging::decision::Decisions;
+use millrace_model::messaging::intake::Vacancy;
+use millrace_model::messaging::partition::Handover;
+use millrace_model::messaging::state;
+use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
+use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::report::Report;
+use millrace_model::ports::{GroupStatus, Message};
+use millrace_model::rollout::backtest::BacktestsWanted;
+use millrace_model::rollout::redo::RedoTask;
+use millrace_model::rollout::score::{DeploymentId, Score};
+use millrace_model::{
+    Answer, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, QueueId, Receipt, Refusal,
+    Revision, SubscriptionId, Timestamp, Unavailable,
+};
+use millrace_transport::NoAnswer;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::group::members::{GroupChange, GroupChangeError};
+use crate::peer::message::{self, Verb, cut};
+use crate::peer::peers::{Peers, count};
+
+/// A request to the leader of a group. Variants are only ever added at the end.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Commit commands. Each follows in binary form, with its payloads; `commands` has the lengths
+    /// of these parts.
+    Commit {
+        group: GroupId,
+        commands: Vec<Vec<u32>>,
+    },
+    /// Lease entries, waiting for the first.
+    Receive {
+        group: GroupId,
+        receive: Receive,
+        wait_ms: u64,
+    },
+    /// Answer a question.
+    Query { group: GroupId, query: Query },
+    /// Read stored events.
+    Payloads {
+        group: GroupId,
+        places: Vec<PayloadRef>,
+    },
+    /// Tell which entry a reader must have applied to have seen everything.
+    ReadIndex { group: GroupId },
+    /// Tell how the group stands.
+    Status { group: GroupId },
+    /// Change the members of the group.
+    Change { group: GroupId, change: GroupChange },
+    /// Write down that data of this version may come. Since version 2.
+    Prepare { version: FormatVersion },
+    /// Tell how much room the node's disk lacks.
+    Room,
+    /// Read the log of the node's plugins.
+    PluginLog(LogQuery),
+    /// Tell how the versions of a deployment did on the node.
+    Score(DeploymentId),
+    /// Tell what the node knows of itself.
+    Report,
+    /// Tell of the node's backtests, or cancel them.
+    Backtests(BacktestsWanted),
+    /// A request about groups that only some nodes hold. Since format 2.
+    Placement(placement::PlacementRequest),
+    /// Settles leases, and leases what is ready then. Since format 2.
+    SettleAndReceive {
+        group: GroupId,
+        will_wait: bool,
+        receive: Receive,
+        settle: Settle,
+    },
+    /// The recent attempts of a push queue. Since format 2.
+    PushAttempts(QueueId),
+    /// The links that the node runs.
+    Links,
+    /// What the node's disk can take. Since format 3.
+    Space,
+    /// Reserves disk space for the move that began at `revision`. Since format 3.
+    Reserve { revision: Revision, bytes: u64 },
+    /// Why replicas on the node have halted. Since format 3.
+    Halted,
+    /// As `Score`, with the events on which only the new version failed. Since format 3.
+    FullScore(DeploymentId),
+}
+
+/// What a full disk can still take. Commands without events always pass.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Remainder {
+    /// Bytes of events that another group has accepted.
+    pub(crate) deliveries: u64,
+    /// Bytes of the moves that have begun.
+    pub(crate) moves: u64,
+}
+
+/// The answer. Variants are only ever added at the end.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Reply {
+    /// The outcomes of commands, and the revision of the catalog after them.
+    Outcomes(Vec<Result<Outcome, UnavailableForm>>, Revision),
+    /// Leases; their events, of these lengths, follow.
+    Received(Vec<Lease>, Vec<u32>),
+    /// No leases: why.
+    Refused(Refusal),
+    /// An answer.
+    Answer(AnswerForm),
+    /// Stored events of these lengths follow.
+    Payloads(Vec<u32>),
+    /// The entry to have applied.
+    Index(u64),
+    /// How the group stands.
+    Status(GroupStatus),
+    /// The result of a change of the members.
+    Changed(Result<(), GroupChangeError>),
+    /// It could not be done.
+    Unavailable(UnavailableForm),
+    /// The version is written down. Since version 2.
+    Prepared,
+    /// Bytes that must be freed before the disk has enough room again.
+    Room {
+        lacking: u64,
+    },
+    /// Lines of the log of the node's plugins.
+    PluginLog(NodeLog),
+    /// The score of a deployment on the node.
+    Score(Score),
+    /// The report of the node that was asked.
+    Report(Box<Report>),
+    /// A list of backtests. JSON, since their reports have parts of events.
+    Backtests(Vec<u8>),
+    /// The response to [`Request::Placement`].
+    Placement(placement::PlacementReply),
+    /// The outcome of the settlement, and the leases as in [`Reply::Received`].
+    SettledAndReceived(Outcome, Vec<Lease>, Vec<u32>),
+    PushAttempts(PushHistory),
+    /// Their activities, as JSON.
+    Links(Vec<u8>),
+    /// `None` if the disk is not full.
+    Space(Option<Remainder>),
+    Reserved,
+    Halted(BTreeMap<GroupId, String>),
+    FullScore {
+        score: Score,
+        newly_failed: u64,
+    },
+}
+
+/// The wire form of an answer. The catalog and audits are never sent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AnswerForm {
+    Refused(Refusal),
+    Component(Vec<u8>),
+    Counters(QueueCounters),
+    Peeked(Vec<Peeked>),
+    Parked(Vec<ParkedEvent>),
+    /// Since version 3.
+    Remembered(Option<Vec<Result<Accepted, Refusal>>>),
+    /// Since version 3.
+    Moving(u64),
+    Events(KeptEvents),
+    Decisions(Option<Vec<Decisions>>),
+    Leased(Vec<Receipt>),
+    Redrives(Vec<RedriveTask>),
+    LeasesOf(Vec<Lease>),
+    LastUse(Timestamp),
+    Trail(Vec<Linked>),
+    Cursor(Cursor, u64),
+    State(Vec<state::Entry>),
+    Redos(Vec<(SubscriptionId, RedoTask)>),
+    Made(MadeEvents),
+    Handover(Handover),
+    Vacancy(Vacancy),
+    Footprint(Footprint),
+}
+
+/// The wire form of `Unavailable`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum UnavailableForm {
+    /// The node does not lead, or cannot be sure: nothing was done.
+    NoQuorum,
+    Overloaded,
+    NotReady(String),
+    OutcomeUnknown,
+    StorageFull,
+    Fault(String),
+    TooLarge {
+        bytes: u64,
+        limit: u64,
+    },
+}
+
+impl From<Unavailable> for UnavailableForm {
+    fn from(unavailable: Unavailable) -> Self {
+        match unavailable {
+            Unavailable::NoQuorum => Self::NoQuorum,
+            Unavailable::Overloaded => Self::Overloaded,
+            Unavailable::NotReady(reason) => Self::NotReady(reason),
+            Unavailable::OutcomeUnknown => Self::OutcomeUnknown,
+            Unavailable::StorageFull => Self::StorageFull,
+            Unavailable::Fault(fault) => Self::Fault(fault.to_string()),
+            Unavailable::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
+        }
+    }
+}
+
+impl From<UnavailableForm> for Unavailable {
+    fn from(form: UnavailableForm) -> Self {
+        match form {
+            UnavailableForm::NoQuorum => Self::NoQuorum,
+            UnavailableForm::Overloaded => Self::Overloaded,
+            UnavailableForm::NotReady(reason) => Self::NotReady(reason),
+            UnavailableForm::OutcomeUnknown => Self::OutcomeUnknown,
+            UnavailableForm::StorageFull => Self::StorageFull,
+            UnavailableForm::Fault(reason) => Fault::new("the leader of the group", reason).into(),
+            UnavailableForm::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
+        }
+    }
+}
+
+impl AnswerForm {
+    /// The wire form of `answer`; `None` for answers that are never sent.
+    pub(crate) fn of(answer: Answer) -> Option<Self> {
+        Some(match answer {
+            Answer::Refused(refusal) => Self::Refused(refusal),
+            Answer::Component(bytes) => Self::Component(bytes),
+            Answer::Counters(counters) => Self::Counters(counters),
+            Answer::Peeked(entries) => Self::Peeked(entries),
+            Answer::Parked(events) => Self::Parked(events),
+            Answer::Remembered(results) => Self::Remembered(results),
+            Answer::Moving(entries) => Self::Moving(entries),
+            Answer::Events(events) => Self::Events(events),
+            Answer::Decisions(decisions) => Self::Decisions(decisions),
+            Answer::Leased(receipts) => Self::Leased(receipts),
+            Answer::Redrives(redrives) => Self::Redrives(redrives),
+            Answer::LeasesOf(leases) => Self::LeasesOf(leases),
+            Answer::LastUse(at) => Self::LastUse(at),
+            Answer::Trail(records) => Self::Trail(records),
+            Answer::Cursor(cursor, last) => Self::Cursor(cursor, last),
+            Answer::State(entries) => Self::State(entries),
+            Answer::Redos(redos) => Self::Redos(redos),
+            Answer::Made(made) => Self::Made(made),
+            Answer::Handover(position) => Self::Handover(position),
+            Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
+            Answer::Footprint(footprint) => Self::Footprint(footprint),
+            Answer::Catalog(_) | Answer::Audit(_) => return None,
+        })
+    }
+}
+
+impl From<AnswerForm> for Answer {
+    fn from(form: AnswerForm) -> Self {
+        match form {
+            AnswerForm::Refused(refusal) => Self::Refused(refusal),
+            AnswerForm::Component(bytes) => Self::Component(bytes),
+            AnswerForm::Counters(counters) => Self::Counters(counters),
+            AnswerForm::Peeked(entries) => Self::Peeked(entries),
+            AnswerForm::Parked(events) => Self::Parked(events),
+            AnswerForm::Remembered(results) => Self::Remembered(results),
+            AnswerForm::Moving(entries) => Self::Moving(entries),
+            AnswerForm::Events(events) => Self::Events(events),
+            AnswerForm::Decisions(decisions) => Self::Decisions(decisions),
+            AnswerForm::Leased(receipts) => Self::Leased(receipts),
+            AnswerForm::Redrives(redrives) => Self::Redrives(redrives),
+            AnswerForm::LeasesOf(leases) => Self::LeasesOf(leases),
+            AnswerForm::LastUse(at) => Self::LastUse(at),
+            AnswerForm::Trail(records) => Self::Trail(records),
+            AnswerForm::Cursor(cursor, last) => Self::Cursor(cursor, last),
+            AnswerForm::State(entries) => Self::State(entries),
+            AnswerForm::Redos(redos) => Self::Redos(redos),
+            AnswerForm::Made(made) => Self::Made(made),
+            AnswerForm::Handover(position) => Self::Handover(position),
+            AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
+            AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
+        }
+    }
+}
+
+/// Asks node `leader`.
+///
+/// # Errors
+/// [`NoAnswer`]: whether it was sent.
+pub(crate) async fn ask(
+    peers: &Peers,
+    leader: u64,
+    request: &Request,
+    follows: Vec<Bytes>,
+    deadline: Instant,
+) -> Result<(Reply, Bytes), NoAnswer> {
+    let asked = exchange(peers, leader, request, follows, deadline).await;
+    count(&peers.counters.requests, asked.is_ok());
+    asked
+}
+
+/// Asks node `leader` for a change.
+///
+/// # Errors
+/// [`Unavailable`]; [`Unavailable::NoQuorum`] says that nothing was done.
+pub(crate) async fn ask_change(
+    peers: &Peers,
+    leader: u64,
+    request: &Request,
+    follows: Vec<Bytes>,
+    deadline: Instant,
+) -> Result<(Reply, Bytes), Unavailable> {
+    match ask(peers, leader, request, follows, deadline).await {
+        Ok((Reply::Unavailable(form), _)) => Err(form.into()),
+        Ok(answered) => Ok(answered),
+        Err(NoAnswer::Unsent) => Err(Unavailable::NoQuorum),
+        Err(NoAnswer::Overloaded) => Err(Unavailable::Overloaded),
+        Err(NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::OutcomeUnknown),
+    }
+}
+
+/// Sends node `leader` a request that changes nothing, so a retry is safe after any error.
+///
+/// # Errors
+/// [`Unavailable`].
+pub(crate) async fn ask_safely(
+    peers: &Peers,
+    leader: u64,
+    request: &Request,
+    deadline: Instant,
+) -> Result<(Reply, Bytes), Unavailable> {
+    match ask(peers, leader, request, Vec::new(), deadline).await {
+        Ok((Reply::Unavailable(form), _)) => Err(form.into()),
+        Ok(answered) => Ok(answered),
+        Err(NoAnswer::Overloaded) => Err(Unavailable::Overloaded),
+        Err(NoAnswer::Unsent | NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::NoQuorum),
+    }
+}
+
+async fn exchange(
+    peers: &Peers,
+    leader: u64,
+    request: &Request,
+    follows: Vec<Bytes>,
+    deadline: Instant,
+) -> Result<(Reply, Bytes), NoAnswer> {
+    let _place = peers.place().map_err(|_| NoAnswer::Overloaded)?;
+    let links = peers.member(leader).ok_or(NoAnswer::Unsent)?;
+    let mut parts = vec![message::head(request)];
+    parts.extend(follows);
+    // If the caller stops waiting, the long poll is cancelled at the leader too.
+    let cancels = matches!(
+        request,
+        Request::Receive { .. } | Request::SettleAndReceive { .. }
+    );
+    let mut sent = links
+        .requests
+        .send(Verb::Request as u8, parts, cancels, deadline)
+        .await?;
+    let answer = sent.answer(deadline).await?;
+    message::open(&answer).map_err(|error| {
+        let reason = format!("cannot decode a response: {error}");
+        peers.membership.object(leader, &reason);
+        NoAnswer::Lost
+    })
+}
+
+/// Leased entries from an answer.
+///
+/// # Errors
+/// `InvalidData` when events are missing.
+pub(crate) fn messages(
+    leases: Vec<Lease>,
+    lengths: Vec<u32>,
+    events: Bytes,
+) -> io::Result<Vec<Message>> {
+    let events = cut(events, lengths)?;
+    if events.len() != leases.len() {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let pairs = leases.into_iter().zip(events);
+    Ok(pairs
+        .map(|(lease, event)| Message { lease, event })
+        .collect())
+}

@@ -1,0 +1,220 @@
+//! A queue that leaves a data group is handed over by that group's leader to the group that it
+//! moves to.
+//!
+//! The queue leaves only when the target group says that it is ready, and is served here until
+//! then. So a target group without a majority does not make the queue unavailable.
+//!
+//! The queue no longer changes in the source group, and the target group records how much it has
+//! taken over. So the mover reads a part and commits it in the target group, whose answer says
+//! which part comes next. The mover keeps no state: a new leader asks again. When the target group
+//! has everything, group 0 is told that the move is over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use millrace_machine::{Departure, Portion};
+use millrace_model::log::command::{CatalogCommand, Part};
+use millrace_model::log::outcome::Taken;
+use millrace_model::{
+    Command, Fault, GroupId, Outcome, Proposal, Query, QueueId, Refusal, Revision, Unavailable,
+};
+use tokio::time::Instant;
+
+use crate::group::Group;
+use crate::node::Node;
+use crate::node::request::commit_once;
+use crate::routing::route::Route;
+use crate::transfer::reservation;
+
+/// How long to wait after something could not be handed over.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Pause before a node that does not lead checks again whether it leads.
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
+
+/// How long this group may take to adopt the next step of a move before it is looked at again.
+const ADOPT_MAX: Duration = Duration::from_secs(1);
+
+/// Hands over the queues that leave `home`, for as long as the group lives. Sleeps while none does.
+pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
+    let mut departures = home.view().departures.subscribe();
+    let mut revisions = node.meta().view().revision.subscribe();
+    loop {
+        revisions.borrow_and_update();
+        let leaving = departures.borrow_and_update().clone();
+        let bound = bound(&node, &home);
+        if leaving.is_empty() && bound.is_empty() {
+            tokio::select! {
+                changed = departures.changed() => if changed.is_err() { return },
+                changed = revisions.changed() => if changed.is_err() { return },
+            }
+            continue;
+        }
+        if !home.is_leader() {
+            let until = Instant::now() + LOOK_AGAIN;
+            home.leadership().change(home.leader(), until).await;
+            continue;
+        }
+        let done = async {
+            // Run one move at a time, so that no queue is frozen while others are copied.
+            if leaving.is_empty() {
+                let_leave(&node, &home, bound).await?;
+            }
+            hand_over(&node, &home, &leaving).await
+        };
+        match done.await {
+            Ok(()) => {
+                let _ = tokio::time::timeout(ADOPT_MAX, departures.changed()).await;
+            }
+            Err(unavailable) => {
+                tracing::debug!(
+                    from = %home.id(), %unavailable,
+                    "queue handover is not complete yet"
+                );
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+/// The queues of each move that are to leave `home`, and where they go.
+type Bound = BTreeMap<Revision, (GroupId, Vec<QueueId>)>;
+
+fn bound(node: &Node, home: &Group) -> Bound {
+    let catalog = node.catalog();
+    let mut moves = Bound::new();
+    for (queue, moving) in catalog.placement.bound() {
+        if moving.from == home.id() {
+            let (_, queues) = moves
+                .entry(moving.revision)
+                .or_insert_with(|| (moving.to, vec![]));
+            queues.push(queue);
+        }
+    }
+    moves
+}
+
+/// Lets the queues of the oldest move leave, once their new group is ready for all of them. Before,
+/// they are served where they are.
+async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavailable> {
+    if let Some((revision, (to, queues))) = bound.into_iter().next() {
+        let footprints = Vec::from_iter(queues.iter().copied().map(Query::QueueFootprint));
+        reservation::make(node, home, (revision, to), footprints).await?;
+        let to = node.route(to)?;
+        let ask = home
+            .applier()
+            .call(|applier| Ok(applier.machine.ask_part(revision, queues)))?;
+        if take_over(node, home, to, ask)
+            .await?
+            .contains(&Taken::Waits)
+        {
+            return Err(waits());
+        }
+        tell(node, CatalogCommand::Leave { revision }).await?;
+    }
+    Ok(())
+}
+
+/// Hands over everything that leaves, one move after the other.
+async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(), Unavailable> {
+    let moves: BTreeSet<_> = leaving.iter().map(|it| it.revision).collect();
+    for revision in moves {
+        let first = leaving.iter().find(|it| it.revision == revision);
+        let to = node.route(first.expect("it is one of theirs").to)?;
+        let begin = home
+            .applier()
+            .call(|applier| Ok(applier.machine.begin_part(revision)))?;
+        let begun = begun(&begin);
+        let taken = take_over(node, home, to, begin).await?;
+        for (queue, taken) in begun.into_iter().zip(taken) {
+            hand_queue_over(node, home, to, queue, taken).await?;
+        }
+        tell(node, CatalogCommand::EndMove { revision }).await?;
+    }
+    Ok(())
+}
+
+/// Tells group 0 how far a move is.
+async fn tell(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
+    commit_once(
+        node,
+        node.meta_route(),
+        Proposal::bare(Command::from(command)),
+    )
+    .await?;
+    Ok(())
+}
+
+fn waits() -> Unavailable {
+    Unavailable::NotReady("data left from an earlier move must be removed first".into())
+}
+
+/// The queues that a `Part::Begin` names, in order.
+fn begun(portion: &Portion) -> Vec<QueueId> {
+    match &portion.take_over.part {
+        Part::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
+        Part::Entries { .. }
+        | Part::Urgent { .. }
+        | Part::Acked { .. }
+        | Part::Keys { .. }
+        | Part::Ask(_) => vec![],
+    }
+}
+
+/// Hands over one queue, from where it stands in the other group to its end.
+async fn hand_queue_over(
+    node: &Node,
+    home: &Group,
+    to: &Route,
+    queue: QueueId,
+    mut taken: Taken,
+) -> Result<(), Unavailable> {
+    loop {
+        if taken == Taken::Waits {
+            return Err(waits());
+        }
+        let next = home
+            .applier()
+            .call(|applier| applier.machine.next_part(queue, taken))?;
+        let Some(portion) = next else {
+            return Ok(());
+        };
+        let answered = take_over(node, home, to, portion).await?;
+        taken = answered.first().copied().unwrap_or(Taken::Done);
+    }
+}
+
+/// Commits a part in the target group. The answer says which part comes next.
+async fn take_over(
+    node: &Node,
+    home: &Group,
+    to: &Route,
+    portion: Portion,
+) -> Result<Vec<Taken>, Unavailable> {
+    let (revision, entries) = (portion.take_over.revision, portion.places.len() as u64);
+    let proposal = Proposal {
+        payloads: home.payloads().read(&portion.places)?,
+        command: Command::TakeOver(portion.take_over),
+    };
+    match commit_once(node, to, proposal).await? {
+        Outcome::TakenOver(taken) => {
+            home.view()
+                .handed_over
+                .fetch_add(entries, Ordering::Relaxed);
+            Ok(taken)
+        }
+        Outcome::Refused(Refusal::StalePlan(_)) => {
+            to.stands_at(revision, ADOPT_MAX).await;
+            Err(Unavailable::NotReady(
+                "the target group must adopt the catalog first".into(),
+            ))
+        }
+        other => {
+            let reason = format!("a step of a move returned {other:?}");
+            tracing::error!(from = %home.id(), to = %to.id(), reason, "queue takeover failed");
+            Err(Fault::new("hand a queue over", reason).into())
+        }
+    }
+}

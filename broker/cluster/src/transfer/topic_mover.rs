@@ -1,0 +1,195 @@
+//! Hands topics over to their new groups, at the leader of the old one.
+//!
+//! The target records the progress, so a new leader simply starts again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use millrace_model::catalog::{Moving, TopicRoute};
+use millrace_model::log::command::{CatalogCommand, TakeTopic, TopicStage};
+use millrace_model::{
+    Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Revision, Unavailable,
+};
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use crate::group::Group;
+use crate::node::Node;
+use crate::node::request::commit_once;
+use crate::{platform, transfer::delivery_wait, transfer::reservation};
+
+const RETRY: Duration = Duration::from_millis(100);
+const ADOPT_MAX: Duration = Duration::from_secs(1);
+
+struct Mover {
+    node: Arc<Node>,
+    home: Arc<Group>,
+    /// Keeps one part with payloads in memory, however many topics move.
+    copying: Mutex<()>,
+}
+
+/// Runs all moves concurrently, so that no topic stays frozen while another one is copied.
+pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
+    let mut revisions = node.meta().view().revision.subscribe();
+    let mover = Mover {
+        node,
+        home,
+        copying: Mutex::default(),
+    };
+    let (mut started, mut moves) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        for revision in mover.node.catalog().placement.topic_moves().keys() {
+            if started.insert(*revision) {
+                moves.push(mover.complete(*revision));
+            }
+        }
+        tokio::select! {
+            _ = revisions.changed() => {}
+            Some(revision) = moves.next() => drop(started.remove(&revision)),
+        }
+    }
+}
+
+impl Mover {
+    fn find(&self, revision: Revision) -> Option<(Arc<TopicRoute>, Moving)> {
+        let catalog = self.node.catalog();
+        let route = catalog
+            .topics
+            .get(catalog.placement.topic_moves().get(&revision)?)?;
+        Some((Arc::clone(route), route.topic.moving?))
+    }
+
+    /// Returns `revision` when the move that it began has ended.
+    async fn complete(&self, revision: Revision) -> Revision {
+        while let Some((route, moving)) = self.find(revision) {
+            if moving.from == self.home.id() && self.home.is_leader() {
+                let step = if moving.leaves {
+                    self.copy(&route, moving).await
+                } else {
+                    self.leave(&route, moving).await
+                };
+                let Err(error) = step else { continue };
+                tracing::debug!(topic = %route.topic.name, %error, "a topic's move is delayed");
+            }
+            sleep(RETRY).await;
+        }
+        revision
+    }
+
+    /// Freezes the topic, once the target has shown that it is available and ready.
+    async fn leave(&self, route: &TopicRoute, moving: Moving) -> Result<(), Unavailable> {
+        let revision = moving.revision;
+        let subscriptions = Vec::from_iter(route.subscriptions.values().map(|it| it.id));
+        let footprint = Query::TopicFootprint(route.topic.id, subscriptions.clone());
+        reservation::make(&self.node, &self.home, (revision, moving.to), [footprint]).await?;
+        let stage = TopicStage::Ask(subscriptions);
+        let ask = TakeTopic {
+            topic: route.topic.id,
+            revision,
+            needs: revision,
+            stage,
+            next: TopicStage::Begin,
+            rows: Vec::new(),
+        };
+        self.send(moving, ask, Vec::new()).await?;
+        self.advance(moving, CatalogCommand::Leave { revision })
+            .await
+    }
+
+    async fn copy(&self, route: &TopicRoute, moving: Moving) -> Result<(), Unavailable> {
+        let (revision, mut stage) = (moving.revision, TopicStage::Begin);
+        self.node
+            .route(moving.from)?
+            .stands_at(route.since, ADOPT_MAX)
+            .await;
+        while stage != TopicStage::Done {
+            if stage == TopicStage::Finish && route.followers().next().is_some() {
+                // Otherwise a cursor's next deliveries could overtake its last ones.
+                let targets = self.destinations(route, moving);
+                delivery_wait::flush_as_leader(&self.node, moving.from, &targets).await?;
+            }
+            let _turn = match stage {
+                TopicStage::Rows(_) | TopicStage::Events(_) => Some(self.copying.lock().await),
+                _ => None,
+            };
+            let part = self
+                .home
+                .applier()
+                .ask(|it| it.machine.topic_part(route.topic.id, revision, stage))?;
+            let (part, places) = part
+                .filter(|_| self.home.is_leader())
+                .ok_or(Unavailable::NoQuorum)?;
+            stage = self.send(moving, part, places).await?;
+        }
+        self.advance(moving, CatalogCommand::EndMove { revision })
+            .await
+    }
+
+    /// The other groups to which the topic may have sent deliveries.
+    fn destinations(&self, route: &TopicRoute, moving: Moving) -> Vec<GroupId> {
+        let (catalog, mut groups) = (self.node.catalog(), BTreeSet::new());
+        for queue in catalog
+            .reachable(&route.topic.name)
+            .into_iter()
+            .flat_map(|it| it.partitions())
+        {
+            groups.extend([queue.delivered_to(), queue.target()]);
+            groups.extend(&queue.left);
+        }
+        groups.into_iter().filter(|it| *it != moving.from).collect()
+    }
+
+    /// Commits one part of the topic in the target group, and returns the next stage.
+    async fn send(
+        &self,
+        moving: Moving,
+        part: TakeTopic,
+        places: Vec<PayloadRef>,
+    ) -> Result<TopicStage, Unavailable> {
+        let (target, stage, stored) = (
+            self.node.route(moving.to)?,
+            part.stage.clone(),
+            self.home.payloads().clone(),
+        );
+        target.stands_at(part.needs, ADOPT_MAX).await;
+        let payloads = platform::blocking(move || stored.read(&places))
+            .await
+            .map_err(|panic| Fault::new("read payloads", panic))??;
+        match commit_once(
+            &self.node,
+            target,
+            Proposal {
+                command: Command::TakeTopic(part),
+                payloads,
+            },
+        )
+        .await?
+        {
+            Outcome::TopicTaken(next) if next != stage => Ok(next),
+            _ => Err(Unavailable::NotReady(
+                "the target group is not ready".into(),
+            )),
+        }
+    }
+
+    /// Commits the next step in the catalog, without waiting for unrelated groups to adopt it.
+    async fn advance(&self, moving: Moving, step: CatalogCommand) -> Result<(), Unavailable> {
+        let mut revisions = self.node.meta().view().revision.subscribe();
+        let applied = revisions.wait_for(|_| {
+            self.find(moving.revision)
+                .is_none_or(|(_, now)| now != moving)
+        });
+        let committed = commit_once(
+            &self.node,
+            self.node.meta_route(),
+            Proposal::bare(Command::from(step)),
+        );
+        tokio::select! {
+            outcome = committed => outcome.map(drop),
+            _ = applied => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Gives leases back whose receiver left before it got them.
+//!
+//! Otherwise the entries would be out of reach until the leases end. Nobody has seen the messages,
+//! so the receive does not count.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use millrace_model::log::command::{Settle, Verb};
+use millrace_model::log::outcome::Lease;
+use millrace_model::{Catalog, Command, Outcome, Proposal, Unavailable};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::waiting::backlog::{Answered, Load, Waiting};
+
+/// A sender to a batcher's queue. It does not keep the batcher alive.
+#[derive(Clone)]
+pub(crate) struct Returns(Arc<Way>);
+
+struct Way {
+    queue: mpsc::WeakUnboundedSender<Waiting>,
+    load: Arc<Load>,
+    catalog: Arc<ArcSwap<Catalog>>,
+}
+
+impl Returns {
+    /// Into `queue`, whose load is `load`. `catalog` has the format version.
+    pub(crate) fn new(
+        queue: &mpsc::UnboundedSender<Waiting>,
+        load: &Arc<Load>,
+        catalog: Arc<ArcSwap<Catalog>>,
+    ) -> Self {
+        Self(Arc::new(Way {
+            queue: queue.downgrade(),
+            load: Arc::clone(load),
+            catalog,
+        }))
+    }
+
+    /// To no batcher.
+    #[cfg(test)]
+    pub(crate) fn nowhere() -> Self {
+        Self::new(
+            &mpsc::unbounded_channel().0,
+            &Arc::default(),
+            Arc::default(),
+        )
+    }
+
+    /// Gives back the leases of an outcome that reached no caller.
+    pub(crate) fn untold(&self, outcome: &Outcome) {
+        if let Outcome::Received(leases) = outcome {
+            self.give_back(leases);
+        }
+    }
+
+    /// Gives leases of one queue back. Where too much waits already, or the group has stopped, they
+    /// end by themselves.
+    pub(crate) fn give_back(&self, leases: &[Lease]) {
+        let (Some(first), Some(queue)) = (leases.first(), self.0.queue.upgrade()) else {
+            return;
+        };
+        let receipts = leases.iter().map(|lease| lease.receipt);
+        let verb = Verb::unseen(self.0.catalog.load().version);
+        let settle = Settle::all(first.receipt.queue, receipts, verb);
+        let proposal = Proposal::bare(Command::Settle(settle));
+        let bytes = proposal.bytes();
+        if self.0.load.admit(bytes).is_err() {
+            return;
+        }
+        let waiting = Waiting {
+            is_deferrable: false,
+            proposal,
+            bytes,
+            // Nobody asked for it, so nobody is told.
+            reply: oneshot::channel().0,
+        };
+        if queue.send(waiting).is_err() {
+            self.0.load.leave(1, bytes);
+        }
+    }
+}
+
+/// An answer that a caller waits for. If it is dropped unread, its leases are given back.
+pub(crate) struct Awaited {
+    answer: oneshot::Receiver<Answered>,
+    returns: Returns,
+}
+
+impl Awaited {
+    /// Waits for `answer`; what nobody takes of it goes to `returns`.
+    pub(crate) fn new(answer: oneshot::Receiver<Answered>, returns: Returns) -> Self {
+        Self { answer, returns }
+    }
+
+    /// The answer.
+    pub(crate) async fn answered(&mut self) -> Answered {
+        let answer = (&mut self.answer).await;
+        answer.unwrap_or(Err(Unavailable::OutcomeUnknown))
+    }
+}
+
+impl Drop for Awaited {
+    fn drop(&mut self) {
+        // Closed first, so that whoever answers later sees that nobody listens.
+        self.answer.close();
+        if let Ok(Ok(outcome)) = self.answer.try_recv() {
+            self.returns.untold(&outcome);
+        }
+    }
+}
+
+/// Leases on their way to the receiver. They are given back if this value is dropped first.
+pub(crate) struct Unread<'a> {
+    returns: &'a Returns,
+    leases: Vec<Lease>,
+}
+
+impl<'a> Unread<'a> {
+    /// Leases that `returns` takes back.
+    pub(crate) fn new(returns: &'a Returns, leases: Vec<Lease>) -> Self {
+        Self { returns, leases }
+    }
+
+    /// Takes the leases out, so that they are not given back.
+    pub(crate) fn taken(mut self) -> Vec<Lease> {
+        std::mem::take(&mut self.leases)
+    }
+}
+
+impl Drop for Unread<'_> {
+    fn drop(&mut self) {
+        self.returns.give_back(&self.leases);
+    }
+}

@@ -1,0 +1,109 @@
+//! How often consumers ask a queue for messages, and whether they wait in vain.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use millrace_model::observe::metric::ReceiverFigures;
+use tokio::time::Instant;
+
+/// A receiver is woken within milliseconds when messages are ready. One that waits this long is
+/// stuck.
+const STUCK_MIN: Duration = Duration::from_secs(30);
+
+/// Receives of a queue that this node has answered.
+#[derive(Debug, Default)]
+pub(super) struct Calls {
+    receives: AtomicU64,
+    batch_receives: AtomicU64,
+    empty_receives: AtomicU64,
+    batch_empty_receives: AtomicU64,
+    /// Since when every check has found receivers waiting while messages were ready, and how many
+    /// receives had been served at that time.
+    in_vain: Mutex<Option<(Instant, u64)>>,
+    /// Whether other nodes are told of the queue, if there is room for it.
+    pub(super) is_listed: AtomicBool,
+}
+
+impl Calls {
+    /// Counts a receive that wanted up to `max` messages.
+    pub(super) fn count(&self, max: u32, is_empty: bool) {
+        let add = |count: &AtomicU64, is_so: bool| {
+            if is_so {
+                count.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        let is_batch = max > 1;
+        add(&self.receives, true);
+        add(&self.batch_receives, is_batch);
+        add(&self.empty_receives, is_empty);
+        add(&self.batch_empty_receives, is_empty && is_batch);
+    }
+
+    /// The figures of the receivers, while `waiting` of them wait and `free` messages can be
+    /// received.
+    pub(super) fn figures(&self, waiting: u64, free: u64) -> ReceiverFigures {
+        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let (receives, empty_receives) = (read(&self.receives), read(&self.empty_receives));
+        let served = receives.saturating_sub(empty_receives);
+        ReceiverFigures {
+            receives,
+            batch_receives: read(&self.batch_receives),
+            empty_receives,
+            batch_empty_receives: read(&self.batch_empty_receives),
+            waiting,
+            stuck: self.is_stuck(waiting > 0 && free > 0, served).into(),
+            ..ReceiverFigures::default()
+        }
+    }
+
+    /// Whether receivers have waited for [`STUCK_MIN`] while messages were ready, and none got any.
+    fn is_stuck(&self, is_so: bool, served: u64) -> bool {
+        let mut in_vain = self.in_vain.lock().unwrap_or_else(PoisonError::into_inner);
+        *in_vain = in_vain.filter(|(_, before)| is_so && *before == served);
+        if is_so {
+            let (since, _) = in_vain.get_or_insert_with(|| (Instant::now(), served));
+            return since.elapsed() >= STUCK_MIN;
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queue_is_stuck_when_somebody_waits_beside_messages_and_nobody_gets_any() {
+        let calls = Calls::default();
+        let mut seen = Vec::new();
+        for second in 0..100 {
+            // Somebody waits all the time, and messages are there for two stretches.
+            let free = u64::from((10..45).contains(&second) || second >= 50);
+            if second >= 50 && second % 20 == 0 {
+                calls.count(1, false);
+            }
+            if calls.figures(1, free).stuck == 1 {
+                seen.push(second);
+            }
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        assert_eq!(seen, [40, 41, 42, 43, 44]);
+    }
+
+    #[test]
+    fn what_several_messages_were_wanted_for_is_told_apart() {
+        let calls = Calls::default();
+        for (max, is_empty) in [(1, false), (1, true), (10, false), (10, true), (10, true)] {
+            calls.count(max, is_empty);
+        }
+        let expected = ReceiverFigures {
+            receives: 5,
+            batch_receives: 3,
+            empty_receives: 3,
+            batch_empty_receives: 2,
+            ..ReceiverFigures::default()
+        };
+        assert_eq!(calls.figures(0, 7), expected);
+    }
+}

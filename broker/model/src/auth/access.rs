@@ -1,0 +1,421 @@
+//! Access control: actions, things, and the policies that allow or deny actions on things.
+
+mod pattern;
+mod policy;
+mod resource_policy;
+mod shipped;
+#[cfg(test)]
+mod tests;
+mod void;
+
+use std::borrow::Cow;
+use std::fmt;
+use std::net::IpAddr;
+
+use crate::base::account::Account;
+
+pub use pattern::{ActionPattern, ResourcePattern, TextPattern};
+pub use policy::{Effect, PolicyConfig, Statement, allows};
+pub use resource_policy::{
+    ALL_TOPICS, Asker, PolicyOwner, ResourcePolicyConfig, ResourceStatement, decide, decide_across,
+};
+pub use shipped::shipped;
+
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $word:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum $name {
+            $($(#[$about])* $variant,)*
+        }
+
+        impl $name {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// The word for it in a policy.
+            #[must_use]
+            pub const fn word(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)*
+                }
+            }
+        }
+    };
+}
+
+words! {
+    /// What somebody wants to do with a thing.
+    Action {
+        /// List things of a kind.
+        List = "list",
+        /// Read configuration, counters or state.
+        Get = "get",
+        /// Create or change.
+        Put = "put",
+        /// Delete.
+        Delete = "delete",
+        /// Publish events to a topic.
+        Publish = "publish",
+        /// Send events to a queue.
+        Send = "send",
+        /// Lease messages.
+        Receive = "receive",
+        /// End leases: the messages are done.
+        Ack = "ack",
+        /// End leases: the messages are ready again.
+        Nack = "nack",
+        /// End leases: the messages are dead letters.
+        Reject = "reject",
+        /// Set the end of leases anew.
+        Extend = "extend",
+        /// Look at entries, parked events, or events that a topic keeps.
+        Peek = "peek",
+        /// Delete entries of a queue.
+        Purge = "purge",
+        /// Move dead letters, bring acked entries back, or deliver parked events again.
+        Redrive = "redrive",
+        /// Drop parked events.
+        Discard = "discard",
+        /// Say who may do what with a queue or topic.
+        PutPolicy = "put_policy",
+        /// Make a key of a user.
+        CreateKey = "create_key",
+        /// Delete a key of a user.
+        DeleteKey = "delete_key",
+        /// Bind a plugin version to a subscription, or a notifier to an alarm.
+        Use = "use",
+        /// Check a component without storing it, or try a notifier.
+        Check = "check",
+        /// Add a node.
+        AddMember = "add_member",
+        /// Remove a node.
+        RemoveMember = "remove_member",
+        /// Hand the leadership over.
+        Transfer = "transfer",
+        /// Move a queue to another data group.
+        MoveQueue = "move_queue",
+        /// Take a backup: everything that the cluster holds.
+        Backup = "backup",
+    }
+}
+
+words! {
+    /// A kind of thing.
+    Kind {
+        /// A topic.
+        Topic = "topic",
+        /// A subscription of a topic, called `TOPIC/SUBSCRIPTION`.
+        Subscription = "subscription",
+        /// A queue.
+        Queue = "queue",
+        /// A plugin.
+        Plugin = "plugin",
+        /// A schedule.
+        Schedule = "schedule",
+        /// A link.
+        Link = "link",
+        /// An alarm.
+        Alarm = "alarm",
+        /// A notifier, which is told of alarms.
+        Notifier = "notifier",
+        /// A silence of alarms.
+        Silence = "silence",
+        /// A user, with the keys of that user.
+        User = "user",
+        /// A team of users.
+        Team = "team",
+        /// A policy.
+        Policy = "policy",
+        /// A user of another account who may do something here.
+        Collaborator = "collaborator",
+        /// An account.
+        Account = "account",
+        /// The cluster with its nodes. There is one, which has no name.
+        Cluster = "cluster",
+        /// The trail of changes. There is one, which has no name.
+        Audit = "audit",
+    }
+}
+
+impl Kind {
+    /// Whether there can be several things of this kind.
+    #[must_use]
+    pub const fn has_names(self) -> bool {
+        !matches!(self, Self::Cluster | Self::Audit)
+    }
+
+    /// Whether things of this kind belong to the broker as a whole, and so to the default account.
+    #[must_use]
+    pub const fn is_of_broker(self) -> bool {
+        matches!(self, Self::Cluster | Self::Audit | Self::Account)
+    }
+
+    /// What can be done with things of this kind.
+    #[must_use]
+    pub const fn actions(self) -> &'static [Action] {
+        use Action as A;
+        match self {
+            Self::Topic => &[
+                A::List,
+                A::Get,
+                A::Put,
+                A::Delete,
+                A::Publish,
+                A::Peek,
+                A::PutPolicy,
+            ],
+            Self::Subscription => &[
+                A::List,
+                A::Get,
+                A::Put,
+                A::Delete,
+                A::Peek,
+                A::Redrive,
+                A::Discard,
+            ],
+            Self::Queue => &[
+                A::List,
+                A::Get,
+                A::Put,
+                A::Delete,
+                A::Send,
+                A::Receive,
+                A::Ack,
+                A::Nack,
+                A::Reject,
+                A::Extend,
+                A::Peek,
+                A::Purge,
+                A::Redrive,
+                A::PutPolicy,
+            ],
+            Self::Plugin => &[A::List, A::Get, A::Put, A::Delete, A::Use, A::Check],
+            Self::Schedule
+            | Self::Link
+            | Self::Alarm
+            | Self::Silence
+            | Self::Team
+            | Self::Policy
+            | Self::Collaborator
+            | Self::Account => &[A::List, A::Get, A::Put, A::Delete],
+            Self::Notifier => &[A::List, A::Get, A::Put, A::Delete, A::Use, A::Check],
+            Self::User => &[
+                A::List,
+                A::Get,
+                A::Put,
+                A::Delete,
+                A::CreateKey,
+                A::DeleteKey,
+            ],
+            Self::Audit => &[A::Get],
+            Self::Cluster => &[
+                A::Get,
+                A::AddMember,
+                A::RemoveMember,
+                A::Transfer,
+                A::MoveQueue,
+                A::Backup,
+            ],
+        }
+    }
+}
+
+/// A thing that somebody wants to do something with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// A topic; for a list the prefix of its names.
+    Topic(&'a str),
+    /// A subscription of a topic; for a list the prefix of its names.
+    Subscription(&'a str, &'a str),
+    /// A queue; for a list the prefix of its names.
+    Queue(&'a str),
+    /// A plugin; for a list the prefix of its names.
+    Plugin(&'a str),
+    /// A schedule; for a list the prefix of its names.
+    Schedule(&'a str),
+    /// A link; for a list the prefix of its names.
+    Link(&'a str),
+    /// An alarm; for a list the prefix of its names.
+    Alarm(&'a str),
+    /// A notifier; for a list the prefix of its names.
+    Notifier(&'a str),
+    /// A silence; for a list the prefix of its names.
+    Silence(&'a str),
+    /// A user; for a list the prefix of its names.
+    User(&'a str),
+    /// A team; for a list the prefix of its names.
+    Team(&'a str),
+    /// A policy; for a list the prefix of its names.
+    Policy(&'a str),
+    /// A collaborator; for a list the prefix of its names.
+    Collaborator(&'a str),
+    /// An account; for a list the prefix of its numbers.
+    Account(&'a str),
+    /// The cluster with its nodes.
+    Cluster,
+    /// The trail of changes.
+    Audit,
+}
+
+/// An action on a thing, as policies see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deed<'a> {
+    /// The action.
+    pub action: Action,
+    /// The kind of the thing.
+    pub kind: Kind,
+    /// The name of the thing within its kind. For a list it is `PREFIX*`, with a literal asterisk:
+    /// a policy that matches this text allows listing every name with the prefix.
+    pub name: Cow<'a, str>,
+    /// The account that owns the thing.
+    pub owner: Account,
+    /// The account whose policies are evaluated. If it is not `owner`, these policies must name the
+    /// thing by its full name.
+    pub reader: Account,
+    /// The address that the request comes from, if it is known.
+    pub from: Option<IpAddr>,
+    /// Whether the request came over TLS. Deliveries inside the broker count as encrypted.
+    pub is_tls: bool,
+    /// Account and name of a topic, if the request only makes that topic send to the resource.
+    pub for_topic: Option<(Account, &'a str)>,
+}
+
+impl<'a> Deed<'a> {
+    /// What somebody wants to do with a thing.
+    #[must_use]
+    pub fn new(action: Action, resource: Resource<'a>) -> Self {
+        let (kind, name) = match resource {
+            Resource::Topic(name) => (Kind::Topic, name),
+            // The subscriptions of all topics. A list adds the asterisk itself.
+            Resource::Subscription("*", _) if action == Action::List => (Kind::Subscription, ""),
+            Resource::Subscription("*", _) => (Kind::Subscription, "*"),
+            Resource::Subscription(topic, name) => {
+                let star = if action == Action::List { "*" } else { "" };
+                let name = format!("{topic}/{name}{star}").into();
+                return Self::of(action, Kind::Subscription, name);
+            }
+            Resource::Queue(name) => (Kind::Queue, name),
+            Resource::Plugin(name) => (Kind::Plugin, name),
+            Resource::Schedule(name) => (Kind::Schedule, name),
+            Resource::Link(name) => (Kind::Link, name),
+            Resource::Alarm(name) => (Kind::Alarm, name),
+            Resource::Notifier(name) => (Kind::Notifier, name),
+            Resource::Silence(name) => (Kind::Silence, name),
+            Resource::User(name) => (Kind::User, name),
+            Resource::Team(name) => (Kind::Team, name),
+            Resource::Policy(name) => (Kind::Policy, name),
+            Resource::Collaborator(name) => (Kind::Collaborator, name),
+            Resource::Account(name) => (Kind::Account, name),
+            Resource::Cluster => (Kind::Cluster, ""),
+            Resource::Audit => (Kind::Audit, ""),
+        };
+        let name = match action {
+            Action::List => format!("{name}*").into(),
+            _ => name.into(),
+        };
+        Self::of(action, kind, name)
+    }
+
+    fn of(action: Action, kind: Kind, name: Cow<'a, str>) -> Self {
+        let (owner, reader) = (Account::DEFAULT, Account::DEFAULT);
+        Self {
+            action,
+            kind,
+            name,
+            owner,
+            reader,
+            from: None,
+            is_tls: true,
+            for_topic: None,
+        }
+    }
+
+    /// Resolves the name in `account`: a name without an account prefix belongs to `account`.
+    #[must_use]
+    pub fn within(self, account: Account) -> Self {
+        let account = match self.kind.is_of_broker() {
+            true => Account::DEFAULT,
+            false => account,
+        };
+        let (owner, name) = match self.name {
+            Cow::Borrowed(name) => {
+                let (owner, name) = Account::split(name);
+                (owner, name.into())
+            }
+            Cow::Owned(name) => match Account::split(&name) {
+                (None, _) => (None, name.into()),
+                (owner, short) => (owner, short.to_owned().into()),
+            },
+        };
+        let owner = owner.unwrap_or(account);
+        Self {
+            name,
+            owner,
+            reader: owner,
+            ..self
+        }
+    }
+
+    /// The same, as the policies of `account` see it.
+    #[must_use]
+    pub fn read_by(&self, account: Account) -> Self {
+        Self {
+            reader: account,
+            ..self.clone()
+        }
+    }
+
+    /// The same, asked for from an address.
+    #[must_use]
+    pub fn from(self, from: Option<IpAddr>) -> Self {
+        Self { from, ..self }
+    }
+
+    /// Parses an action and a thing as policies write them: `queue:receive` and `queue/orders`.
+    ///
+    /// # Errors
+    /// What is wrong with the words, for people.
+    pub fn parse(action: &str, thing: &'a str) -> Result<Self, String> {
+        let (kind, name) = pattern::thing(thing)?;
+        let action = action.parse::<ActionPattern>()?.single(kind)?;
+        let name = match name.rsplit_once(':') {
+            // The last number is the collaborator's home, not the owner of the entry.
+            Some((home, user)) if kind == Kind::Collaborator => format!("{home}.{user}").into(),
+            _ => name.into(),
+        };
+        Ok(Self::of(action, kind, name))
+    }
+}
+
+impl Deed<'_> {
+    /// The action, as in `queue:receive`.
+    #[must_use]
+    pub fn action_text(&self) -> String {
+        format!("{}:{}", self.kind.word(), self.action.word())
+    }
+
+    /// The thing, as in `queue/orders`.
+    #[must_use]
+    pub fn thing_text(&self) -> String {
+        let kind = self.kind.word();
+        match self.kind.has_names() {
+            true if self.owner != self.reader && !self.kind.is_of_broker() => {
+                format!("{kind}/{}:{}", self.owner, self.name)
+            }
+            true => format!("{kind}/{}", self.name),
+            false => kind.to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Deed<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut thing = self.thing_text();
+        if self.kind == Kind::Collaborator {
+            // The catalog has a dot where the API has a colon.
+            thing = thing.replacen('.', ":", 1);
+        }
+        write!(f, "{} on {thing}", self.action_text())
+    }
+}

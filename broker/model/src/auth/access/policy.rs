@@ -1,0 +1,304 @@
+//! Policies: what whoever has one may do.
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{ActionPattern, Deed, ResourcePattern};
+use crate::limit;
+use crate::problem::Problem;
+
+/// The permissions that a policy grants or denies (`docs/operate/security.md`). A deny overrides
+/// any allow, and actions that no statement allows are denied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PolicyConfig {
+    /// The statements, in any order.
+    #[schema(min_items = 1, max_items = 64)]
+    pub statements: Vec<Statement>,
+}
+
+/// A policy statement. It applies when one of its actions and one of its resources match.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Statement {
+    /// Whether the statement allows or denies the actions.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub effect: Effect,
+    /// Actions, such as `queue:receive`. `queue:*` matches all queue actions, `*:get` matches `get`
+    /// on all resource types, and `*` matches everything.
+    #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
+    pub actions: Vec<ActionPattern>,
+    /// Resources, such as `queue/orders-*`, `subscription/TOPIC/*` or `cluster`; `*` matches all.
+    #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
+    pub resources: Vec<ResourcePattern>,
+    /// Source networks, such as `10.0.0.0/8`, to which the statement is limited. Default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, required = false, max_items = 64)]
+    pub from: Vec<IpNet>,
+}
+
+/// Whether a statement allows or denies its actions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Effect {
+    /// Allows them, if no other statement denies them.
+    #[default]
+    Allow,
+    /// Denies them.
+    Deny,
+}
+
+impl PolicyConfig {
+    /// What is wrong with the policy.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut problems = check(String::from("/statements"), self.statements.len());
+        // The items of a list that is too long are not examined: each resource meets each action.
+        let most = limit::POLICY_ITEMS_MAX;
+        for (at, statement) in self.statements.iter().enumerate().take(most) {
+            let of = |list| format!("/statements/{at}/{list}");
+            problems.extend(check(of("actions"), statement.actions.len()));
+            problems.extend(check(of("resources"), statement.resources.len()));
+            let resources = statement.resources.iter().enumerate().take(most);
+            problems.extend(resources.clone().filter_map(|(index, pattern)| {
+                let (most, bytes) = (limit::POLICY_PATTERN_BYTES_MAX, pattern.to_string().len());
+                let detail = format!("must have at most {most} bytes, got {bytes}");
+                let pointer = format!("{}/{index}", of("resources"));
+                (bytes > most).then(|| Problem::new(pointer, "out_of_range", detail))
+            }));
+            let of_no_use = resources.filter(|(_, thing)| !thing.suits(&statement.actions));
+            problems.extend(of_no_use.map(|(index, thing)| {
+                let detail = format!("no action of the statement applies to {thing}");
+                let pointer = format!("{}/{index}", of("resources"));
+                Problem::new(pointer, "conflicting_settings", detail)
+            }));
+            // An empty list is valid: it means all networks.
+            problems.extend(check(of("from"), statement.from.len().max(1)));
+        }
+        problems
+    }
+}
+
+/// What is wrong with the length of a list.
+pub(super) fn check(pointer: String, length: usize) -> Vec<Problem> {
+    let most = limit::POLICY_ITEMS_MAX;
+    let detail = format!("must have 1 to {most} items, got {length}");
+    let is_good = (1..=most).contains(&length);
+    let problem = (!is_good).then(|| Problem::new(pointer, "out_of_range", detail));
+    problem.into_iter().collect()
+}
+
+impl Statement {
+    fn names(&self, deed: &Deed<'_>) -> bool {
+        let mut actions = self.actions.iter();
+        let mut resources = self.resources.iter();
+        let names = |it: &ResourcePattern| match self.effect {
+            Effect::Allow => it.matches(deed),
+            // Else a list would show what is denied.
+            Effect::Deny => it.touches(deed),
+        };
+        is_near(&self.from, deed) && actions.any(|it| it.matches(deed)) && resources.any(names)
+    }
+}
+
+/// Whether a statement for these networks counts for `deed`: without any, it counts for all.
+pub(super) fn is_near(networks: &[IpNet], deed: &Deed<'_>) -> bool {
+    let is_in = |it: &IpNet| deed.from.is_some_and(|from| it.contains(&from));
+    networks.is_empty() || networks.iter().any(is_in)
+}
+
+/// Whether whoever has these policies may do `deed`: one statement allows it, and none denies it.
+pub fn allows<'p>(policies: impl IntoIterator<Item = &'p PolicyConfig>, deed: &Deed<'_>) -> bool {
+    sum(effects(policies, deed))
+}
+
+/// What the statements say that are about `deed`.
+pub(super) fn effects<'p>(
+    policies: impl IntoIterator<Item = &'p PolicyConfig>,
+    deed: &Deed<'_>,
+) -> impl Iterator<Item = Effect> {
+    let statements = policies.into_iter().flat_map(|policy| &policy.statements);
+    let about = statements.filter(move |statement| statement.names(deed));
+    about.map(|statement| statement.effect)
+}
+
+/// Whether the effects allow an action: at least one allows it, and none denies it.
+pub(super) fn sum(effects: impl Iterator<Item = Effect>) -> bool {
+    let mut is_allowed = false;
+    for effect in effects {
+        match effect {
+            Effect::Deny => return false,
+            Effect::Allow => is_allowed = true,
+        }
+    }
+    is_allowed
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn policy(statements: &serde_json::Value) -> PolicyConfig {
+        serde_json::from_value(json!({ "statements": statements })).unwrap()
+    }
+
+    fn may(policies: &[PolicyConfig], action: &str, thing: &str) -> bool {
+        allows(policies, &Deed::parse(action, thing).unwrap())
+    }
+
+    #[test]
+    fn what_no_statement_allows_is_denied() {
+        let consumer = policy(&json!([
+            {"actions": ["queue:receive", "queue:ack"], "resources": ["queue/orders-*"]}
+        ]));
+        let all = [consumer];
+        assert!(may(&all, "queue:receive", "queue/orders-eu"));
+        assert!(!may(&all, "queue:purge", "queue/orders-eu"));
+        assert!(!may(&all, "queue:receive", "queue/orders"));
+        assert!(!may(&[], "queue:receive", "queue/orders-eu"));
+    }
+
+    #[test]
+    fn whoever_may_list_a_prefix_may_list_all_names_that_begin_so() {
+        let all = [policy(&json!([
+            {"actions": ["*:list"], "resources": ["queue/orders-*"]}
+        ]))];
+        let list = |prefix| {
+            Deed::new(
+                crate::auth::access::Action::List,
+                crate::auth::access::Resource::Queue(prefix),
+            )
+        };
+        assert!(allows(&all, &list("orders-")) && allows(&all, &list("orders-e")));
+        assert!(!allows(&all, &list("orders")) && !allows(&all, &list("")));
+    }
+
+    #[test]
+    fn no_list_shows_what_is_denied() {
+        let all = [policy(&json!([
+            {"actions": ["*"], "resources": ["*"]},
+            {"effect": "deny", "actions": ["queue:*"], "resources": ["queue/secret-*", "queue/x"]}
+        ]))];
+        let list = |prefix| {
+            let queues = crate::auth::access::Resource::Queue(prefix);
+            allows(&all, &Deed::new(crate::auth::access::Action::List, queues))
+        };
+        assert!(list("orders") && list("secrets"));
+        for prefix in ["", "secret", "secret-", "secret-a", "x"] {
+            assert!(!list(prefix), "{prefix}");
+        }
+    }
+
+    #[test]
+    fn nobody_sees_what_is_denied_by_asking_for_names_like_it() {
+        let all = [policy(&json!([
+            {"actions": ["*"], "resources": ["*"]},
+            {"effect": "deny", "actions": ["*"], "resources": ["queue/secret", "queue/pay-*"]}
+        ]))];
+        let may_see = |names: &str| may(&all, "queue:get", &format!("queue/{names}"));
+        for names in [
+            "*", "*t", "s*t", "*ecre*", "secret*", "pay-*-eu", "p*", "*-eu",
+        ] {
+            assert!(!may_see(names), "{names}");
+        }
+        for names in ["secrets", "orders-*", "o*t", "s*s", "secret-*"] {
+            assert!(may_see(names), "{names}");
+        }
+    }
+
+    #[test]
+    fn whoever_is_denied_one_subscription_may_not_read_of_all() {
+        use crate::auth::access::{Action, Resource};
+        let all = [policy(&json!([
+            {"actions": ["*"], "resources": ["subscription/*"]},
+            {"effect": "deny", "actions": ["*"], "resources": ["subscription/pay/audit"]}
+        ]))];
+        let may = |topic, name| {
+            allows(
+                &all,
+                &Deed::new(Action::Get, Resource::Subscription(topic, name)),
+            )
+        };
+        assert!(may("orders", "*") && may("pay", "bills"));
+        assert!(!may("*", "*") && !may("pay", "*") && !may("pay", "audit"));
+    }
+
+    #[test]
+    fn a_thing_that_no_action_is_about_is_refused() {
+        let policy = policy(&json!([
+            {"actions": ["topic:publish"], "resources": ["queue/a", "topic/a", "*"]}
+        ]));
+        let problems = policy.problems();
+        assert_eq!(problems.len(), 1);
+        assert_eq!(problems[0].pointer, "/statements/0/resources/0");
+    }
+
+    #[test]
+    fn a_statement_counts_for_requests_from_its_networks() {
+        let all = [policy(&json!([
+            {"actions": ["*"], "resources": ["*"], "from": ["10.0.0.0/8", "::1/128"]},
+            {"effect": "deny", "actions": ["*"], "resources": ["*"], "from": ["10.1.0.0/16"]}
+        ]))];
+        let from = |address: &str| {
+            let deed = Deed::parse("queue:get", "queue/a").unwrap();
+            allows(&all, &deed.from(Some(address.parse().unwrap())))
+        };
+        assert!(from("10.0.0.7") && from("::1"));
+        assert!(!from("10.1.0.7") && !from("11.0.0.7"));
+        assert!(
+            !may(&all, "queue:get", "queue/a"),
+            "from nobody knows where"
+        );
+    }
+
+    /// The rule as the documentation has it, word by word.
+    fn expected(policies: &[PolicyConfig], deed: &Deed<'_>) -> bool {
+        let any = |effect| {
+            policies.iter().any(|policy| {
+                policy.statements.iter().any(|it| {
+                    it.effect == effect
+                        && it.actions.iter().any(|action| action.matches(deed))
+                        && it.resources.iter().any(|thing| thing.matches(deed))
+                })
+            })
+        };
+        any(Effect::Allow) && !any(Effect::Deny)
+    }
+
+    fn any_policy() -> impl Strategy<Value = PolicyConfig> {
+        let actions = prop::sample::select(vec!["*", "queue:*", "*:get", "queue:get", "topic:get"]);
+        let things = prop::sample::select(vec!["*", "queue/*", "queue/a", "queue/a*", "topic/a"]);
+        let statement = (
+            any::<bool>(),
+            prop::collection::vec(actions, 1..3),
+            prop::collection::vec(things, 1..3),
+        );
+        let statement = statement.prop_map(|(denies, actions, resources)| {
+            let effect = if denies { "deny" } else { "allow" };
+            json!({"effect": effect, "actions": actions, "resources": resources})
+        });
+        prop::collection::vec(statement, 1..3).prop_map(|statements| policy(&json!(statements)))
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
+        #[test]
+        fn a_denial_wins_over_all_that_allow(
+            policies in prop::collection::vec(any_policy(), 0..4),
+            action in prop::sample::select(vec!["get", "put"]),
+            name in prop::sample::select(vec!["queue/a", "queue/ab", "topic/a"]),
+        ) {
+            let kind = name.split_once('/').unwrap().0;
+            let action = format!("{kind}:{action}");
+            let deed = Deed::parse(&action, name).unwrap();
+            prop_assert_eq!(allows(&policies, &deed), expected(&policies, &deed));
+        }
+    }
+}

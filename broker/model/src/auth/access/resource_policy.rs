@@ -1,0 +1,397 @@
+//! Policies of queues and topics: who may do what with them.
+
+use std::slice;
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::policy::{allows, check, effects, is_near, sum};
+use super::{ActionPattern, Deed, Effect, Kind, PolicyConfig, Resource, ResourcePattern};
+use crate::base::account::Account;
+use crate::base::name::Name;
+use crate::limit;
+use crate::problem::Problem;
+
+/// In a deny and in `except`: the topics of all accounts.
+pub const ALL_TOPICS: &str = "topic/*:*";
+
+/// The policy of a queue or topic (`docs/operate/security.md`). Its statements are evaluated
+/// together with those of user policies: a deny overrides any allow.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResourcePolicyConfig {
+    /// The statements, in any order.
+    #[schema(max_items = 64)]
+    pub statements: Vec<ResourceStatement>,
+    /// The original SQS or SNS policy document, returned to those clients. Only `statements` is
+    /// enforced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub document: Option<String>,
+}
+
+/// One statement of the policy of a queue or topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResourceStatement {
+    /// Whether the statement allows or denies the actions.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub effect: Effect,
+    /// The principals that the statement applies to: `user/ann`, `team/shop`, `topic/orders` for
+    /// the subscriptions of a topic, or `*` for all of them. A `*` in a name matches any text.
+    /// Principals of another account are prefixed with its id, such as `user/123456789012:ann`;
+    /// `account/123456789012` covers that whole account.
+    #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
+    pub principals: Vec<ResourcePattern>,
+    /// Principals that the statement does not apply to, although `principals` covers them. Here
+    /// and in a deny, `topic/*:*` stands for the topics of all accounts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, required = false, max_items = 64)]
+    pub except: Vec<ResourcePattern>,
+    /// Actions, such as `queue:receive`; `queue:*` or `*` matches all.
+    #[schema(value_type = Vec<String>, min_items = 1, max_items = 64)]
+    pub actions: Vec<ActionPattern>,
+    /// Source networks, such as `10.0.0.0/8`, to which the statement is limited. Default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, required = false, max_items = 64)]
+    pub from: Vec<IpNet>,
+    /// Networks whose requests the statement does not apply to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, required = false, max_items = 64)]
+    pub not_from: Vec<IpNet>,
+    /// `true`: the statement applies only to requests over TLS. `false`: only to those without.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub tls: Option<bool>,
+}
+
+/// A thing that can have a policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PolicyOwner {
+    /// A queue.
+    Queue(Name),
+    /// A topic, with its subscriptions.
+    Topic(Name),
+}
+
+impl PolicyOwner {
+    /// The name of the queue or topic.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        match self {
+            Self::Queue(name) | Self::Topic(name) => name,
+        }
+    }
+
+    /// The queue or topic as a thing of policies.
+    #[must_use]
+    pub fn resource(&self) -> Resource<'_> {
+        match self {
+            Self::Queue(name) => Resource::Queue(name.as_str()),
+            Self::Topic(name) => Resource::Topic(name.as_str()),
+        }
+    }
+
+    /// What the actions of the policy can be about.
+    #[must_use]
+    pub const fn kinds(&self) -> &'static [Kind] {
+        match self {
+            Self::Queue(_) => &[Kind::Queue],
+            Self::Topic(_) => &[Kind::Topic, Kind::Subscription],
+        }
+    }
+}
+
+/// Who wants to do something, as the policies of queues and topics see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Asker<'a> {
+    /// A user.
+    User {
+        /// The account of the user.
+        account: Account,
+        /// The name there.
+        name: &'a str,
+        /// The teams that the user belongs to, in the account that is asked.
+        teams: &'a [Name],
+    },
+    /// The subscriptions of this topic.
+    Topic(Account, &'a str),
+    /// A subject of an identity provider. Only the principal `*` matches it.
+    Subject,
+}
+
+impl Asker<'_> {
+    /// The account that the asker comes from.
+    #[must_use]
+    pub fn account(self) -> Account {
+        match self {
+            Self::User { account, .. } | Self::Topic(account, _) => account,
+            Self::Subject => Account::DEFAULT,
+        }
+    }
+
+    /// Whether a policy of the account `reader` means the asker.
+    fn is_one_of(self, principals: &[ResourcePattern], reader: Account) -> bool {
+        let mut principals = principals.iter();
+        principals.any(|it| match self {
+            Self::User {
+                account,
+                name,
+                teams,
+            } => {
+                let mut teams = teams.iter();
+                it.names(Kind::User, (account, name), reader)
+                    || is_account(it, account, reader)
+                    || teams.any(|team| {
+                        let (_, team) = Account::split(team.as_str());
+                        it.names(Kind::Team, (reader, team), reader)
+                    })
+            }
+            Self::Topic(account, name) => it.names(Kind::Topic, (account, name), reader),
+            Self::Subject => it.kind().is_none(),
+        })
+    }
+}
+
+/// Whether `asker` is a topic, and `principals` has [`ALL_TOPICS`].
+fn is_among_all_topics(asker: Asker<'_>, principals: &[ResourcePattern]) -> bool {
+    matches!(asker, Asker::Topic(..)) && principals.iter().any(is_all_topics)
+}
+
+pub(super) fn is_all_topics(principal: &ResourcePattern) -> bool {
+    principal.kind() == Some(Kind::Topic)
+        && ALL_TOPICS.strip_prefix("topic/") == Some(principal.name_text())
+}
+
+/// Whether `principal` names the asker's whole account. This counts only for other accounts: a
+/// grant to the own account would give its users rights that none of their policies has.
+fn is_account(principal: &ResourcePattern, account: Account, reader: Account) -> bool {
+    let number = account.to_string();
+    account != reader
+        && principal.kind() == Some(Kind::Account)
+        && principal.names(Kind::Account, (reader, &number), reader)
+}
+
+impl ResourcePolicyConfig {
+    /// The problems of the policy, if `owner` had it.
+    #[must_use]
+    pub fn problems(&self, owner: &PolicyOwner) -> Vec<Problem> {
+        let (most, count) = (limit::RESOURCE_POLICY_BYTES_MAX, self.bytes());
+        let detail = format!("a policy must be at most {most} bytes, got {count}");
+        let too_long = (count > most).then(|| Problem::new("", "out_of_range", detail));
+        let mut problems: Vec<_> = too_long.into_iter().collect();
+        // An empty list is valid: it means no policy.
+        problems.extend(check("/statements".into(), self.statements.len().max(1)));
+        for (at, statement) in self.statements.iter().enumerate() {
+            problems.extend(statement.problems(&format!("/statements/{at}"), owner));
+        }
+        problems
+    }
+
+    fn bytes(&self) -> usize {
+        serde_json::to_vec(self).map_or(0, |text| text.len())
+    }
+
+    /// Whether a statement denies something.
+    #[must_use]
+    pub fn denies(&self) -> bool {
+        let mut statements = self.statements.iter();
+        statements.any(|it| it.effect == Effect::Deny)
+    }
+
+    /// Whether a statement denies something to a topic by naming it.
+    #[must_use]
+    pub fn denies_topics(&self) -> bool {
+        let mut statements = self.statements.iter();
+        statements.any(|it| it.denied_topics().next().is_some())
+    }
+
+    /// Whether a deny that names the topic `asker` applies to `deed`. Within an account, only such
+    /// a deny stops the deliveries of a subscription; one for `*` does not.
+    #[must_use]
+    pub fn stops_topic(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        self.statements.iter().any(|statement| {
+            let mut topics = statement.denied_topics();
+            topics.any(|it| is_all_topics(it) || asker.is_one_of(slice::from_ref(it), deed.owner))
+                && statement.is_about(asker, deed)
+        })
+    }
+
+    /// Whether the policy uses anything that format 1 lacks.
+    #[must_use]
+    pub fn has_conditions(&self) -> bool {
+        let is_conditional = |it: &ResourceStatement| {
+            it.tls.is_some() || !it.except.is_empty() || !it.not_from.is_empty()
+        };
+        self.statements.iter().any(is_conditional) || self.denies_topics()
+    }
+}
+
+impl ResourceStatement {
+    fn problems(&self, pointer: &str, owner: &PolicyOwner) -> Vec<Problem> {
+        let of = |list| format!("{pointer}/{list}");
+        let mut problems = check(of("principals"), self.principals.len());
+        problems.extend(check(of("actions"), self.actions.len()));
+        problems.extend(check(of("from"), self.from.len().max(1)));
+        problems.extend(check(of("not_from"), self.not_from.len().max(1)));
+        problems.extend(check(of("except"), self.except.len().max(1)));
+        for (list, principals) in [("principals", &self.principals), ("except", &self.except)] {
+            for (at, principal) in principals.iter().enumerate() {
+                let kinds = [Kind::User, Kind::Team, Kind::Topic, Kind::Account];
+                if principal.kind().is_some_and(|kind| !kinds.contains(&kind)) {
+                    let detail =
+                        "must be `user/NAME`, `team/NAME`, `topic/NAME`, `account/NUMBER` or `*`";
+                    let pointer = format!("{}/{at}", of(list));
+                    problems.push(Problem::new(pointer, "unsupported_value", detail));
+                }
+            }
+        }
+        for (at, action) in self.actions.iter().enumerate() {
+            if !action.is_of(owner.kinds()) {
+                let kind = owner.kinds()[0].word();
+                let detail = format!("{action} is not an action of a {kind}");
+                let pointer = format!("{}/{at}", of("actions"));
+                problems.push(Problem::new(pointer, "unsupported_value", detail));
+            }
+        }
+        problems
+    }
+
+    fn is_about(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        let mut actions = self.actions.iter();
+        actions.any(|it| it.matches(deed))
+            && self.covers(asker, deed)
+            && !self.exempts(asker, deed)
+            && is_near(&self.from, deed)
+            && self.is_outside_excluded_networks(deed)
+            && self.tls.is_none_or(|tls| tls == deed.is_tls)
+    }
+
+    fn covers(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        asker.is_one_of(&self.principals, deed.owner)
+            || self.bans_account(asker, deed)
+            || (self.effect == Effect::Deny && is_among_all_topics(asker, &self.principals))
+    }
+
+    /// A deny that exempts a topic also exempts subscribing the resource to that topic.
+    fn exempts(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        let topic = deed.for_topic.filter(|_| self.effect == Effect::Deny);
+        let topic = topic.map(|(account, name)| Asker::Topic(account, name));
+        let is_listed = |it: Asker<'_>| {
+            it.is_one_of(&self.except, deed.owner) || is_among_all_topics(it, &self.except)
+        };
+        is_listed(asker) || topic.is_some_and(is_listed)
+    }
+
+    /// An unknown address counts as outside for a deny, and as inside for an allow.
+    fn is_outside_excluded_networks(&self, deed: &Deed<'_>) -> bool {
+        match deed.from {
+            Some(from) => !self.not_from.iter().any(|it| it.contains(&from)),
+            None => self.not_from.is_empty() || self.effect == Effect::Deny,
+        }
+    }
+
+    fn denied_topics(&self) -> impl Iterator<Item = &ResourcePattern> {
+        let principals = self.principals.iter();
+        principals.filter(|it| self.effect == Effect::Deny && it.kind() == Some(Kind::Topic))
+    }
+
+    /// A deny for an account also covers its topics. An allow does not: a topic must be named.
+    fn bans_account(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+        let mut principals = self.principals.iter();
+        self.effect == Effect::Deny
+            && matches!(asker, Asker::Topic(..))
+            && principals.any(|it| is_account(it, asker.account(), deed.owner))
+    }
+}
+
+/// Whether `asker`, who has these policies, may do `deed` with a thing that has the policy `own`:
+/// one statement of all of them allows it, and none denies it.
+pub fn decide<'p>(
+    asker: Asker<'_>,
+    policies: impl IntoIterator<Item = &'p PolicyConfig>,
+    own: Option<&ResourcePolicyConfig>,
+    deed: &Deed<'_>,
+) -> bool {
+    let own = own.into_iter().flat_map(|policy| &policy.statements);
+    let own = own.filter(|statement| statement.is_about(asker, deed));
+    let own = own.map(|statement| statement.effect);
+    sum(effects(policies, deed).chain(own))
+}
+
+/// Whether somebody of one account may do `deed` in another one. Both must allow it: the policies
+/// that the asker has at home, and what the other account says, in the policy `own` of the thing or
+/// in the policies `here`, which a collaborator has there.
+pub fn decide_across<'p>(
+    asker: Asker<'_>,
+    home: impl IntoIterator<Item = &'p PolicyConfig>,
+    here: impl IntoIterator<Item = &'p PolicyConfig>,
+    own: Option<&ResourcePolicyConfig>,
+    deed: &Deed<'_>,
+) -> bool {
+    allows(home, &deed.read_by(asker.account())) && decide(asker, here, own, deed)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn policy(statements: &Value) -> ResourcePolicyConfig {
+        serde_json::from_value(json!({ "statements": statements })).unwrap()
+    }
+
+    fn wrong(owner: &PolicyOwner, statement: &Value) -> Vec<String> {
+        let problems = policy(&json!([statement])).problems(owner);
+        problems.into_iter().map(|it| it.pointer).collect()
+    }
+
+    #[test]
+    fn the_words_must_fit_what_has_the_policy() {
+        let queue = PolicyOwner::Queue(Name::new("work").unwrap());
+        let topic = PolicyOwner::Topic(Name::new("news").unwrap());
+        let with = |principal: &str, action: &str| json!({ "principals": [principal], "actions": [action] });
+        assert!(wrong(&queue, &with("user/ann", "queue:send")).is_empty());
+        assert!(wrong(&topic, &with("*", "subscription:put")).is_empty());
+        assert!(wrong(&topic, &with("team/a*", "*:get")).is_empty());
+        let action = ["/statements/0/actions/0"];
+        assert_eq!(wrong(&queue, &with("*", "topic:publish")), action);
+        assert_eq!(wrong(&topic, &with("*", "queue:send")), action);
+        let principal = ["/statements/0/principals/0"];
+        assert_eq!(wrong(&queue, &with("queue/a", "queue:send")), principal);
+        let mut denial = with("topic/news", "queue:send");
+        denial["effect"] = "deny".into();
+        assert!(wrong(&queue, &denial).is_empty());
+        denial["except"] = json!(["queue/a"]);
+        assert_eq!(wrong(&queue, &denial), ["/statements/0/except/0"]);
+        let nobody = json!({ "principals": [], "actions": ["*"] });
+        assert_eq!(wrong(&queue, &nobody), ["/statements/0/principals"]);
+    }
+
+    #[test]
+    fn a_policy_has_a_largest_size() {
+        let owner = PolicyOwner::Queue(Name::new("work").unwrap());
+        let with = |length| ResourcePolicyConfig {
+            document: Some("x".repeat(length)),
+            ..ResourcePolicyConfig::default()
+        };
+        let most = limit::RESOURCE_POLICY_BYTES_MAX;
+        assert!(with(most - 100).problems(&owner).is_empty());
+        assert_eq!(with(most).problems(&owner).len(), 1);
+    }
+
+    #[test]
+    fn whom_a_provider_knows_is_meant_by_the_asterisk_alone() {
+        let deed = Deed::parse("queue:send", "queue/work").unwrap();
+        let may = |principal: &str| {
+            let own = policy(&json!([{ "principals": [principal], "actions": ["*"] }]));
+            decide(Asker::Subject, [], Some(&own), &deed)
+        };
+        assert!(may("*"));
+        assert!(!may("user/*") && !may("team/*"));
+    }
+}

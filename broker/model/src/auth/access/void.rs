@@ -1,0 +1,134 @@
+//! Finds denies that no request can match. Their author would rely on a protection that does not
+//! exist. This is checked when a policy is set, not when a stored one is loaded.
+
+use super::resource_policy::is_all_topics;
+use super::{
+    Action, Effect, Kind, PolicyConfig, PolicyOwner, ResourcePattern, ResourcePolicyConfig,
+    ResourceStatement,
+};
+use crate::base::account::Account;
+use crate::problem::Problem;
+
+/// Digits of an account number.
+const DIGITS: usize = 12;
+
+impl PolicyConfig {
+    /// One problem for each denied resource that no request can name.
+    #[must_use]
+    pub fn void_denies(&self) -> Vec<Problem> {
+        let statements = self.statements.iter().enumerate();
+        let mut problems = Vec::new();
+        for (at, statement) in statements.filter(|(_, it)| it.effect == Effect::Deny) {
+            for (index, resource) in statement.resources.iter().enumerate() {
+                let mut actions = statement.actions.iter();
+                let has_action = resource
+                    .kind()
+                    .is_none_or(|kind| actions.any(|it| it.actions_of(kind).next().is_some()));
+                let no_action =
+                    (!has_action).then_some("none of the denied actions applies to this resource");
+                if let Some(reason) = no_action.or_else(|| impossible_name(resource)) {
+                    let pointer = format!("/statements/{at}/resources/{index}");
+                    problems.push(void(pointer, reason));
+                }
+            }
+        }
+        problems
+    }
+}
+
+impl ResourcePolicyConfig {
+    /// One problem for each deny that no request can match, if `owner` of `account` had the policy.
+    #[must_use]
+    pub fn void_denies(&self, owner: &PolicyOwner, account: Account) -> Vec<Problem> {
+        let statements = self.statements.iter().enumerate();
+        let mut problems = Vec::new();
+        for (at, statement) in statements.filter(|(_, it)| it.effect == Effect::Deny) {
+            if !has_action(statement, owner) {
+                let reason = "the policy of a queue or topic decides none of these actions";
+                problems.push(void(format!("/statements/{at}/actions"), reason));
+            }
+            for (index, principal) in statement.principals.iter().enumerate() {
+                if let Some(reason) = impossible_principal(principal, account) {
+                    let pointer = format!("/statements/{at}/principals/{index}");
+                    problems.push(void(pointer, reason));
+                }
+            }
+        }
+        problems
+    }
+}
+
+fn void(pointer: String, reason: &str) -> Problem {
+    let detail = format!("this deny can never match: {reason}");
+    Problem::new(pointer, "invalid_value", detail)
+}
+
+/// Lists go by the policies of users alone. Only those of a topic's subscriptions ask the topic.
+fn has_action(statement: &ResourceStatement, owner: &PolicyOwner) -> bool {
+    owner.kinds().iter().any(|kind| {
+        let mut actions = statement.actions.iter().flat_map(|it| it.actions_of(*kind));
+        actions.any(|action| action != Action::List || *kind == Kind::Subscription)
+    })
+}
+
+fn impossible_principal(principal: &ResourcePattern, own: Account) -> Option<&'static str> {
+    let name = principal.name_text();
+    match principal.kind()? {
+        Kind::Account if name.parse::<Account>() == Ok(own) => {
+            Some("`account/NUMBER` is for other accounts; use `user/*` for this one")
+        }
+        Kind::Team if Account::split(name).0.is_some_and(|it| it != own) => {
+            Some("only teams of this account can match")
+        }
+        Kind::Topic if is_all_topics(principal) => None,
+        _ => impossible_name(principal),
+    }
+}
+
+/// Why no resource can have a name that fits the pattern.
+fn impossible_name(pattern: &ResourcePattern) -> Option<&'static str> {
+    let text = pattern.name_text();
+    let (_, name) = Account::split(text);
+    let (is_possible, form) = match pattern.kind().filter(|kind| kind.has_names())? {
+        Kind::Account => (is_number(name), "an account id has 12 digits"),
+        Kind::Collaborator => (
+            is_collaborator(&text.replace(':', ".")),
+            "use `collaborator/123456789012:NAME`",
+        ),
+        Kind::Subscription => (is_subscription(name), "use `subscription/TOPIC/NAME`"),
+        // `plugin:check` is about a plugin without a name.
+        Kind::Plugin if name.is_empty() => return None,
+        _ => (
+            is_name(name),
+            "a name consists of letters, digits, '.', '_' and '-', after an optional \
+             `123456789012:`",
+        ),
+    };
+    (!is_possible).then_some(form)
+}
+
+fn is_name(pattern: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-*".contains(&byte);
+    !pattern.is_empty() && !pattern.starts_with('.') && pattern.bytes().all(is_allowed)
+}
+
+fn is_number(pattern: &str) -> bool {
+    let digits = pattern.bytes().filter(u8::is_ascii_digit).count();
+    let stars = pattern.matches('*').count();
+    digits + stars == pattern.len() && (digits == DIGITS || digits < DIGITS && stars > 0)
+}
+
+fn is_subscription(pattern: &str) -> bool {
+    match pattern.split_once('/') {
+        Some((topic, name)) => is_name(topic) && is_name(name),
+        None => is_name(pattern) && pattern.contains('*'),
+    }
+}
+
+/// Whether the pattern fits a stored name such as `123456789012.ann`.
+fn is_collaborator(pattern: &str) -> bool {
+    let rest = pattern.trim_start_matches(|it: char| it.is_ascii_digit());
+    let digits = pattern.len() - rest.len();
+    let has_user = digits == DIGITS && rest.len() > 1 && rest.starts_with('.');
+    is_name(pattern) && (has_user || digits <= DIGITS && rest.starts_with('*'))
+}

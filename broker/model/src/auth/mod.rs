@@ -1,0 +1,7 @@
+//! Users, policies and the audit log.
+//!
+//! It may use `base`.
+
+pub mod access;
+pub mod audit;
+pub mod user;

@@ -1,0 +1,145 @@
+//! What accounts may have, and who works in them from other ones.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{RequestLimits, UserConfig};
+use crate::base::account::Account;
+use crate::limit;
+use crate::problem::Problem;
+
+/// The configuration of an account (`docs/operate/security.md`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct AccountConfig {
+    /// A human-readable name.
+    #[schema(max_length = 256)]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub display_name: String,
+    /// Whether all users and collaborators of the account are rejected.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
+    /// The account's quotas.
+    pub limits: AccountLimits,
+}
+
+/// The quotas of an account. An absent quota is unlimited.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct AccountLimits {
+    /// Maximum number of topics.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 0)]
+    pub topics: Option<u64>,
+    /// Maximum number of queues.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 0)]
+    pub queues: Option<u64>,
+    /// Maximum number of subscriptions across all topics.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 0)]
+    pub subscriptions: Option<u64>,
+    /// Maximum user requests per second, per node.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub requests_per_second: Option<u32>,
+    /// Maximum bytes per second of events that users publish and send, per node.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 100_000_000)]
+    pub bytes_per_second: Option<u32>,
+    /// Maximum concurrent user requests per node, including long polls and streams.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub requests_in_flight: Option<u32>,
+    /// Maximum open user connections, per node.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 1, maximum = 1_000_000)]
+    pub connections: Option<u32>,
+    /// Maximum bytes of queued messages and retained events. Each node measures once a second, so
+    /// up to a second of events can exceed the limit.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(nullable = false, minimum = 0)]
+    pub stored_bytes: Option<u64>,
+}
+
+impl AccountLimits {
+    /// The limits that the requests of all users of the account share.
+    #[must_use]
+    pub fn of_requests(&self) -> RequestLimits {
+        RequestLimits {
+            requests_per_second: self.requests_per_second,
+            bytes_per_second: self.bytes_per_second,
+            requests_in_flight: self.requests_in_flight,
+            connections: self.connections,
+        }
+    }
+}
+
+impl AccountConfig {
+    /// What is wrong with the configuration.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let (most, length) = (limit::DISPLAY_NAME_BYTES_MAX, self.display_name.len());
+        let detail = format!("must be at most {most} bytes, got {length}");
+        let too_long = || Problem::new("/display_name", "out_of_range", detail);
+        let mut problems: Vec<_> = (length > most).then(too_long).into_iter().collect();
+        problems.extend(self.limits.of_requests().problems());
+        problems
+    }
+}
+
+/// What a user of another account may do in an account: collaborators have no keys there, and come
+/// with those that they have at home.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct CollaboratorConfig(pub UserConfig);
+
+/// The sign between account and user in the name of a collaborator.
+const DOT: &str = ".";
+
+impl CollaboratorConfig {
+    /// The name under which the catalog has a user of another account, `123456789012.ann`. A name
+    /// has one account in front, and that is the one where the collaborator works.
+    #[must_use]
+    pub fn name_of(home: Account, user: &str) -> String {
+        format!("{home}{DOT}{user}")
+    }
+
+    /// The user of such a name as people say it, `123456789012:ann`.
+    #[must_use]
+    pub fn user_of(name: &str) -> String {
+        name.replacen(DOT, ":", 1)
+    }
+}
+
+impl utoipa::PartialSchema for CollaboratorConfig {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
+        UserConfig::schema()
+    }
+}
+
+impl ToSchema for CollaboratorConfig {}

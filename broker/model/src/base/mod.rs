@@ -1,0 +1,15 @@
+//! Names, ids, encodings, format versions and errors.
+//!
+//! Every other folder may use this one, which uses only `limit`.
+
+pub mod account;
+pub mod digest;
+pub(crate) mod encoding;
+pub mod fault;
+pub(crate) mod future;
+pub mod id;
+pub mod labels;
+pub mod name;
+pub mod refusal;
+pub mod row;
+pub mod version;

@@ -1,0 +1,76 @@
+//! The forms of rows: binary (`crate::base::encoding`) for rows that are written often, JSON for
+//! configuration. Both can grow; the tables as a whole have a format version.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::base::encoding::Growing;
+pub use crate::base::encoding::list;
+use crate::base::fault::Fault;
+
+/// Room for most rows, so that encoding one allocates once.
+const ROW_BYTES: usize = 64;
+
+/// The binary form of a row. Inverse of [`decode`]. Fields must not be left out by serde
+/// attributes.
+#[must_use]
+pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    let row = Vec::with_capacity(ROW_BYTES);
+    postcard::to_extend(&Growing(value), row)
+        .expect("rows have a binary form, and memory takes every write")
+}
+
+/// Reads the binary form of a row that holds `what`.
+///
+/// # Errors
+/// A [`Fault`] when the row is not one that [`encode`] made: the tables are damaged, or newer.
+pub fn decode<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
+    let fault =
+        |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);
+    match postcard::take_from_bytes(row) {
+        Ok((Growing(value), [])) => Ok(value),
+        Ok(_) => Err(fault(&"trailing bytes")),
+        Err(error) => Err(fault(&error)),
+    }
+}
+
+/// The JSON form of a row. Inverse of [`decode_json`].
+#[must_use]
+pub fn encode_json<T: Serialize>(value: &T) -> Vec<u8> {
+    serde_json::to_vec(value).expect("configuration has a JSON form, and memory takes every write")
+}
+
+/// Reads the JSON form of a row that holds `what`.
+///
+/// # Errors
+/// A [`Fault`] when the row is not one that [`encode_json`] made: the tables are damaged, or newer.
+pub fn decode_json<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
+    let fault =
+        |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);
+    // One check of the whole text is faster than one for each string.
+    let text = str::from_utf8(row).map_err(|error| fault(&error))?;
+    serde_json::from_str(text).map_err(|error| fault(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_comes_back_and_damage_is_a_fault() {
+        let row = encode(&(7_u64, "seven"));
+        assert_eq!(
+            decode("a pair", &row).ok(),
+            Some((7_u64, "seven".to_owned()))
+        );
+        for cut in 0..row.len() {
+            assert!(decode::<(u64, String)>("a pair", &row[..cut]).is_err());
+        }
+        let mut longer = row.clone();
+        longer.push(0);
+        assert!(decode::<(u64, String)>("a pair", &longer).is_err());
+        let mut newer = row;
+        newer[0] += 1;
+        assert!(decode::<(u64, String)>("a pair", &newer).is_err());
+    }
+}

@@ -1,0 +1,205 @@
+//! The format version of a cluster: what its files and messages may hold, and which features are
+//! on.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A version of everything that nodes write: files, log entries, messages to each other. A cluster
+/// has one, which its members agree on and which is only ever raised, see
+/// [`CatalogCommand::RaiseVersion`](crate::log::command::CatalogCommand).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FormatVersion(pub u16);
+
+impl FormatVersion {
+    /// The oldest that this broker reads and writes.
+    pub const MIN: Self = Self(1);
+    /// The newest that this broker reads and writes.
+    pub const MAX: Self = Self(3);
+    /// The number after the newest; 4 is skipped, since it means "the newest" in the settings of
+    /// release 0.1.0. It changes no format and brings [`Feature::Rehearsal`] alone.
+    /// Nodes that are told to support it go through a whole upgrade, so that tests can watch the
+    /// gate.
+    pub const REHEARSAL: Self = Self(5);
+
+    /// Whether `feature` is on in a cluster of this version.
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        feature.since() <= self
+    }
+}
+
+impl Default for FormatVersion {
+    fn default() -> Self {
+        Self::MIN
+    }
+}
+
+impl fmt::Display for FormatVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// What is off until every member of the cluster understands it. Ask
+/// [`Catalog::has`](crate::Catalog::has) before something of it is proposed. A new command is
+/// applied without asking; a changed rule asks the format that its group has adopted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Does nothing: tests of the gate watch it go on.
+    Rehearsal,
+    /// Only a queue that keeps transactions can commit or roll back an entry.
+    CheckedTransactions,
+    /// `drop_oldest` drops a bounded number of entries per arrival; ticks drop the rest.
+    BoundedOverflow,
+    /// An entry that was never received waits while another entry of its FIFO key is held.
+    ExclusiveKeys,
+    /// A lease can be returned without counting as a receive.
+    UncountedReturn,
+    /// Message ids are unique across brokers and restores.
+    UniqueIds,
+    /// A message body that is JSON with white space around it is stored as JSON.
+    PaddedJson,
+    /// SQS receipt handles are hexadecimal.
+    HexReceipts,
+    /// The command that stores messages of another broker.
+    Import,
+    /// A rewind stops when its queue is full.
+    BoundedRewind,
+    /// A queue is closed before it is deleted for being empty or idle.
+    ClosedDeletes,
+    /// A push can have custom headers and its own certificate authority.
+    PushCredentials,
+    /// A receive drops the expired entries that it finds, without waiting for a tick.
+    ExpiryOnReceive,
+    /// Redrives go by sequence and keep a cursor.
+    RedriveCursor,
+    /// A move hands over the redrives and the acked entries of a queue.
+    CompleteMoves,
+    /// A purge forgets the deduplication ids of the entries that it drops, and no others.
+    ExactPurge,
+    /// Resting entries of a FIFO queue do not count as leases.
+    RestingLimit,
+    /// A late ack deletes an unreceived dead letter, and a late extend renews an ended lease.
+    LateSettlement,
+    /// Message attributes that escaping would make too large are stored in base64.
+    PackedAttributes,
+    /// The patterns of a schema may have ECMA-262's `[^]`, `[]` and further escapes.
+    EcmaPatterns,
+    /// The command that runs another command once for an idempotency key.
+    KeyedRequests,
+    /// A step of a cron expression may start at a single number, as in `0/5`.
+    CronSteps,
+    /// The policy of a queue or topic can depend on TLS, have exceptions, and deny topics.
+    PolicyConditions,
+    /// Topics record outputs by their content, and keep earlier deliveries of an event through
+    /// redos, replays and redrives. A replay takes events off the parked list.
+    DeliveryRecord,
+    /// A subscription, a canary or a redo can have several plugins.
+    Pipelines,
+    /// No plugin is a version: it can be a canary, have one, be restored, and decide in a redo.
+    EmptyPipelines,
+    /// A trial can have a stateful version on one side only.
+    MixedTrials,
+    /// A topic has a history of its admission plugins, and can have one on trial.
+    AdmissionDeployments,
+    /// The catalog has a layout: nodes join by themselves, and hold only some of the groups.
+    Layout,
+    /// Topics move between groups.
+    TopicMoves,
+    /// A queue can have several partitions.
+    Partitions,
+    /// A node forwards acknowledgements and the next receive in one request.
+    SettleAndReceive,
+    /// The command that redrives chosen dead letters.
+    SelectiveRedrive,
+    /// Nodes ask each other for the recent attempts of a push queue.
+    PushAttempts,
+    /// Links, with their commands, queries, reports and alarms.
+    Links,
+    /// A repair drops no message, ignores an expiry that has passed, and keeps to the limits of
+    /// queues in other groups. `max_bytes` counts entries that are moving.
+    SafeRepairs,
+    /// A move copies entries in two passes, and its queue delivers and expires acked entries
+    /// meanwhile.
+    TwoPassMoves,
+    /// The queries for the size of a topic or queue, and for the events of a moving topic.
+    MoveQueries,
+    /// A cluster can be on hold, and tells its receipts and transaction ids from those before its
+    /// restore.
+    Recovery,
+    /// Links keep the state of pulled messages, give their dead letters a reason, and store what
+    /// they have transferred and lost. A topic or queue has a limited number of streams.
+    AccountableLinks,
+    /// A trial can have its own destinations, and the history of deployments records them.
+    VersionedDestinations,
+    /// A redo can give its messages new ids.
+    RedoIds,
+    /// A schema can refer to its anchors and embedded ids.
+    SchemaAnchors,
+}
+
+impl Feature {
+    /// The version that brought it.
+    #[must_use]
+    pub const fn since(self) -> FormatVersion {
+        match self {
+            Self::Rehearsal => FormatVersion::REHEARSAL,
+            Self::SafeRepairs
+            | Self::TwoPassMoves
+            | Self::MoveQueries
+            | Self::Recovery
+            | Self::AccountableLinks
+            | Self::VersionedDestinations
+            | Self::RedoIds
+            | Self::SchemaAnchors => FormatVersion(3),
+            // Release 0.2.0 closed this list.
+            Self::CheckedTransactions
+            | Self::BoundedOverflow
+            | Self::ExclusiveKeys
+            | Self::UncountedReturn
+            | Self::UniqueIds
+            | Self::PaddedJson
+            | Self::HexReceipts
+            | Self::Import
+            | Self::ClosedDeletes
+            | Self::PushCredentials
+            | Self::ExpiryOnReceive
+            | Self::RedriveCursor
+            | Self::CompleteMoves
+            | Self::ExactPurge
+            | Self::RestingLimit
+            | Self::LateSettlement
+            | Self::PackedAttributes
+            | Self::EcmaPatterns
+            | Self::KeyedRequests
+            | Self::CronSteps
+            | Self::PolicyConditions
+            | Self::AdmissionDeployments
+            | Self::DeliveryRecord
+            | Self::Pipelines
+            | Self::EmptyPipelines
+            | Self::MixedTrials
+            | Self::Layout
+            | Self::Partitions
+            | Self::SettleAndReceive
+            | Self::TopicMoves
+            | Self::SelectiveRedrive
+            | Self::PushAttempts
+            | Self::Links
+            | Self::BoundedRewind => FormatVersion(2),
+        }
+    }
+}
+
+const _: () = assert!(FormatVersion::MIN.0 <= FormatVersion::MAX.0);
+const _: () = assert!(FormatVersion::MAX.0 < FormatVersion::REHEARSAL.0);
+
+/// The message for data of version `found` in a broker that reads up to `max`, with advice.
+#[must_use]
+pub fn newer(what: &str, found: impl fmt::Display, max: impl fmt::Display) -> String {
+    format!(
+        "{what} was written by a newer broker (format {found}); this one reads up to {max}: start the newer broker, or restore a backup"
+    )
+}

@@ -1,0 +1,467 @@
+//! The catalog: topics, subscriptions, queues and plugins, as group 0 keeps them and all other
+//! rooms read them.
+//!
+//! This folder may use every other one but `log`, `scope` and `ports`.
+
+mod links;
+mod movable;
+mod moves;
+mod placement;
+mod queue;
+mod sizes;
+mod ties;
+mod uses;
+
+pub use movable::Movable;
+pub use moves::{MoveCause, MoveRequest};
+pub use placement::Placement;
+pub use queue::{Moving, Partitioning, Queue};
+pub use sizes::{Size, Sizes};
+pub use uses::Uses;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::auth::access::{
+    Action, Asker, Deed, Kind, PolicyConfig, Resource, ResourcePolicyConfig, decide,
+};
+use crate::auth::audit::Actor;
+use crate::auth::user::{AccountConfig, CollaboratorConfig, Key, TeamConfig, UserConfig};
+use crate::base::account;
+use crate::base::encoding::json_text;
+use crate::base::id::{GroupId, KeyId, QueueId, Revision, SubscriptionId, TopicId};
+use crate::base::name::Name;
+use crate::base::version::{Feature, FormatVersion};
+use crate::config::link::LinkConfig;
+use crate::config::plugin::PluginVersion;
+use crate::config::schedule::ScheduleConfig;
+use crate::config::subscription::SubscriptionConfig;
+use crate::config::topic::TopicConfig;
+use crate::document::JsonDocument;
+use crate::observe::alarm::{self, AlarmConfig, NotifierConfig, SilenceConfig};
+use crate::rollout::deployment::{Deployment, OldState};
+use crate::time::Timestamp;
+
+/// An ordered map whose copies share all that did not change since: a copy costs nothing, and a
+/// change the logarithm of the size.
+pub type SharedMap<K, V> = imbl::OrdMap<K, V>;
+
+/// Configuration with its version, which is its `ETag`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Versioned<T> {
+    /// The revision of the catalog that set it last.
+    pub version: Revision,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// When it was set last.
+    pub updated_at: Timestamp,
+    /// The configuration.
+    pub config: T,
+}
+
+/// A topic of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Topic {
+    /// Its id.
+    pub id: TopicId,
+    /// The data group that accepts its events.
+    pub group: GroupId,
+    /// Its name.
+    pub name: Name,
+    /// Its configuration.
+    pub settings: Versioned<TopicConfig>,
+    /// Its policy, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<Arc<ResourcePolicy>>,
+    /// The recorded changes of its admission plugin, oldest first. See [`Topic::history`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deployments: Vec<Deployment>,
+    /// Set while it moves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Moving>,
+    /// The groups that it has left, which forward late parked events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<GroupId>,
+}
+
+impl Topic {
+    /// The old group, while the topic's rows are being copied from there.
+    #[must_use]
+    pub fn arriving_from(&self) -> Option<GroupId> {
+        self.moving.filter(|it| it.leaves).map(|it| it.from)
+    }
+
+    /// The deployments of its admission plugin, oldest first. Format 1 records none, so a plugin
+    /// from then appears as a first deployment, at the topic's last change.
+    #[must_use]
+    pub fn history(&self) -> Cow<'_, [Deployment]> {
+        let stages = self.settings.config.stages();
+        if stages.is_empty() || !self.deployments.is_empty() {
+            return Cow::Borrowed(&self.deployments);
+        }
+        Cow::Owned(vec![Deployment {
+            number: 1,
+            revision: self.settings.version,
+            at: self.settings.updated_at,
+            by: Some(Actor::default()),
+            pipeline: stages.into(),
+            canary: None,
+            reason: None,
+            score: None,
+            old_state: OldState::Keep,
+            follows_no_plugin: false,
+            to: None,
+            previous_to: None,
+        }])
+    }
+
+    /// Identifies its admission in scores and backtests. These ids count down from the largest one,
+    /// so they never meet those of subscriptions.
+    #[must_use]
+    pub fn admission_id(&self) -> SubscriptionId {
+        SubscriptionId(u32::MAX - self.id.0)
+    }
+
+    /// Whether the topic takes what subscriptions of another topic bring, as [`Queue::takes_from`].
+    #[must_use]
+    pub fn takes_from(&self, topic: &Name) -> bool {
+        let deed = Deed::new(Action::Publish, Resource::Topic(self.name.as_str()));
+        admits(self.policy.as_deref(), topic, deed)
+    }
+}
+
+/// Whether a resource with this policy lets the subscriptions of `topic` do `deed`.
+fn admits(policy: Option<&ResourcePolicy>, topic: &Name, deed: Deed<'_>) -> bool {
+    let deed = deed.within(account::Account::DEFAULT);
+    let (account, topic) = account::Account::split(topic.as_str());
+    let asker = Asker::Topic(account.unwrap_or_default(), topic);
+    let policy = policy.map(|policy| &policy.settings.config);
+    if asker.account() == deed.owner {
+        return !policy.is_some_and(|policy| policy.stops_topic(asker, &deed));
+    }
+    decide(asker, [], policy, &deed)
+}
+
+/// A subscription of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    /// Its id.
+    pub id: SubscriptionId,
+    /// Its name, unique within the topic.
+    pub name: Name,
+    /// Its configuration.
+    pub settings: Versioned<SubscriptionConfig>,
+    /// The last changes of its plugin, oldest first. The last of them is the present plugin.
+    pub deployments: Vec<Deployment>,
+}
+
+impl Subscription {
+    /// Whether it runs over the events that its topic keeps.
+    #[must_use]
+    pub fn is_follower(&self) -> bool {
+        !self.settings.config.run.is_at_publish()
+    }
+}
+
+/// A thing of the catalog that has a name and a configuration, and no other parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Named<C> {
+    /// Its name.
+    pub name: Name,
+    /// Its configuration.
+    pub settings: Versioned<C>,
+}
+
+/// An alarm of the catalog.
+pub type Alarm = Named<AlarmConfig>;
+
+/// A notifier of the catalog.
+pub type Notifier = Named<NotifierConfig>;
+
+/// A silence of the catalog.
+pub type Silence = Named<SilenceConfig>;
+
+/// A schedule of the catalog.
+pub type Schedule = Named<ScheduleConfig>;
+
+/// A link of the catalog.
+pub type Link = Named<LinkConfig>;
+
+/// A user of the catalog.
+pub type User = Named<UserConfig>;
+
+/// A team of the catalog.
+pub type Team = Named<TeamConfig>;
+
+/// A policy of the catalog.
+pub type Policy = Named<PolicyConfig>;
+
+/// An account of the catalog, under its number.
+pub type Account = Named<AccountConfig>;
+
+/// What a user of another account may do in an account. The name is the number of the user's
+/// account, a dot, and the user: `123456789012.ann`.
+pub type Collaborator = Named<CollaboratorConfig>;
+
+/// The policy of a queue or topic, under the name of this queue or topic.
+pub type ResourcePolicy = Named<ResourcePolicyConfig>;
+
+json_text::texts!(
+    Topic,
+    Subscription,
+    Queue,
+    Alarm,
+    Notifier,
+    Silence,
+    Schedule,
+    Link
+);
+json_text::texts!(User, Team, Policy, Account, Collaborator, ResourcePolicy);
+
+/// A topic with its subscriptions, as routing uses it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicRoute {
+    /// The topic.
+    pub topic: Arc<Topic>,
+    /// Its subscriptions, by name.
+    pub subscriptions: SharedMap<Name, Arc<Subscription>>,
+    /// The last revision that changed them, or the admission of the topic.
+    pub since: Revision,
+}
+
+impl TopicRoute {
+    /// The subscriptions that run over the events which the topic keeps.
+    pub fn followers(&self) -> impl Iterator<Item = &Arc<Subscription>> {
+        let subscriptions = self.subscriptions.values();
+        subscriptions.filter(|subscription| subscription.is_follower())
+    }
+}
+
+/// A subscription as it was before it was changed or deleted: decisions that it made are explained
+/// with it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Former {
+    /// The topic.
+    pub topic: TopicId,
+    /// The revision that changed or deleted it.
+    pub until: Revision,
+    /// The subscription, without deployments and the configuration of its plugin.
+    pub subscription: Subscription,
+}
+
+impl Former {
+    /// A subscription of `topic` as it was until the revision `until`.
+    #[must_use]
+    pub fn new(topic: TopicId, until: Revision, before: &Subscription) -> Self {
+        let mut subscription = before.clone();
+        subscription.deployments.clear();
+        for plugin in subscription.settings.config.all_plugins_mut() {
+            plugin.config = JsonDocument(serde_json::json!({}));
+        }
+        Self {
+            topic,
+            until,
+            subscription,
+        }
+    }
+}
+
+/// Everything that routing must know, at one revision. Immutable; a change makes a new one that
+/// shares all that did not change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// The revision of the catalog.
+    pub revision: Revision,
+    /// The format version of the cluster at that revision.
+    pub version: FormatVersion,
+    /// Topics by name.
+    pub topics: SharedMap<Name, Arc<TopicRoute>>,
+    /// Queues by name.
+    pub queues: SharedMap<Name, Arc<Queue>>,
+    /// The full name of each queue of the broker.
+    pub queue_names: SharedMap<QueueId, Name>,
+    /// Plugin versions by name and version.
+    pub plugins: SharedMap<(Name, String), Arc<PluginVersion>>,
+    /// Links by name.
+    pub links: SharedMap<Name, Arc<Link>>,
+    /// Schedules by name.
+    pub schedules: SharedMap<Name, Arc<Schedule>>,
+    /// Alarms by name, those among them that every account has ([`alarm::shipped`]).
+    pub alarms: SharedMap<Name, Arc<Alarm>>,
+    /// The state of each alarm that has ever fired. It changes without a revision, as the log does.
+    pub standing: SharedMap<Name, Arc<alarm::Standing>>,
+    /// What alarms have said, by the number of the record.
+    pub alarm_log: SharedMap<u64, Arc<alarm::Record>>,
+    /// Notifiers by name.
+    pub notifiers: SharedMap<Name, Arc<Notifier>>,
+    /// Silences by name.
+    pub silences: SharedMap<Name, Arc<Silence>>,
+    /// Users by name.
+    pub users: SharedMap<Name, Arc<User>>,
+    /// Teams by name.
+    pub teams: SharedMap<Name, Arc<Team>>,
+    /// Policies by name, without those that every broker has ([`crate::auth::access::shipped`]).
+    pub policies: SharedMap<Name, Arc<Policy>>,
+    /// Keys of the users.
+    pub keys: SharedMap<KeyId, Arc<Key>>,
+    /// Accounts by number, without the default one.
+    pub accounts: SharedMap<Name, Arc<Account>>,
+    /// Collaborators by name.
+    pub collaborators: SharedMap<Name, Arc<Collaborator>>,
+    /// The whole catalog, if this catalog is the view of one account.
+    pub whole: Option<Whole>,
+    /// Which groups they are placed in.
+    pub placement: Placement,
+    /// Which nodes hold the groups. Not part of an account's view.
+    pub layout: Arc<crate::admin::layout::Layout>,
+    /// The restore and the hold, as stored. Not part of an account's view.
+    pub recovery: crate::admin::recovery::Recovery,
+    /// Which queues and topics others refer to.
+    pub uses: Uses,
+    /// How much each account has.
+    pub sizes: Sizes,
+    /// The last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`] former subscriptions, in order.
+    pub former: SharedMap<u64, Arc<Former>>,
+}
+
+/// The catalog that an account sees a part of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Whole {
+    /// The account.
+    pub account: account::Account,
+    /// All accounts together.
+    pub catalog: Arc<Catalog>,
+}
+
+impl Catalog {
+    /// Whether `feature` is on: every member of the cluster understands it.
+    #[must_use]
+    pub fn has(&self, feature: Feature) -> bool {
+        self.version.has(feature)
+    }
+
+    /// The subscriptions of a topic as they were at `revision`, by name: those that did not change
+    /// since, and those that are remembered. `route` is the topic as it is now, if it still exists.
+    #[must_use]
+    pub fn subscriptions_at<'t>(
+        &'t self,
+        topic: TopicId,
+        route: Option<&'t TopicRoute>,
+        revision: Revision,
+    ) -> BTreeMap<&'t Name, &'t Subscription> {
+        let present = route
+            .into_iter()
+            .flat_map(|route| route.subscriptions.values());
+        let former = self.former.values();
+        let former = former.filter(|former| former.topic == topic && revision < former.until);
+        let all = former.map(|former| &former.subscription);
+        let all = all.chain(present.map(|subscription| &**subscription));
+        let known = all.filter(|subscription| subscription.settings.version <= revision);
+        known
+            .map(|subscription| (&subscription.name, subscription))
+            .collect()
+    }
+
+    /// The silence that covers an alarm and an object at this time. `object` is the name in the
+    /// alarm's account. Each account has its own silences.
+    #[must_use]
+    pub fn silence_of(&self, alarm: &Name, object: &str, at: Timestamp) -> Option<&Arc<Silence>> {
+        let (account, alarm) = account::Account::split(alarm.as_str());
+        let silences = self.silences.values();
+        let mut own = silences.filter(|silence| silence.name.account() == account);
+        own.find(|it| it.settings.config.covers(alarm, object, at))
+    }
+
+    /// The policies of a user, with those of the user's teams.
+    pub fn policies_of<'t>(&'t self, user: &'t UserConfig) -> impl Iterator<Item = &'t Name> {
+        let teams = user.teams.iter().filter_map(|name| self.teams.get(name));
+        let theirs = teams.flat_map(|team| &team.settings.config.policies);
+        user.policies.iter().chain(theirs)
+    }
+
+    /// The policy of the queue or topic that `deed` is about. For a subscription it is the policy
+    /// of its topic.
+    #[must_use]
+    pub fn policy_for(&self, deed: &Deed<'_>) -> Option<&ResourcePolicyConfig> {
+        let name = deed.owner.full(&deed.name);
+        let of_topic = |name: &str| self.topics.get(name)?.topic.policy.as_ref();
+        let policy = match deed.kind {
+            Kind::Queue => self.queues.get(&*name)?.policy.as_ref(),
+            Kind::Topic => of_topic(&name),
+            Kind::Subscription => of_topic(name.split('/').next()?),
+            _ => None,
+        };
+        Some(&policy?.settings.config)
+    }
+
+    /// The queue or partition with this id.
+    #[must_use]
+    pub fn queue(&self, id: QueueId) -> Option<&Arc<Queue>> {
+        let whole = self.whole_queue(id)?;
+        whole
+            .partitioning
+            .others
+            .iter()
+            .find(|it| it.id == id)
+            .or(Some(whole))
+    }
+
+    /// The queue that has this id, or a partition with it.
+    #[must_use]
+    pub fn whole_queue(&self, id: QueueId) -> Option<&Arc<Queue>> {
+        let name = self.queue_names.get(&id)?;
+        match &self.whole {
+            Some(whole) => self.queues.get(&name.short(whole.account)),
+            None => self.queues.get(name),
+        }
+    }
+
+    /// The queues for which the broker does something by itself: it pushes their messages, or
+    /// deletes them when nobody receives. Only those of the whole catalog are known.
+    pub fn tended_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
+        let names = self.uses.tended();
+        names.filter_map(|name| self.queues.get(name))
+    }
+
+    /// The queues with `transactions` in the account of a full name. Needs the whole catalog.
+    pub fn transaction_queues(&self, of: &Name) -> impl Iterator<Item = &Arc<Queue>> {
+        self.uses
+            .transactions_of(of.account())
+            .filter_map(|name| self.queues.get(name))
+    }
+
+    /// The configuration of an account; the default one has none.
+    #[must_use]
+    pub fn account(&self, account: account::Account) -> Option<&AccountConfig> {
+        if self.accounts.is_empty() || account.is_default() {
+            return None;
+        }
+        let found = self.accounts.get(account.to_string().as_str())?;
+        Some(&found.settings.config)
+    }
+
+    /// Whether a subscription or another queue refers to a queue.
+    #[must_use]
+    pub fn is_used(&self, queue: &Name) -> bool {
+        match &self.whole {
+            Some(whole) => whole.catalog.uses.has_queue(&queue.full(whole.account)),
+            None => self.uses.has_queue(queue),
+        }
+    }
+
+    /// The keys of a user.
+    pub fn keys_of<'t>(&'t self, user: &'t str) -> impl Iterator<Item = &'t Arc<Key>> {
+        self.keys
+            .values()
+            .filter(move |key| key.user.as_str() == user)
+    }
+
+    /// The plugin version that a binding names.
+    #[must_use]
+    pub fn plugin(&self, name: &Name, version: &str) -> Option<&Arc<PluginVersion>> {
+        self.plugins.get(&(name.clone(), version.to_owned()))
+    }
+}

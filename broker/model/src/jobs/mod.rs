@@ -1,0 +1,7 @@
+//! The progress of background work: cursors, redrives and the state that long jobs share.
+//!
+//! It may use `messaging` and `base`.
+
+pub mod cursor;
+pub mod job;
+pub mod redrive;

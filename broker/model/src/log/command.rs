@@ -1,0 +1,156 @@
+//! What can be asked of a group: every command of the broker.
+//!
+//! Commands of the catalog go to group 0, all others to the data group of their topic or queue.
+//! Payloads travel beside the command, in [`crate::log::batch::Proposal::payloads`]; a command names
+//! them by ordinal.
+
+mod across;
+mod adopt;
+mod catalog;
+mod close;
+mod conclude;
+mod cursor;
+mod deed;
+mod expect;
+mod import;
+mod keyed;
+mod link;
+mod moving;
+mod paired;
+mod parked;
+mod publish;
+mod redo;
+mod redrives;
+mod settle;
+mod topic_move;
+mod within;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::encoding::json_text;
+use crate::base::id::QueueId;
+
+pub use across::{Carried, CarriedTo, Deliver, Delivered, Elsewhere};
+pub use adopt::{Adopt, Change};
+pub use catalog::CatalogCommand;
+pub use close::{Close, CloseIf};
+pub use conclude::{Conclude, Concluded};
+pub use cursor::{Advance, Migrate, Replay, SetState};
+pub use expect::Expect;
+pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
+pub use keyed::Keyed;
+pub use link::{Confirm, ConfirmWithTally, Pull, PullOrigin, Transfer, Transferred};
+pub use moving::{Kept, Leaving, Moved, MovedAcked, Part, QueueHistory, TakeOver};
+pub use paired::Paired;
+pub use parked::{Discard, RedriveParked, Replanned};
+pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Routed, Send};
+pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
+pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
+pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
+pub use topic_move::TakeTopic;
+pub use within::Within;
+
+pub use crate::log::outcome::TopicStage;
+
+/// One command. Variants are only ever added at the end: their order is part of the log's format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Changes the catalog. As JSON text, so that configuration stays extensible.
+    // This variant is boxed to keep `Command` small and cheap to move.
+    Catalog(#[serde(with = "json_text")] Box<CatalogCommand>),
+    /// Tells a data group what changed in the catalog, up to a revision.
+    Adopt(#[serde(with = "json_text")] Adopt),
+    /// Accepts events of a topic, with their plans.
+    Publish(Publish),
+    /// Accepts events for one queue.
+    Send(Send),
+    /// Leases entries.
+    Receive(Receive),
+    /// Ends leases or sets their ends anew: ack, nack and extend.
+    Settle(Settle),
+    /// Deletes one entry of a queue, or all.
+    Purge(Purge),
+    /// Moves dead letters back.
+    Redrive(Redrive),
+    /// Delivers parked events by a new plan.
+    RedriveParked(RedriveParked),
+    /// Does what is due: ends of leases and delays, retention, deduplication windows, left-overs of
+    /// purges.
+    Tick,
+    /// Takes in what another group has accepted for queues and parked lists of this one.
+    Deliver(Deliver),
+    /// Drops what another group has taken in.
+    Delivered(Delivered),
+    /// Takes over a part of a queue that moves here.
+    TakeOver(TakeOver),
+    /// Drops parked events.
+    Discard(Discard),
+    /// Drops the oldest events that topics keep: the disk of a member is nearly full.
+    GiveWay {
+        /// Bytes of events that are to go, from the topic that keeps most.
+        bytes: u64,
+    },
+    /// Ends a transaction.
+    Conclude(Conclude),
+    /// Brings acked entries back.
+    Rewind(Rewind),
+    /// Begins a redrive that goes on by itself.
+    StartRedrive(StartRedrive),
+    /// Cancels a redrive.
+    StopRedrive(StopRedrive),
+    /// Advances the cursor of a subscription over the events of its topic.
+    Advance(Advance),
+    /// Has a subscription process past events again.
+    Replay(Replay),
+    /// Changes the state of a subscription's plugin.
+    SetState(SetState),
+    /// Adds to the state that a migration builds for the next plugin of a subscription.
+    Migrate(Migrate),
+    /// Begins a redo, which corrects the deliveries that a plugin made.
+    StartRedo(StartRedo),
+    /// Ends a redo.
+    StopRedo(StopRedo),
+    /// Advances a redo.
+    Redo(Redo),
+    /// Leases entries behind a sequence.
+    ReceiveAfter(ReceiveAfter),
+    /// Stores copies of another broker's messages or parked events.
+    Import(Import),
+    /// Closes a queue that is to be deleted on a condition.
+    Close(Close),
+    /// Runs another command once for an idempotency key.
+    Keyed(Keyed),
+    /// Moves dead letters back, from a cursor on.
+    RedriveStep(RedriveStep),
+    /// Takes over a part of a topic that moves here.
+    TakeTopic(TakeTopic),
+    /// Moves chosen dead letters back.
+    RedriveSelected(RedriveSelected),
+    /// Accepts events from a link.
+    Transfer(Box<Transfer>),
+    /// Deletes what the target of a link has confirmed.
+    Confirm(Confirm),
+    /// Runs another command within the limits of queues in other groups.
+    Within(Within),
+    /// Stores messages that a link has pulled, or its dead letters.
+    Pull(Box<Pull>),
+    /// Deletes what the target of a link has confirmed, and stores the link's tally.
+    ConfirmWithTally(Box<ConfirmWithTally>),
+}
+
+json_text::texts!(CatalogCommand, Adopt);
+
+impl From<CatalogCommand> for Command {
+    fn from(command: CatalogCommand) -> Self {
+        Self::Catalog(Box::new(command))
+    }
+}
+
+/// Deletes entries of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Purge {
+    /// The queue.
+    pub queue: QueueId,
+    /// Only this entry, unless it is leased. `None` deletes all, whatever their state.
+    pub sequence: Option<u64>,
+}

@@ -1,0 +1,45 @@
+//! A command that runs once for an idempotency key.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Command, Once};
+use crate::base::id::KeyScope;
+use crate::log::outcome::Outcome;
+
+/// Runs a command, unless its key is remembered.
+///
+/// The first run has the outcome of the command. The group then remembers a *record*: `context`,
+/// followed by the [`Keyed::summary`] of that outcome. A repeat changes nothing, and has the
+/// outcome [`Outcome::Accepted`] with one number of the record in each `sequence`. That is the form
+/// in which the results of sends are remembered, expire, and move with their queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keyed {
+    /// The topic or queue that remembers the key.
+    pub scope: KeyScope,
+    /// The key and its window.
+    pub once: Once,
+    /// Numbers of the response that the outcome does not have.
+    pub context: Vec<u64>,
+    /// Without a command only `context` is remembered, and the first outcome is that of a repeat.
+    pub command: Option<Box<Command>>,
+}
+
+impl Keyed {
+    /// The numbers that a repeat needs of an outcome; `None` for one that is not remembered.
+    #[must_use]
+    pub fn summary(outcome: &Outcome) -> Option<Vec<u64>> {
+        Some(match outcome {
+            Outcome::Purged(count) => vec![*count],
+            Outcome::RedriveProgress(it) => vec![it.moved, it.next.is_some().into()],
+            Outcome::ParkedRedriven(it) => vec![it.redriven, it.parked],
+            Outcome::Rewound(it) => match it.next {
+                Some((from, until)) => vec![it.moved, from, until],
+                None => vec![it.moved],
+            },
+            Outcome::RedriveTask(task) => vec![task.id],
+            Outcome::Redo(task) => vec![task.id],
+            Outcome::Cursor(cursor) => vec![cursor.step],
+            _ => return None,
+        })
+    }
+}

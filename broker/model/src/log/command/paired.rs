@@ -1,0 +1,78 @@
+//! Commands with the outcomes that belong to them.
+
+use super::Confirm;
+use super::{
+    Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
+    Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected, RedriveStep,
+    Replay, Rewind, Send, SetState, Settle, StartRedo, StartRedrive, StopRedo, StopRedrive,
+    TakeOver,
+};
+use crate::Timestamp;
+use crate::base::refusal::Refusal;
+use crate::jobs::cursor::Cursor;
+use crate::jobs::redrive::{RedriveProgress, RedriveTask};
+use crate::log::outcome::{
+    Accepted, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken,
+};
+use crate::rollout::redo::RedoTask;
+
+/// A command that has outcomes of one type, unless it is refused.
+pub trait Paired: Into<Command> {
+    /// What comes of it.
+    type Outcome;
+
+    /// Extracts the result from an outcome; `None` for the outcome of another command.
+    fn told(outcome: Outcome) -> Option<Self::Outcome>;
+}
+
+macro_rules! paired {
+    ($($command:ident => $outcome:ident($told:ty),)*) => {$(
+        impl From<$command> for Command {
+            fn from(command: $command) -> Self {
+                Self::$command(command)
+            }
+        }
+
+        impl Paired for $command {
+            type Outcome = $told;
+
+            fn told(outcome: Outcome) -> Option<$told> {
+                match outcome {
+                    Outcome::$outcome(told) => Some(told),
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+paired! {
+    Publish => Accepted(Vec<Result<Accepted, Refusal>>),
+    Conclude => Accepted(Vec<Result<Accepted, Refusal>>),
+    Send => Accepted(Vec<Result<Accepted, Refusal>>),
+    Receive => Received(Vec<Lease>),
+    ReceiveAfter => Received(Vec<Lease>),
+    Settle => Settled(Settled),
+    Purge => Purged(u64),
+    Close => Closed(Option<Timestamp>),
+    Redrive => Redriven(u64),
+    RedriveSelected => Redriven(u64),
+    RedriveStep => RedriveProgress(RedriveProgress),
+    Rewind => Rewound(Rewound),
+    StartRedrive => RedriveTask(RedriveTask),
+    StopRedrive => RedriveTask(RedriveTask),
+    RedriveParked => ParkedRedriven(ParkedRedriven),
+    Import => Imported(Imported),
+    Discard => Purged(u64),
+    Confirm => Purged(u64),
+    Deliver => Carried(u64),
+    Delivered => Carried(u64),
+    TakeOver => TakenOver(Vec<Taken>),
+    Advance => Cursor(Cursor),
+    Replay => Cursor(Cursor),
+    SetState => Cursor(Cursor),
+    Migrate => Cursor(Cursor),
+    StartRedo => Redo(Box<RedoTask>),
+    StopRedo => Redo(Box<RedoTask>),
+    Redo => Redo(Box<RedoTask>),
+}

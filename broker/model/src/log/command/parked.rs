@@ -1,0 +1,58 @@
+//! Commands about parked events.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Delivery, Elsewhere, Park};
+use crate::base::encoding;
+use crate::base::id::{Revision, SubscriptionId};
+use crate::messaging::decision::Decision;
+use crate::messaging::state::Write;
+
+/// Delivers parked events of one subscription by a new plan, atomically. The changed forms are the
+/// proposal's payloads, those of one event after those of the one before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedriveParked {
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// The revision of the catalog that the plans were made against.
+    pub revision: Revision,
+    /// The last revision that changed what the plans follow.
+    pub since: Revision,
+    /// What the plans name of other groups.
+    pub elsewhere: Elsewhere,
+    /// The events, by their sequence in the parked list.
+    #[serde(with = "encoding::list")]
+    pub events: Vec<Replanned>,
+    /// The step of the subscription's cursor that the plans were made for, if its plugin remembers.
+    pub step: Option<u64>,
+}
+
+/// One stored event with a new plan. A delivery's payload 0 is the event as it is, 1 is the first
+/// of its own `payloads`, and so on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replanned {
+    /// Its sequence, in the parked list or the topic.
+    pub sequence: u64,
+    /// How many payloads of the proposal are this event's.
+    pub payloads: u32,
+    /// Where it goes; empty when the new plan drops it.
+    #[serde(with = "encoding::list")]
+    pub deliveries: Vec<Delivery>,
+    /// Where it is parked again. An event that its own subscription parks again keeps its place,
+    /// with the new reason.
+    #[serde(with = "encoding::list")]
+    pub parked: Vec<Park>,
+    /// What subscriptions decide about it now, for its topic to keep.
+    pub decisions: Vec<Decision>,
+    /// What its subscription remembers of it.
+    pub writes: Vec<Write>,
+}
+
+/// Drops parked events of one subscription for good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Discard {
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// The event's sequence in the parked list; `None` drops all of them.
+    pub sequence: Option<u64>,
+}

@@ -1,0 +1,178 @@
+//! Commands that accept events, each with where it goes.
+
+use serde::{Deserialize, Serialize};
+
+use super::Elsewhere;
+use crate::base::encoding;
+use crate::base::id::{DeduplicationKey, QueueId, Revision, SubscriptionId, TopicId};
+use crate::base::refusal::Declined;
+use crate::limit;
+use crate::messaging::decision::Decision;
+use crate::messaging::kind::Marks;
+use crate::time::Timestamp;
+
+/// Events of one topic, each with the plan that was made for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publish {
+    /// The topic.
+    pub topic: TopicId,
+    /// The revision of the catalog that the plans were made against.
+    pub revision: Revision,
+    /// The last revision that changed what the plans follow. So they are right for each revision
+    /// from this one to `revision`.
+    pub since: Revision,
+    /// What the plans name of other groups.
+    pub elsewhere: Elsewhere,
+    /// `Idempotency-Key`, if one was sent.
+    pub deduplication: Option<Deduplication>,
+    /// The events, in order.
+    #[serde(with = "encoding::list")]
+    pub events: Vec<Routed>,
+}
+
+/// One event with its plan. Its payloads are `payloads` consecutive ones of the proposal, following
+/// those of the event before; the first is the event as published.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routed {
+    /// How many payloads of the proposal are this event's: 1, and one more for each changed form.
+    pub payloads: u32,
+    /// Where it goes.
+    #[serde(with = "encoding::list")]
+    pub deliveries: Vec<Delivery>,
+    /// Where it is parked.
+    #[serde(with = "encoding::list")]
+    pub parked: Vec<Park>,
+    /// What its publisher asked for it.
+    pub options: EventOptions,
+    /// The CRC-32C of its `id`: the topic finds the event by it.
+    pub id_crc: [u8; 4],
+    /// What subscriptions decided about it, for the topic to keep.
+    pub decisions: Vec<Decision>,
+}
+
+/// What a publisher asks for one event.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventOptions {
+    /// Delay before it is ready, in milliseconds; `None` takes that of each queue.
+    pub delay_ms: Option<u64>,
+    /// Accepts it once: another event of the same key gets the result of this one.
+    pub once: Option<Once>,
+    /// When it is ready, in place of a delay; a time that has passed says at once.
+    pub deliver_at: Option<Timestamp>,
+}
+
+impl EventOptions {
+    /// The delay of the event when it is accepted at `at`, in milliseconds; `None` takes that of
+    /// each queue.
+    #[must_use]
+    pub fn delay_ms_at(&self, at: Timestamp) -> Option<u64> {
+        let until = self.deliver_at.map(|deliver_at| deliver_at.since(at));
+        until.or(self.delay_ms)
+    }
+}
+
+/// The deduplication of one event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Once {
+    /// The digest of its key, and of what must be the same under this key.
+    pub key: DeduplicationKey,
+    /// Length of the window, in milliseconds.
+    pub window_ms: u64,
+}
+
+/// One delivery of one event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The queue.
+    pub queue: QueueId,
+    /// Which of the event's payloads: 0 is the event as published.
+    pub payload: u32,
+    /// Delay that a plugin asks for, in milliseconds; `None` takes that of the event.
+    pub delay_ms: Option<u64>,
+    /// What the queue must know of it.
+    pub marks: Marks,
+    /// The partition that gets it, if the queue has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partition: Option<QueueId>,
+}
+
+impl Delivery {
+    /// The queue or partition that gets it.
+    #[must_use]
+    pub fn target(&self) -> QueueId {
+        self.partition.unwrap_or(self.queue)
+    }
+}
+
+/// An event that waits in a subscription's parked list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Park {
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// Which of the event's payloads: 0 unless the event was changed on its way over topics.
+    pub payload: u32,
+    /// Stable code: `plugin_trap`, `plugin_timeout`, `rejected`, `paused`, ….
+    pub code: String,
+    /// A sentence for people.
+    pub detail: String,
+    /// The plugin version that failed, as `name@version`.
+    pub plugin: Option<String>,
+    /// Instructions that the plugin used for the event.
+    pub fuel: u64,
+}
+
+impl Park {
+    /// A park of payload `payload`, with texts cut to [`limit::PARK_CODE_BYTES_MAX`] and
+    /// [`limit::PARK_DETAIL_BYTES_MAX`].
+    #[must_use]
+    pub fn new(
+        subscription: SubscriptionId,
+        payload: u32,
+        mut code: String,
+        mut detail: String,
+        plugin: Option<String>,
+    ) -> Self {
+        code.truncate(code.floor_char_boundary(limit::PARK_CODE_BYTES_MAX));
+        detail.truncate(detail.floor_char_boundary(limit::PARK_DETAIL_BYTES_MAX));
+        Self {
+            subscription,
+            payload,
+            code,
+            detail,
+            plugin,
+            fuel: 0,
+        }
+    }
+}
+
+/// Deduplication of one request: what it comes to is remembered whole, one result for each of its
+/// events.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deduplication {
+    /// The digest of the key and of the request.
+    pub key: DeduplicationKey,
+    /// Length of the window, in milliseconds.
+    pub window_ms: u64,
+    /// Events of the request that are refused already, in order: the place of each in the request,
+    /// and why. A retry must get the same refusals, even if the checks would pass by then.
+    #[serde(with = "encoding::list")]
+    pub declined: Vec<(u32, Declined)>,
+}
+
+/// Events for one queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Send {
+    /// The queue.
+    pub queue: QueueId,
+    /// `Idempotency-Key`, if one was sent.
+    pub deduplication: Option<Deduplication>,
+    /// What is asked for each event, in the order of the proposal's payloads: one each.
+    #[serde(with = "encoding::list")]
+    pub events: Vec<EventOptions>,
+    /// What the queue must know of each event. Empty when that is nothing.
+    #[serde(with = "encoding::list")]
+    pub marks: Vec<Marks>,
+    /// The partition count that the events were routed for; `None` for an unpartitioned queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<u32>,
+}

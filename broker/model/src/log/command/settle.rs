@@ -1,0 +1,183 @@
+//! What consumers do with their leases.
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::encoding;
+use crate::base::id::QueueId;
+use crate::base::version::{Feature, FormatVersion};
+use crate::limit;
+use crate::messaging::receipt::Receipt;
+use crate::messaging::transaction::Transactions;
+use crate::time::Timestamp;
+
+/// Leases entries of one queue. Proposed only when some can be received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receive {
+    /// The queue.
+    pub queue: QueueId,
+    /// Most messages.
+    pub max: u32,
+    /// Length of the leases, in milliseconds; `None` takes the queue's.
+    pub visibility_ms: Option<u64>,
+    /// Random: part of the receipts, so that they cannot be guessed. With [`Receive::AGAIN`] an
+    /// earlier receive may have the same: its leases are then returned again.
+    pub nonce: u64,
+}
+
+const _: () = assert!(crate::admin::recovery::RESTORE_BITS & Receive::AGAIN == 0);
+
+impl Receive {
+    /// The bit that marks a nonce which may be used twice.
+    pub const AGAIN: u64 = 1 << 63;
+
+    /// Whether an earlier receive may have the same nonce.
+    #[must_use]
+    pub fn is_again(&self) -> bool {
+        self.nonce & Self::AGAIN != 0
+    }
+}
+
+/// A receive that skips entries which were received before, so that a pusher can get past messages
+/// that keep failing. Needs [`Feature::UncountedReturn`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReceiveAfter {
+    /// The sequence of an entry that was received before. Only later entries are leased, in the
+    /// order of their sequences, whatever their priorities. The order of a FIFO key holds.
+    pub after: u64,
+    /// The queue, and how many entries to lease for how long.
+    pub receive: Receive,
+}
+
+impl ReceiveAfter {
+    /// The most keys or priorities that one command examines: those whose turn is next.
+    pub const LANES_MAX: usize = 256;
+}
+
+/// Ends or extends leases of one queue, each on its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settle {
+    /// The queue.
+    pub queue: QueueId,
+    /// The leases.
+    #[serde(with = "encoding::list")]
+    pub items: Vec<Settlement>,
+    /// Why entries are rejected, for whoever looks at the dead letters.
+    pub reason: Option<String>,
+    /// Whether an ack or extend counts although the lease has ended, or the entry has a newer one.
+    /// Not in a FIFO queue, where another consumer may be at work on the entry.
+    pub is_late: bool,
+}
+
+/// What becomes of one lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settlement {
+    /// The right to settle it.
+    pub receipt: Receipt,
+    /// What becomes of it.
+    pub verb: Verb,
+}
+
+/// What a consumer asks for one lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verb {
+    /// The entry is done, and is deleted.
+    Ack,
+    /// The lease ends, and the entry can be received again.
+    Nack {
+        /// How long the entry stays delayed, in milliseconds. `None` takes what the queue says
+        /// ([`crate::QueueConfig::retry_seconds`]).
+        delay_ms: Option<u64>,
+    },
+    /// The lease gets another end.
+    Extend {
+        /// The new length of the lease from now, in milliseconds. 0 ends the lease, and the entry
+        /// can be received at once.
+        visibility_ms: u64,
+    },
+    /// The entry becomes a dead letter, or is deleted if its queue has no dead-letter queue.
+    Reject,
+    /// Nobody saw the entry: it is ready again, and the receive does not count. This and the
+    /// following verbs need [`Feature::UncountedReturn`].
+    Return,
+    /// An endpoint accepted the entry: see [`Verb::resolve`].
+    Succeed,
+    /// An endpoint did not accept the entry: see [`Verb::resolve`].
+    Fail {
+        /// How long the entry rests if it stays, in milliseconds.
+        delay_ms: u64,
+    },
+}
+
+impl Verb {
+    /// Gives back a lease that nobody saw. At format 1 the receive counts.
+    #[must_use]
+    pub fn unseen(format: FormatVersion) -> Self {
+        if format.has(Feature::UncountedReturn) {
+            Self::Return
+        } else {
+            Self::Nack { delay_ms: Some(0) }
+        }
+    }
+
+    /// The verb that the result of a push amounts to under a queue's rules. Other verbs stay.
+    ///
+    /// A transaction stays leased after a success, and after its last query, so that the endpoint
+    /// has time to commit or roll back. Otherwise a success is an ack, and a failure is a nack, or
+    /// a reject if `receives_max` makes this the last attempt.
+    #[must_use]
+    pub fn resolve(
+        self,
+        receive_count: u32,
+        transactions: Option<Transactions>,
+        receives_max: Option<u32>,
+    ) -> Self {
+        let await_decision = |rule: Transactions| {
+            let seconds = rule.first_query_seconds.min(limit::VISIBILITY_SECONDS_MAX);
+            Self::Extend {
+                visibility_ms: u64::from(seconds) * 1_000,
+            }
+        };
+        match (self, transactions) {
+            (Self::Succeed, Some(rule)) => await_decision(rule),
+            (Self::Succeed, None) => Self::Ack,
+            (Self::Fail { .. }, Some(rule)) if receive_count >= rule.max_queries => {
+                await_decision(rule)
+            }
+            (Self::Fail { .. }, _) if receives_max.is_some_and(|max| receive_count >= max) => {
+                Self::Reject
+            }
+            (Self::Fail { delay_ms }, _) => Self::Nack {
+                delay_ms: Some(delay_ms),
+            },
+            (verb, _) => verb,
+        }
+    }
+}
+
+/// Brings acked entries of one queue back, as far as it still has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rewind {
+    /// The queue.
+    pub queue: QueueId,
+    /// Only entries that were accepted then or later.
+    pub since: Timestamp,
+    /// Only entries from this sequence on.
+    pub from: u64,
+    /// Only entries before this sequence; `None` says before those that come next.
+    pub until: Option<u64>,
+}
+
+impl Settle {
+    /// The same for all receipts.
+    #[must_use]
+    pub fn all(queue: QueueId, receipts: impl IntoIterator<Item = Receipt>, verb: Verb) -> Self {
+        let items = receipts.into_iter();
+        let items = items.map(|receipt| Settlement { receipt, verb });
+        Self {
+            queue,
+            items: items.collect(),
+            reason: None,
+            is_late: false,
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The command that carries a topic to another group.
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::{Revision, TopicId};
+use crate::log::outcome::TopicStage;
+use crate::tables::Row;
+
+/// One part of a topic's move. The target ignores it unless it is at `stage`, so a repeat is safe.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeTopic {
+    /// The topic.
+    pub topic: TopicId,
+    /// The revision that began the move.
+    pub revision: Revision,
+    /// The revision that the target must have adopted.
+    pub needs: Revision,
+    /// What this part contains.
+    pub stage: TopicStage,
+    /// The stage of the next part.
+    pub next: TopicStage,
+    /// Rows of the source. The proposal has the payloads that they refer to, in order.
+    pub rows: Vec<Row>,
+}

@@ -1,0 +1,395 @@
+//! What came of a command.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::auth::user::Key;
+use crate::base::encoding::json_text;
+use crate::base::id::SubscriptionId;
+use crate::base::id::{PayloadRef, Revision};
+use crate::base::refusal::Refusal;
+use crate::catalog::{
+    Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, ResourcePolicy, Schedule, Silence,
+    Subscription, Team, Topic, User,
+};
+use crate::config::plugin::PluginVersion;
+use crate::jobs::cursor::Cursor;
+use crate::jobs::redrive::{RedriveProgress, RedriveTask};
+use crate::messaging::dead_letter::Letter;
+use crate::messaging::receipt::Receipt;
+use crate::messaging::stamp::{Stamp, Stamped};
+use crate::rollout::redo::RedoTask;
+use crate::time::Timestamp;
+
+/// The outcome of one command, in the shape of the command.
+///
+/// It travels between nodes, so variants are only ever added at the end; configuration in it is
+/// JSON text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The command as a whole was refused; nothing changed.
+    Refused(Refusal),
+    /// A topic was created, updated or confirmed.
+    Topic {
+        /// The topic as it is now.
+        #[serde(with = "json_text")]
+        topic: Arc<Topic>,
+        /// It is new.
+        created: bool,
+    },
+    /// A subscription was created, updated or confirmed.
+    Subscription {
+        /// The subscription as it is now.
+        #[serde(with = "json_text")]
+        subscription: Arc<Subscription>,
+        /// It is new.
+        created: bool,
+    },
+    /// A queue was created, updated or confirmed.
+    Queue {
+        /// The queue as it is now.
+        #[serde(with = "json_text")]
+        queue: Arc<Queue>,
+        /// It is new.
+        created: bool,
+    },
+    /// A plugin version was added or confirmed.
+    Plugin {
+        /// The version.
+        #[serde(with = "json_text")]
+        version: Arc<PluginVersion>,
+        /// It is new.
+        created: bool,
+    },
+    /// Something of the catalog was deleted.
+    Deleted,
+    /// The group stands at this revision.
+    Adopted(Revision),
+    /// Events of a topic or queue were accepted, in order; each has its own result. Of a request
+    /// with a key it is one result for each event of the request, those among them that were
+    /// refused before the command was made.
+    Accepted(Vec<Result<Accepted, Refusal>>),
+    /// Entries were leased; none is fine.
+    Received(Vec<Lease>),
+    /// Receipts were settled (acked, nacked or extended).
+    Settled(Settled),
+    /// So many entries, or parked events, were dropped.
+    Purged(u64),
+    /// So many entries were moved.
+    Redriven(u64),
+    /// Parked events were planned anew.
+    ParkedRedriven(ParkedRedriven),
+    /// The tick did what it could.
+    Ticked {
+        /// Entries, windows and rows that were moved or dropped.
+        work: u64,
+    },
+    /// Everything up to this sequence of the outbox is taken in ([`crate::Command::Deliver`]), or
+    /// dropped from it ([`crate::Command::Delivered`]).
+    Carried(u64),
+    /// How far the queues of a [`crate::Command::TakeOver`] are taken over, each in its order.
+    TakenOver(Vec<Taken>),
+    /// Acked entries came back.
+    Rewound(Rewound),
+    /// A redrive as it stands now.
+    RedriveTask(RedriveTask),
+    /// A schedule was created, updated or confirmed.
+    Schedule {
+        /// The schedule as it is now.
+        #[serde(with = "json_text")]
+        schedule: Arc<Schedule>,
+        /// It is new.
+        created: bool,
+    },
+    /// A user was created, updated or confirmed.
+    User {
+        /// The user as it is now.
+        #[serde(with = "json_text")]
+        user: Arc<User>,
+        /// It is new.
+        created: bool,
+    },
+    /// A team was created, updated or confirmed.
+    Team {
+        /// The team as it is now.
+        #[serde(with = "json_text")]
+        team: Arc<Team>,
+        /// It is new.
+        created: bool,
+    },
+    /// A policy was created, updated or confirmed.
+    Policy {
+        /// The policy as it is now.
+        #[serde(with = "json_text")]
+        policy: Arc<Policy>,
+        /// It is new.
+        created: bool,
+    },
+    /// A key was made.
+    Key {
+        /// The key.
+        #[serde(with = "json_text")]
+        key: Arc<Key>,
+    },
+    /// An alarm was created, updated or confirmed.
+    Alarm {
+        /// The alarm as it is now.
+        #[serde(with = "json_text")]
+        alarm: Arc<Alarm>,
+        /// It is new.
+        created: bool,
+    },
+    /// A notifier was created, updated or confirmed.
+    Notifier {
+        /// The notifier as it is now.
+        #[serde(with = "json_text")]
+        notifier: Arc<Notifier>,
+        /// It is new.
+        created: bool,
+    },
+    /// A silence was created, updated or confirmed.
+    Silence {
+        /// The silence as it is now.
+        #[serde(with = "json_text")]
+        silence: Arc<Silence>,
+        /// It is new.
+        created: bool,
+    },
+    /// The log of alarms has this record now, or had it already.
+    AlarmNoted(u64),
+    /// The policy of a queue or topic was set or confirmed.
+    ResourcePolicy {
+        /// The policy as it is now.
+        #[serde(with = "json_text")]
+        policy: Arc<ResourcePolicy>,
+        /// There was none before.
+        created: bool,
+    },
+    /// An account was created, updated or confirmed.
+    Account {
+        /// The account as it is now.
+        #[serde(with = "json_text")]
+        account: Arc<Account>,
+        /// It is new.
+        created: bool,
+    },
+    /// A collaborator was created, updated or confirmed.
+    Collaborator {
+        /// The collaborator as it is now.
+        #[serde(with = "json_text")]
+        collaborator: Arc<Collaborator>,
+        /// It is new.
+        created: bool,
+    },
+    /// How far a subscription is now.
+    Cursor(Cursor),
+    /// A redo as it stands now.
+    Redo(Box<RedoTask>),
+    /// How far an import is.
+    Imported(Imported),
+    /// The deadline for deleting a queue that was closed; `None` if the condition does not hold.
+    Closed(Option<crate::Timestamp>),
+    /// How far a step of a redrive came.
+    RedriveProgress(RedriveProgress),
+    /// What the target of a topic's move needs next.
+    TopicTaken(TopicStage),
+    /// A link was created, updated or confirmed.
+    Link {
+        /// The link as it is now.
+        #[serde(with = "json_text")]
+        link: Arc<Link>,
+        /// It is new.
+        created: bool,
+    },
+}
+
+/// What came of one step of a rewind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rewound {
+    /// How many entries came back.
+    pub moved: u64,
+    /// `from` and `until` of the next step; `None` when all is done.
+    pub next: Option<(u64, u64)>,
+}
+
+/// How much of a queue that moves has come to its new group, and so what the group needs next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Taken {
+    /// Left-overs of an earlier stay are being removed first: ask again in a moment.
+    Waits,
+    /// Entries from this sequence on.
+    Entries {
+        /// The sequence.
+        next: u64,
+    },
+    /// Remembered requests behind this key; from the first on without one.
+    Keys {
+        /// The key.
+        after: Option<[u8; 16]>,
+    },
+    /// Nothing: it has everything, or the queue is deleted, or this move was over before.
+    Done,
+    /// The beginning: it is ready.
+    Begin,
+    /// Acked entries from this sequence on.
+    Acked {
+        /// The sequence.
+        next: u64,
+    },
+    /// The urgent entries from this sequence on.
+    Urgent {
+        /// The sequence.
+        next: u64,
+    },
+    /// The entries from this sequence on that are not urgent.
+    Rest {
+        /// The sequence.
+        next: u64,
+    },
+}
+
+/// One accepted event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedAccepted", into = "EncodedAccepted")]
+pub struct Accepted {
+    /// Its number in the topic or queue.
+    pub sequence: u64,
+    /// How many entries it became.
+    pub deliveries: u32,
+    /// Whether the same event was accepted before. The other fields are then the earlier result.
+    pub is_duplicate: bool,
+    /// The stamp of its entry, if it went straight to a queue.
+    pub stamp: Stamp,
+}
+
+/// A `bool` has the bytes of an `Option<()>`.
+#[derive(Serialize, Deserialize)]
+struct EncodedAccepted(u64, u32, Stamped<()>);
+
+impl From<Accepted> for EncodedAccepted {
+    fn from(accepted: Accepted) -> Self {
+        let duplicate = Stamped::new(accepted.is_duplicate.then_some(()), accepted.stamp);
+        Self(accepted.sequence, accepted.deliveries, duplicate)
+    }
+}
+
+impl From<EncodedAccepted> for Accepted {
+    fn from(EncodedAccepted(sequence, deliveries, duplicate): EncodedAccepted) -> Self {
+        let (duplicate, stamp) = duplicate.split();
+        Self {
+            sequence,
+            deliveries,
+            is_duplicate: duplicate.is_some(),
+            stamp,
+        }
+    }
+}
+
+/// One leased entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedLease", into = "EncodedLease")]
+pub struct Lease {
+    /// The right to settle it. Holds sequence and receive count.
+    pub receipt: Receipt,
+    /// When it came into the queue.
+    pub enqueued_at: Timestamp,
+    /// When it was received first.
+    pub first_received_at: Timestamp,
+    /// When the lease ends.
+    pub visible_at: Timestamp,
+    /// Where it comes from, if it is a dead letter.
+    pub dead_letter: Option<Box<Letter>>,
+    /// The stored event.
+    pub payload: PayloadRef,
+    /// Makes the id of the message unique.
+    pub stamp: Stamp,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedLease {
+    receipt: Receipt,
+    enqueued_at: Timestamp,
+    first_received_at: Timestamp,
+    visible_at: Timestamp,
+    dead_letter: Stamped<Box<Letter>>,
+    payload: PayloadRef,
+}
+
+impl From<Lease> for EncodedLease {
+    fn from(lease: Lease) -> Self {
+        Self {
+            receipt: lease.receipt,
+            enqueued_at: lease.enqueued_at,
+            first_received_at: lease.first_received_at,
+            visible_at: lease.visible_at,
+            dead_letter: Stamped::new(lease.dead_letter, lease.stamp),
+            payload: lease.payload,
+        }
+    }
+}
+
+impl From<EncodedLease> for Lease {
+    fn from(lease: EncodedLease) -> Self {
+        let (dead_letter, stamp) = lease.dead_letter.split();
+        Self {
+            receipt: lease.receipt,
+            enqueued_at: lease.enqueued_at,
+            first_received_at: lease.first_received_at,
+            visible_at: lease.visible_at,
+            dead_letter,
+            payload: lease.payload,
+            stamp,
+        }
+    }
+}
+
+/// What came of some receipts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settled {
+    /// How many were settled.
+    pub done: u32,
+    /// The others: ordinal in the request, and why.
+    pub failed: Vec<(u32, Refusal)>,
+}
+
+/// What came of a redrive of parked events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ParkedRedriven {
+    /// How many left the parked list.
+    pub redriven: u64,
+    /// How many stay in it.
+    pub parked: u64,
+}
+
+/// The outcome of an [`crate::Command::Import`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Imported {
+    /// The last sequence that was taken from the origin, now or earlier; 0 if none.
+    pub position: u64,
+    /// Items that this command stored.
+    pub stored: u32,
+    /// Items up to `position` that were refused, now or earlier.
+    pub refused: u32,
+    /// Whether the item after `position` did not fit.
+    pub is_full: bool,
+}
+
+/// What the target of a topic's move needs next. Variants are only ever added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicStage {
+    /// Waits until the target has deleted stale rows of the topic and these subscriptions.
+    Ask(Vec<SubscriptionId>),
+    /// Copies the next sequence, cursors and parked ranges. The target then accepts publishes.
+    Begin,
+    /// The idempotency keys after this one.
+    Keys(Option<[u8; 16]>),
+    /// Plugin state, redos and parked events, from this row key on.
+    Rows(Vec<u8>),
+    /// The retained events before this sequence, newest first.
+    Events(u64),
+    /// Confirms that the source's deliveries have arrived, so that cursors may continue.
+    Finish,
+    /// Nothing.
+    Done,
+}

@@ -1,0 +1,40 @@
+//! [`Letter`]: where a dead letter comes from, and why it is dead.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::base::id::QueueId;
+use crate::time::Timestamp;
+
+/// Why a message became a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Death {
+    /// It reached the queue's maximum number of receives.
+    Receives,
+    /// A consumer rejected it.
+    Rejected,
+    /// Its `expirytime` passed before it was acked.
+    Expired,
+}
+
+/// The history of a dead letter before it came to the dead-letter queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Letter {
+    /// The queue that the entry was in. A redrive moves the entry back there.
+    pub queue: QueueId,
+    /// The name of that queue, for people.
+    pub name: String,
+    /// The sequence number of the entry in that queue.
+    pub sequence: u64,
+    /// How often it was received there.
+    pub receive_count: u32,
+    /// When it was received first, if ever.
+    pub first_received_at: Option<Timestamp>,
+    /// When it became a dead letter.
+    pub dead_at: Timestamp,
+    /// Why the entry became a dead letter.
+    pub death: Death,
+    /// The reason that the consumer gave when it rejected the message.
+    pub reason: Option<String>,
+}

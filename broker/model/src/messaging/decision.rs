@@ -1,0 +1,343 @@
+//! What subscriptions decided about an event: topics keep it as long as the event.
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
+use crate::limit;
+use crate::time::Timestamp;
+
+/// Most times of deliveries that are kept of an event.
+const TIMES_MAX: usize = 16;
+
+/// What one subscription decided about an event that its filter took.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decision {
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// The outcome: delivered, dropped or parked.
+    pub outcome: Verdict,
+    /// How many of the event's deliveries into queues are this subscription's: the next ones, in
+    /// the order of the plan.
+    pub deliveries: u32,
+    /// Topics that the event went on to.
+    pub topics: Vec<TopicId>,
+    /// Instructions that the plugin used for the event, in units of [`Decision::FUEL_UNIT`]: its
+    /// part of a call for several events.
+    pub fuel: u32,
+    /// The forms of the deliveries. With `None`, each is the event as it came.
+    #[serde(with = "detailed")]
+    pub edited: Option<Edited>,
+    /// Why, for people, where the outcome does not say it.
+    pub reason: Option<String>,
+}
+
+/// Changed forms that a plugin made of an event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edited {
+    /// Their bytes.
+    pub bytes: u32,
+    /// The form of each delivery, in order: the hash of its content, or at format 1 of its bytes
+    /// (see the module `output`). 0, or none, stands for the unchanged event.
+    pub forms: Vec<u64>,
+    /// More about each delivery, in order; those beyond the end have the default. `None` at
+    /// format 1.
+    #[serde(skip)]
+    pub details: Option<Vec<Detail>>,
+}
+
+/// What a topic records of a delivery besides its place and form.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Detail {
+    /// The delay that the plugin asked for, in milliseconds.
+    pub delay_ms: Option<u64>,
+    /// The number in its id if the event was split; 0 if it has the id of the event.
+    pub piece: u32,
+    /// Whether it was recorded at format 1: its form is a hash of bytes, and its delay is unknown.
+    pub is_format_1: bool,
+    /// Which decision it belongs to.
+    pub status: Status,
+}
+
+/// How a recorded delivery relates to the last decision about its event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Status {
+    /// It belongs to that decision.
+    #[default]
+    Current,
+    /// It was made before the event was replayed.
+    Replayed,
+    /// A redo found it wrong, and could not retract it.
+    Superseded,
+    /// A redo is retracting it from another group, so it may be gone without having been consumed.
+    Retracting,
+}
+
+impl Status {
+    /// Whether a redo that finds the delivery wrong reports it even if it cannot retract it.
+    #[must_use]
+    pub fn is_uncounted(self) -> bool {
+        matches!(self, Self::Current | Self::Retracting)
+    }
+}
+
+/// A nested struct cannot grow, so the details are a third variant of the `Option` around it.
+mod detailed {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Detail, Edited};
+
+    #[derive(Serialize, Deserialize)]
+    enum Encoded<E, D> {
+        None,
+        Some(E),
+        Detailed(E, D),
+    }
+
+    pub(super) fn serialize<S: Serializer>(
+        edited: &Option<Edited>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let encoded = match edited.as_ref().map(|it| (it, &it.details)) {
+            None => Encoded::None,
+            Some((edited, None)) => Encoded::Some(edited),
+            Some((edited, Some(details))) => Encoded::Detailed(edited, details),
+        };
+        encoded.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Edited>, D::Error> {
+        let encoded = Encoded::<Edited, Vec<Detail>>::deserialize(deserializer)?;
+        Ok(match encoded {
+            Encoded::None => None,
+            Encoded::Some(edited) => Some(edited),
+            Encoded::Detailed(edited, details) => Some(Edited {
+                details: Some(details),
+                ..edited
+            }),
+        })
+    }
+}
+
+impl Decision {
+    /// WebAssembly instructions of one unit of fuel.
+    pub const FUEL_UNIT: u64 = 256;
+
+    /// The form of the delivery at `place`, as [`Edited::forms`] has it.
+    #[must_use]
+    pub fn form(&self, place: usize) -> u64 {
+        let forms = self.edited.as_ref().map_or(&[][..], |edited| &edited.forms);
+        forms.get(place).copied().unwrap_or(0)
+    }
+
+    /// A reason, cut to [`limit::DECISION_REASON_BYTES_MAX`].
+    #[must_use]
+    pub fn reason(text: &str) -> String {
+        text[..text.floor_char_boundary(limit::DECISION_REASON_BYTES_MAX)].to_owned()
+    }
+}
+
+/// The outcome of one subscription for one event. Topics keep it, so variants are only ever added
+/// at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    /// It goes on.
+    Delivered,
+    /// The filter does not take it.
+    Filtered,
+    /// The plugin dropped it.
+    Dropped,
+    /// It waits in the parked list.
+    Parked,
+    /// The publish was refused.
+    Rejected,
+    /// The subscription runs from events, and has not come to this one.
+    Waiting,
+    /// The subscription runs from events, and has moved past this one without handling it.
+    Skipped,
+}
+
+impl Verdict {
+    /// Why, for people, where nothing else is known.
+    #[must_use]
+    pub fn reason(self) -> Option<&'static str> {
+        (self == Self::Dropped).then_some("the plugin dropped it")
+    }
+
+    /// The word of the API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Delivered => "delivered",
+            Self::Filtered => "filtered",
+            Self::Dropped => "dropped",
+            Self::Parked => "parked",
+            Self::Rejected => "rejected",
+            Self::Waiting => "waiting",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
+/// All decisions about one event, and where they brought it.
+///
+/// A sequence is 0 where another data group gave it: the event was carried there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decisions {
+    /// The revision of the catalog that they follow.
+    pub revision: Revision,
+    /// The decisions of the subscriptions that took the event, in the order in which it came to
+    /// them: the first [`limit::DECISIONS_KEPT_MAX`].
+    pub made: Vec<Decision>,
+    /// Each delivery, up to as many: the queue, and the sequence of the entry.
+    pub entries: Vec<(QueueId, u64)>,
+    /// The sequence of the event in the parked list of each subscription that parked it.
+    pub parked: Vec<u64>,
+    /// The plugin version of a redo that made them, as `name@version`; from format 2 on with `#`
+    /// and the digest of its configuration. Else it was that of the subscription at the revision.
+    pub redone_by: Option<String>,
+    /// When deliveries into other groups may have been made, beside the time of the publish: the
+    /// latest times, the last one last. Whoever looks for such a message goes by it.
+    pub times: Vec<Timestamp>,
+}
+
+/// What one subscription made of an event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Made {
+    /// The decision.
+    pub decision: Decision,
+    /// Its deliveries, as in [`Decisions::entries`].
+    pub entries: Vec<(QueueId, u64)>,
+    /// The sequence in its parked list, if it parked the event.
+    pub parked: Option<u64>,
+    /// As [`Decisions::redone_by`].
+    pub redone_by: Option<String>,
+    /// As [`Decisions::times`].
+    pub times: Vec<Timestamp>,
+}
+
+impl Decisions {
+    /// Each decision with its own deliveries and its place in the parked list, in order.
+    pub fn each(&self) -> impl Iterator<Item = (&Decision, &[(QueueId, u64)], Option<u64>)> {
+        let (mut entries, mut parked) = (&self.entries[..], self.parked.iter());
+        self.made.iter().map(move |made| {
+            // If an event has many deliveries, only the first ones are kept.
+            let count = entries.len().min(made.deliveries as usize);
+            let (own, rest) = entries.split_at(count);
+            entries = rest;
+            let is_parked = made.outcome == Verdict::Parked;
+            let parked = is_parked.then(|| parked.next().copied()).flatten();
+            (made, own, parked)
+        })
+    }
+
+    /// What one subscription made of the event, if it took it.
+    #[must_use]
+    pub fn made_by(&self, subscription: SubscriptionId) -> Option<Made> {
+        let mut each = self.each();
+        let found = each.find(|(made, ..)| made.subscription == subscription);
+        found.map(|(decision, entries, parked)| Made {
+            decision: decision.clone(),
+            entries: entries.to_vec(),
+            parked,
+            redone_by: self.redone_by.clone(),
+            times: self.times.clone(),
+        })
+    }
+
+    /// Records the time of decisions that were made after the publish, if they lead to another
+    /// group.
+    pub fn note_time(&mut self, at: Timestamp) {
+        let leads_away = self.entries.iter().any(|(_, sequence)| *sequence == 0);
+        if leads_away && self.times.last() != Some(&at) {
+            self.times.push(at);
+            let most = self.times.len().min(TIMES_MAX);
+            self.times.drain(..self.times.len() - most);
+        }
+    }
+
+    /// The invariant that the decisions break, if any.
+    #[must_use]
+    pub fn violation(&self) -> Option<&'static str> {
+        let deliveries = self.made.iter().map(|made| made.deliveries as usize);
+        if deliveries.sum::<usize>().min(limit::DECISIONS_KEPT_MAX) != self.entries.len() {
+            return Some("its decisions have more or fewer deliveries than it has");
+        }
+        let parks = self
+            .made
+            .iter()
+            .filter(|made| made.outcome == Verdict::Parked);
+        (parks.count() != self.parked.len()).then_some("its decisions have other parks than it has")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decision_without_details_has_the_bytes_of_format_1() {
+        let decision = |edited| Decision {
+            subscription: SubscriptionId(1),
+            outcome: Verdict::Delivered,
+            deliveries: 1,
+            topics: vec![],
+            fuel: 3,
+            edited,
+            reason: None,
+        };
+        let edited = |details| Edited {
+            bytes: 9,
+            forms: vec![7],
+            details,
+        };
+        let detailed = Some(edited(Some(vec![Detail::default()])));
+        for (edited, bytes) in [
+            (None, &[0][..]),
+            (Some(edited(None)), &[1, 9, 1, 7]),
+            (detailed, &[2, 9, 1, 7, 1, 0, 0, 0, 0]),
+        ] {
+            let (decision, bytes) = (decision(edited), [&[1, 0, 1, 0, 3], bytes, &[0]].concat());
+            assert_eq!(postcard::to_stdvec(&decision).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::from_bytes(&bytes), Ok(decision));
+        }
+    }
+
+    #[test]
+    fn each_decision_has_its_own_places() {
+        let decision = |subscription, outcome, deliveries| Decision {
+            subscription: SubscriptionId(subscription),
+            outcome,
+            deliveries,
+            topics: vec![],
+            fuel: 0,
+            edited: None,
+            reason: None,
+        };
+        let decisions = Decisions {
+            made: vec![
+                decision(1, Verdict::Parked, 0),
+                decision(2, Verdict::Delivered, 2),
+                decision(3, Verdict::Parked, 0),
+                decision(4, Verdict::Delivered, 2),
+            ],
+            entries: vec![(QueueId(1), 5), (QueueId(2), 6), (QueueId(1), 7)],
+            parked: vec![8, 9],
+            ..Decisions::default()
+        };
+        let made = |subscription| decisions.made_by(SubscriptionId(subscription));
+        let places = |subscription| made(subscription).map(|made| (made.entries, made.parked));
+        assert_eq!(
+            places(2),
+            Some((vec![(QueueId(1), 5), (QueueId(2), 6)], None))
+        );
+        assert_eq!(places(3), Some((vec![], Some(9))));
+        assert_eq!(
+            places(4),
+            Some((vec![(QueueId(1), 7)], None)),
+            "the rest is not kept"
+        );
+        assert_eq!(places(5), None);
+    }
+}

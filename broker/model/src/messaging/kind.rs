@@ -1,0 +1,97 @@
+//! The kinds of queues, and what a queue must know of an event.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::base::id::Lane;
+use crate::event::Event;
+use crate::limit;
+use crate::messaging::stamp::{Stamp, Stamped};
+use crate::time::Timestamp;
+
+/// What a queue must know of an event. The event is not read again after it was accepted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedMarks", into = "EncodedMarks")]
+pub struct Marks {
+    /// Its lane, in a queue that has lanes.
+    pub lane: Option<Lane>,
+    /// When nobody wants it any more.
+    pub expires_at: Option<Timestamp>,
+    /// The stamp that its entry gets; without one, the queue chooses.
+    pub stamp: Stamp,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedMarks(Option<Lane>, Stamped<Timestamp>);
+
+impl From<Marks> for EncodedMarks {
+    fn from(marks: Marks) -> Self {
+        Self(marks.lane, Stamped::new(marks.expires_at, marks.stamp))
+    }
+}
+
+impl From<EncodedMarks> for Marks {
+    fn from(EncodedMarks(lane, expires_at): EncodedMarks) -> Self {
+        let (expires_at, stamp) = expires_at.split();
+        Self {
+            lane,
+            expires_at,
+            stamp,
+        }
+    }
+}
+
+impl Marks {
+    /// The same marks without an expiry time.
+    #[must_use]
+    pub fn without_expiry(self) -> Self {
+        Self {
+            expires_at: None,
+            ..self
+        }
+    }
+}
+
+/// The order in which a queue delivers its messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum QueueKind {
+    /// Messages are delivered roughly in arrival order.
+    #[default]
+    Standard,
+    /// Messages with the same `partitionkey` are delivered in order, each after the previous one is
+    /// settled.
+    Fifo,
+    /// Keys take turns, so that one with many messages does not delay the others.
+    Fair,
+    /// Messages with a higher `priority` are delivered first.
+    Priority,
+}
+
+impl QueueKind {
+    /// Whether entries of the queue are in lanes.
+    #[must_use]
+    pub fn has_lanes(self) -> bool {
+        self != Self::Standard
+    }
+
+    /// The marks of an event that such a queue needs. `key` is used for events without a key.
+    #[must_use]
+    pub fn marks(self, event: &Event, key: &str) -> Marks {
+        Marks {
+            lane: self.lane(event, key),
+            expires_at: event.expires_at(),
+            stamp: Stamp::None,
+        }
+    }
+
+    fn lane(self, event: &Event, key: &str) -> Option<Lane> {
+        match self {
+            Self::Standard => None,
+            Self::Fifo | Self::Fair => {
+                Some(Lane::of(event.partition_key().as_deref().unwrap_or(key)))
+            }
+            Self::Priority => Some(Lane(limit::PRIORITY_MAX - event.priority().unwrap_or(0))),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! [`Memory`]: what a plugin remembers, while it handles events.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use crate::base::future::BoxFuture;
+use crate::messaging::state::{Entry, Refusal, Value, Write};
+use crate::time::Timestamp;
+
+/// The state is not as it was when the plan began: nothing of the plan counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the state of the subscription was changed concurrently")]
+pub struct Moved;
+
+/// The result of one step of a scan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scanned {
+    /// Keys with their values, in order. Empty only at the end.
+    Entries(Vec<Entry>),
+    /// Only expired and deleted values were found up to this key: the scan continues after it.
+    Skipped(String),
+}
+
+/// The state of one subscription while its plugin handles events, one after the other: each sees
+/// what those before it have changed.
+pub trait Memory: Debug + Send + Sync + 'static {
+    /// A temporary overlay for the version that decides no events during a trial. `None` if there
+    /// is no trial, or if both versions decide events.
+    fn beside(&self) -> Option<Arc<dyn Memory>> {
+        None
+    }
+
+    /// Sets the savepoint for [`Memory::undo`], in place of an earlier one.
+    fn save(&self);
+
+    /// Drops all changes since the savepoint, including those of events that have ended.
+    fn undo(&self);
+
+    /// The next event was accepted at this time.
+    fn begin(&self, at: Timestamp);
+
+    /// Ends the event and returns its changes. If `holds` is false, the event failed and its
+    /// changes are dropped.
+    fn end(&self, holds: bool) -> Vec<Write>;
+
+    /// The values of keys, in order.
+    ///
+    /// # Errors
+    /// [`Moved`].
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>>;
+
+    /// Up to `limit` keys with a prefix after `after`, in order. Does a bounded amount of work.
+    ///
+    /// # Errors
+    /// [`Moved`].
+    fn scan(
+        &self,
+        prefix: String,
+        after: Option<String>,
+        limit: u32,
+    ) -> BoxFuture<'_, Result<Scanned, Moved>>;
+
+    /// Changes a key; the inner error says why not.
+    ///
+    /// # Errors
+    /// [`Moved`].
+    fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>>;
+}

@@ -1,0 +1,17 @@
+//! Messages in queues and topics: receipts, dead letters, decisions, plugin state and totals.
+//!
+//! It may use `base`, but no configuration.
+
+pub mod dead_letter;
+pub mod decision;
+pub mod intake;
+pub mod kind;
+pub mod memory;
+pub mod notification;
+pub mod output;
+pub mod partition;
+pub mod receipt;
+pub(crate) mod stamp;
+pub mod state;
+pub mod totals;
+pub mod transaction;

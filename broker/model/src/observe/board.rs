@@ -1,0 +1,294 @@
+//! The present figures of queues, topics and whatever else has some, for whoever looks.
+//!
+//! The thread that applies batches writes the figures through a [`BoardWriter`]. It takes no lock
+//! once a thing has figures, so readers never hold up an event. A read during a write may mix the
+//! figures of two batches.
+
+mod block;
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::base::digest;
+use crate::base::id::{GroupId, QueueId, SubscriptionId, TopicId};
+use crate::observe::metric::{Figures, Object};
+use crate::with_figures;
+
+pub use block::{Block, BlockVersion};
+
+/// A thing that has figures.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+pub enum Thing {
+    /// A queue, with [`crate::observe::metric::QueueFigures`].
+    Queue(QueueId),
+    /// A topic, with [`crate::observe::metric::TopicFigures`].
+    Topic(TopicId),
+    /// A subscription, with [`crate::observe::metric::SubscriptionFigures`].
+    Subscription(SubscriptionId),
+    /// A version of a plugin, with [`crate::observe::metric::PluginFigures`]: [`Thing::plugin`].
+    Plugin(u64),
+    /// A group, with [`crate::observe::metric::GroupFigures`].
+    Group(GroupId),
+    /// A node, with [`crate::observe::metric::NodeFigures`].
+    Node(u64),
+    /// All queues together, those that were deleted, too. On no board.
+    Queues,
+    /// All topics together, as with queues.
+    Topics,
+    /// A link, with [`crate::observe::metric::LinkFigures`]: [`crate::catalog::Link::id`].
+    Link(u64),
+}
+
+impl Thing {
+    /// The version of a plugin that is called `NAME@VERSION`: a digest stands for it.
+    #[must_use]
+    pub fn plugin(name: &str) -> Self {
+        let digest = digest::of(name.as_bytes()).0;
+        let (first, _) = digest.split_first_chunk().expect("32 bytes");
+        Self::Plugin(u64::from_le_bytes(*first))
+    }
+
+    /// What kind of figures it has.
+    #[must_use]
+    pub fn object(self) -> Object {
+        match self {
+            Self::Queue(_) | Self::Queues => Object::Queue,
+            Self::Topic(_) | Self::Topics => Object::Topic,
+            Self::Subscription(_) => Object::Subscription,
+            Self::Plugin(_) => Object::Plugin,
+            Self::Group(_) => Object::Group,
+            Self::Node(_) => Object::Node,
+            Self::Link(_) => Object::Link,
+        }
+    }
+
+    /// How many numbers its figures are.
+    #[must_use]
+    pub fn count(self) -> usize {
+        with_figures!(self.object(), F => <F as Figures>::COUNT)
+    }
+}
+
+/// The figures of one thing, as [`Figures::write`] gives them. Absent until one of them is not 0:
+/// there may be a million queues that nobody has used.
+type Cells = Arc<[AtomicU64]>;
+
+/// Things that are looked at under one lock.
+const SOME: usize = 1_024;
+
+/// The figures of all things of a group, as its replica on this node has them.
+#[derive(Debug, Default)]
+pub struct Board {
+    cells: Mutex<BTreeMap<Thing, Option<Cells>>>,
+    changes: Mutex<Changes>,
+}
+
+/// A change counter for each block that has a queue.
+type Changes = BTreeMap<Block, Arc<AtomicU64>>;
+
+impl Board {
+    /// The figures of a thing, if this group has it.
+    #[must_use]
+    pub fn get(&self, thing: Thing) -> Option<Vec<u64>> {
+        let cells = self.lock().get(&thing).cloned()?;
+        Some(cells.map_or_else(|| vec![0; thing.count()], |it| read(&it).collect()))
+    }
+
+    /// Looks at the figures of every thing, in order.
+    pub fn each(&self, look: impl FnMut(Thing, &[u64])) {
+        self.each_in(.., look);
+    }
+
+    /// Visits the resources of a range, in order.
+    pub fn each_in(&self, range: impl RangeBounds<Thing>, mut look: impl FnMut(Thing, &[u64])) {
+        let mut rest = (range.start_bound().cloned(), range.end_bound().cloned());
+        while let Some(last) = self.page_in(rest, &mut look) {
+            rest.0 = Bound::Excluded(last);
+        }
+    }
+
+    /// The blocks that have queues.
+    #[must_use]
+    pub fn blocks(&self) -> Vec<(Block, BlockVersion)> {
+        self.changes()
+            .iter()
+            .map(|(block, it)| (*block, BlockVersion::of(it)))
+            .collect()
+    }
+
+    /// Visits the next resources behind `after`, and returns the last one; `None` at the end.
+    pub fn page(&self, after: Option<Thing>, look: impl FnMut(Thing, &[u64])) -> Option<Thing> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.page_in((from, Bound::Unbounded), look)
+    }
+
+    fn page_in(
+        &self,
+        range: impl RangeBounds<Thing>,
+        mut look: impl FnMut(Thing, &[u64]),
+    ) -> Option<Thing> {
+        // Copied, because the visitor may be slow and new queues must not wait for the lock.
+        let some: Vec<_> = (self.lock().range(range))
+            .take(SOME)
+            .map(|(thing, cells)| (*thing, cells.clone()))
+            .collect();
+        let mut values = Vec::new();
+        for (thing, cells) in &some {
+            let Some(cells) = cells else {
+                look(*thing, &ZEROS[..thing.count()]);
+                continue;
+            };
+            values.clear();
+            values.extend(read(cells));
+            look(*thing, &values);
+        }
+        some.last().map(|(last, _)| *last)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Thing, Option<Cells>>> {
+        // The map is whole between any two statements, so a panic elsewhere leaves it usable.
+        self.cells.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn changes(&self) -> MutexGuard<'_, Changes> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn read(cells: &Cells) -> impl Iterator<Item = u64> {
+    cells.iter().map(|cell| cell.load(Ordering::Relaxed))
+}
+
+static ZEROS: [u64; VALUES_MAX] = [0; VALUES_MAX];
+
+/// Whether all values of a resource are zero.
+#[must_use]
+pub fn is_blank(values: &[u64]) -> bool {
+    ZEROS.starts_with(values)
+}
+
+/// The only writer of a [`Board`].
+#[derive(Debug)]
+pub struct BoardWriter {
+    board: Arc<Board>,
+    /// The cells that are in use.
+    known: BTreeMap<Thing, Cells>,
+    changes: Changes,
+}
+
+impl BoardWriter {
+    /// The writer of an empty board.
+    #[must_use]
+    pub fn new(board: Arc<Board>) -> Self {
+        Self {
+            board,
+            known: BTreeMap::new(),
+            changes: Changes::new(),
+        }
+    }
+
+    /// Writes the figures of a thing; `None` when the thing is gone.
+    pub fn write<F: Figures>(&mut self, thing: Thing, figures: Option<&F>) {
+        let Some(figures) = figures else {
+            return self.remove(thing);
+        };
+        let mut values = [0; VALUES_MAX];
+        let values = &mut values[..F::COUNT];
+        figures.write(values);
+        self.write_values(thing, values);
+    }
+
+    /// Removes a resource from the board.
+    pub fn remove(&mut self, thing: Thing) {
+        self.known.remove(&thing);
+        if self.board.lock().remove(&thing).is_some()
+            && let Some(block) = Block::of(thing)
+        {
+            self.count_change(thing);
+            if self.board.lock().range(block.queues()).next().is_none() {
+                self.changes.remove(&block);
+                self.board.changes().remove(&block);
+            }
+        }
+    }
+
+    fn count_change(&mut self, resource: Thing) {
+        if let Some(block) = Block::of(resource) {
+            let shared = || Arc::clone(self.board.changes().entry(block).or_default());
+            self.changes
+                .entry(block)
+                .or_insert_with(shared)
+                .fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// Writes the [`Thing::count`] values of a resource, as [`Board::get`] returns them.
+    pub fn write_values(&mut self, thing: Thing, values: &[u64]) {
+        if let Some(cells) = self.known.get(&thing) {
+            if read(cells).eq(values.iter().copied()) {
+                return;
+            }
+            for (cell, value) in cells.iter().zip(values) {
+                cell.store(*value, Ordering::Relaxed);
+            }
+            return self.count_change(thing);
+        }
+        let cells: Option<Cells> = (!is_blank(values))
+            .then(|| values.iter().map(|value| AtomicU64::new(*value)).collect());
+        let before = self.board.lock().insert(thing, cells.clone());
+        if cells.is_some() || !matches!(before, Some(None)) {
+            self.count_change(thing);
+        }
+        self.known.extend(cells.map(|it| (thing, it)));
+    }
+
+    /// Forgets everything: it will be written anew.
+    pub fn clear(&mut self) {
+        self.known.clear();
+        self.board.lock().clear();
+        self.changes.clear();
+        self.board.changes().clear();
+    }
+}
+
+/// Most numbers of one thing.
+const VALUES_MAX: usize = 40;
+
+const _: () = assert!(<crate::observe::metric::QueueFigures as Figures>::COUNT <= VALUES_MAX);
+const _: () = assert!(<crate::observe::metric::TopicFigures as Figures>::COUNT <= VALUES_MAX);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observe::metric::{QueueFigures, QueueState};
+
+    #[test]
+    fn what_is_written_is_seen_until_the_thing_is_gone() {
+        let board = Arc::new(Board::default());
+        let mut writer = BoardWriter::new(Arc::clone(&board));
+        let thing = Thing::Queue(QueueId(7));
+        assert_eq!(board.get(thing), None);
+        for ready in [0, 3, 0, 5] {
+            let state = QueueState {
+                ready,
+                ..QueueState::default()
+            };
+            let figures = QueueFigures {
+                state,
+                ..QueueFigures::default()
+            };
+            writer.write(thing, Some(&figures));
+            let seen = board.get(thing).expect("just written");
+            assert_eq!(QueueFigures::read(&seen), Some(figures));
+        }
+        let mut seen = Vec::new();
+        board.each(|thing, values| seen.push((thing, values[0])));
+        assert_eq!(seen, [(thing, 5)]);
+        writer.write::<QueueFigures>(thing, None);
+        assert_eq!(board.get(thing), None);
+    }
+}

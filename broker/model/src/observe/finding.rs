@@ -1,0 +1,217 @@
+//! The findings of a diagnosis, for one queue or for all resources.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::observe::metric::{Figures, Object};
+use crate::with_figures;
+
+/// What needs attention in an account and its cluster.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = AccountDiagnosis)]
+pub struct Diagnosis {
+    /// The findings, the worst first; empty if nothing needs attention.
+    pub findings: Vec<ResourceFinding>,
+    /// The number of further resources whose stats suggest a problem, but that were not examined.
+    pub unexamined: u64,
+    /// Whether the caller may not read all resources, so that some are left out.
+    pub partial: bool,
+    /// Totals over all resources.
+    pub summary: Summary,
+}
+
+/// Totals over all resources that the caller may see.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[schema(as = DiagnosisSummary)]
+pub struct Summary {
+    /// Ready messages in dead-letter queues.
+    pub dead_letters: u64,
+    /// The number of queues that hold them.
+    pub dead_letter_queues: u64,
+    /// Parked events.
+    pub parked: u64,
+    /// The number of subscriptions that hold them.
+    pub parked_subscriptions: u64,
+    /// The queue with the oldest ready message, other than a dead-letter queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_queue: Option<String>,
+    /// The age of that message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_seconds: Option<u64>,
+}
+
+/// A finding with the resource that it is about.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub struct ResourceFinding {
+    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `group`, `node` or `account`.
+    pub kind: &'static str,
+    /// The name of the resource, as in `GET /v1/history`.
+    pub name: String,
+    /// The finding.
+    #[serde(flatten)]
+    pub finding: Finding,
+}
+
+impl Finding {
+    /// Adds the resource that the finding is about.
+    #[must_use]
+    pub fn about(self, kind: Object, name: &str) -> ResourceFinding {
+        ResourceFinding {
+            kind: with_figures!(kind, F => <F as Figures>::KIND),
+            name: name.to_owned(),
+            finding: self,
+        }
+    }
+}
+
+/// A finding of a diagnosis.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub struct Finding {
+    /// The code of the finding.
+    pub code: Cause,
+    /// The severity of the finding.
+    pub severity: Severity,
+    /// A short description.
+    pub text: String,
+    /// The measurements that support the finding.
+    pub evidence: Evidence,
+    /// The recommended action; absent if none is needed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fix: Option<String>,
+}
+
+/// The possible findings, in the order in which a diagnosis lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// A group has stopped applying its log.
+    GroupHalted,
+    /// The disk of a node does not complete its writes.
+    DiskStalled,
+    /// A certificate of a node has expired, or expires soon.
+    CertificateEnds,
+    /// A group has no leader.
+    NoLeader,
+    /// A node refuses events because its disk is full.
+    DiskFull,
+    /// A node is unreachable.
+    NodeAway,
+    /// The account refuses events because it has reached its storage quota.
+    AccountFull,
+    /// The cluster is on hold after a restore.
+    OnHold,
+    /// All pushes to the queue's endpoint fail.
+    PushFails,
+    /// The queue rejects new events.
+    Full,
+    /// A subscription cannot process its next event.
+    SubscriptionBlocked,
+    /// A link has an error.
+    LinkFails,
+    /// The disk of a node is nearly full.
+    DiskLow,
+    /// Each new event deletes the oldest message.
+    DropsOldest,
+    /// Messages are ready, but no consumer is receiving.
+    NoReceivers,
+    /// The limit of leased messages is reached.
+    LeasedLimit,
+    /// Pushing is paused.
+    PushPaused,
+    /// A subscription that delivers to the queue is blocked or throttled.
+    FeedStalled,
+    /// A topic refuses at least half of its events.
+    PublishesRefused,
+    /// A subscription has parked events.
+    Parked,
+    /// A plugin fails on events that are skipped or rejected.
+    PluginFails,
+    /// A subscription is paused.
+    SubscriptionPaused,
+    /// A link is paused.
+    LinkPaused,
+    /// A link has moved rejected events to its dead-letter queue.
+    LinkRejected,
+    /// A subscription is throttled.
+    SubscriptionSlowed,
+    /// The credentials of a link expire soon.
+    LinkCredentialsExpiring,
+    /// The queue holds dead letters from other queues.
+    DeadLetters,
+    /// The endpoint accepts some pushes, but many need retries.
+    PushRetries,
+    /// Many messages are redelivered repeatedly.
+    LeasesEndTooSoon,
+    /// One message is redelivered repeatedly.
+    Poison,
+    /// Messages become dead letters.
+    DeadLettersGrow,
+    /// Messages arrive faster than they are acked.
+    ReceiversSlower,
+    /// A subscription delivers much more than before.
+    FeedJumped,
+    /// The queue is nearly full.
+    NearlyFull,
+    /// A running node does not respond to another one, or not always.
+    NodeUnsteady,
+    /// The disk of a node syncs slowly.
+    DiskSlow,
+    /// A replica lacks many log entries.
+    MemberBehind,
+    /// The clocks of two nodes differ.
+    ClockOffset,
+    /// A node runs an older release than others.
+    VersionsDiffer,
+    /// An alarm is firing.
+    AlarmFires,
+    /// The queue is moving to another group.
+    Moving,
+    /// No message is ready yet.
+    AllDelayed,
+    /// The queue is growing, and the cause is not known yet.
+    Grows,
+    /// The queue is draining.
+    Drains,
+    /// The queue has no messages.
+    Empty,
+    /// The queue's size is stable.
+    Steady,
+}
+
+/// The severity of a finding, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Messages are lost or stuck.
+    Bad,
+    /// Needs attention.
+    Warn,
+    /// Informational.
+    Info,
+    /// Healthy.
+    Good,
+}
+
+/// The measurements that support a finding.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+pub struct Evidence {
+    /// Number of affected messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub messages: Option<u64>,
+    /// Duration, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seconds: Option<u64>,
+    /// Growth of the queue in messages per second; negative if it shrinks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub per_second: Option<f64>,
+    /// A share, from 0 to 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ratio: Option<f64>,
+    /// The error behind the finding, such as the status of the last push.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// The resources involved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub names: Vec<String>,
+}

@@ -1,0 +1,404 @@
+//! The catalogue of series: what the broker knows of each queue, topic, subscription, plugin, group
+//! and node at any time.
+//!
+//! [`Figures::TABLE`] is the only place where a series is declared. `GET /v1/series`, the history,
+//! `GET /v1/live`, `/metrics/objects` and the documentation follow from it.
+
+mod group;
+mod link;
+mod node;
+mod plugin;
+mod queue;
+mod receivers;
+mod subscription;
+mod topic;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::with_figures;
+
+pub use group::GroupFigures;
+pub use link::LinkFigures;
+pub use node::NodeFigures;
+pub use plugin::PluginFigures;
+pub use queue::{QueueFigures, QueueState};
+pub use receivers::ReceiverFigures;
+pub use subscription::SubscriptionFigures;
+pub use topic::{ArrivalFigures, TopicFigures, TopicState};
+
+/// Whatever has series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Object {
+    /// A queue.
+    Queue,
+    /// A topic.
+    Topic,
+    /// A subscription, called `TOPIC/SUBSCRIPTION`.
+    Subscription,
+    /// A version of a plugin, called `NAME@VERSION`.
+    Plugin,
+    /// A group, called by its number.
+    Group,
+    /// A node, called by its number.
+    Node,
+    /// A link.
+    Link,
+}
+
+impl Object {
+    /// All kinds, in the order in which people look for them.
+    pub const ALL: [Self; 7] = [
+        Self::Queue,
+        Self::Topic,
+        Self::Subscription,
+        Self::Plugin,
+        Self::Group,
+        Self::Node,
+        Self::Link,
+    ];
+
+    /// The word for it, as in `queue:orders` and `queue.ready`.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        with_figures!(self, F => F::KIND)
+    }
+
+    /// The kind that a word stands for.
+    #[must_use]
+    pub fn of(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.word() == word)
+    }
+
+    /// Whether an object without a report has no figures, rather than zeros: a node of which
+    /// nothing is known yet need not be down.
+    #[must_use]
+    pub fn is_told_of(self) -> bool {
+        matches!(self, Self::Group | Self::Node)
+    }
+}
+
+/// Does something with the figures of a kind of object: `with_figures!(object, F => F::COUNT)`.
+#[macro_export]
+macro_rules! with_figures {
+    ($object:expr, $figures:ident => $do:expr) => {
+        match $object {
+            $crate::observe::metric::Object::Queue => {
+                type $figures = $crate::observe::metric::QueueFigures;
+                $do
+            }
+            $crate::observe::metric::Object::Topic => {
+                type $figures = $crate::observe::metric::TopicFigures;
+                $do
+            }
+            $crate::observe::metric::Object::Subscription => {
+                type $figures = $crate::observe::metric::SubscriptionFigures;
+                $do
+            }
+            $crate::observe::metric::Object::Plugin => {
+                type $figures = $crate::observe::metric::PluginFigures;
+                $do
+            }
+            $crate::observe::metric::Object::Group => {
+                type $figures = $crate::observe::metric::GroupFigures;
+                $do
+            }
+            $crate::observe::metric::Object::Link => {
+                type $figures = $crate::observe::metric::LinkFigures;
+                $do
+            }
+            $crate::observe::metric::Object::Node => {
+                type $figures = $crate::observe::metric::NodeFigures;
+                $do
+            }
+        }
+    };
+}
+
+/// Declares the series of figures that are one list of numbers, behind the families that
+/// `/metrics/objects` has of them.
+macro_rules! counted {
+    ($name:ident, $kind:literal, [$($family:expr,)*], [$($row:expr,)*]) => {
+        impl super::Figures for $name {
+            const COUNT: usize = Self::COUNT;
+            const KIND: &'static str = $kind;
+            const FAMILIES: &'static [(&'static str, &'static str)] = &[$($family,)*];
+            const TABLE: &'static [Metric<Self>] = &[$($row,)*];
+
+            fn write(&self, values: &mut [u64]) {
+                values.copy_from_slice(&self.values());
+            }
+
+            fn read(values: &[u64]) -> Option<Self> {
+                Some(<[u64; Self::COUNT]>::try_from(values).ok()?.into())
+            }
+
+            fn ended(self) -> Self {
+                Self::default()
+            }
+
+            fn with(self, other: Self) -> Self {
+                sums(self.values(), other.values()).into()
+            }
+        }
+    };
+}
+pub(crate) use counted;
+
+/// What is known of a thing, as whole numbers.
+pub trait Figures: Copy + Default + Sized + 'static {
+    /// How many numbers it has.
+    const COUNT: usize;
+    /// The kind of thing, as in `queue:orders`.
+    const KIND: &'static str;
+    /// The families of `/metrics/objects`, without the prefix that all of a kind have, each with
+    /// what it means.
+    const FAMILIES: &'static [(&'static str, &'static str)];
+    /// Its series.
+    const TABLE: &'static [Metric<Self>];
+
+    /// Writes the numbers to a list of [`Figures::COUNT`].
+    fn write(&self, values: &mut [u64]);
+
+    /// Reads what [`Figures::write`] has written; `None` if the list has another length.
+    fn read(values: &[u64]) -> Option<Self>;
+
+    /// The figures that remain when the thing is deleted.
+    #[must_use]
+    fn ended(self) -> Self;
+
+    /// The figures of two things together.
+    #[must_use]
+    fn with(self, other: Self) -> Self;
+
+    /// The series of a name.
+    #[must_use]
+    fn series(name: &str) -> Option<&'static Metric<Self>> {
+        let mut named = Self::TABLE.iter().filter(|metric| !metric.name.is_empty());
+        named.find(|metric| metric.name == name)
+    }
+}
+
+/// The type of a series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = SeriesKind)]
+pub enum Kind {
+    /// A counter since the object was created. It never decreases, so the difference of two values
+    /// is the activity between them.
+    Total,
+    /// A gauge: the value at that time.
+    State,
+}
+
+/// The unit of a series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = SeriesUnit)]
+pub enum Unit {
+    /// Messages, or events.
+    Messages,
+    /// Bytes.
+    Bytes,
+    /// Requests.
+    Requests,
+    /// Seconds.
+    Seconds,
+    /// A share, from 0 to 1.
+    Ratio,
+    /// Other counts: instructions, lines, log entries.
+    Count,
+    /// 1 for yes, 0 for no.
+    Flag,
+}
+
+/// How a value is kept as a whole number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// As it is.
+    Whole,
+    /// In millionths.
+    Millionths,
+    /// An age, as the second since 1970 when it began: so it does not change while time passes. 0
+    /// when nothing has an age.
+    Since,
+    /// The time until something, as the second since 1970 when it comes. 0 when nothing comes: that
+    /// is endless.
+    Until,
+}
+
+/// One series.
+#[derive(Debug)]
+pub struct Metric<F: 'static> {
+    /// Its name; empty if only `/metrics/objects` has it.
+    pub name: &'static str,
+    /// What its values are.
+    pub kind: Kind,
+    /// The unit of the series.
+    pub unit: Unit,
+    /// The meaning of the series.
+    pub help: &'static str,
+    /// The family of `/metrics/objects` that has it.
+    pub export: Option<Export>,
+    form: Form,
+    read: fn(&F) -> u64,
+}
+
+/// Where a series is in `/metrics/objects`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Export {
+    /// The family, without the prefix that all of its kind have.
+    pub family: &'static str,
+    /// The label by which it differs from others of the family.
+    pub label: Option<(&'static str, &'static str)>,
+}
+
+impl<F: Figures> Metric<F> {
+    const fn new(
+        name: &'static str,
+        kind: Kind,
+        unit: Unit,
+        form: Form,
+        read: fn(&F) -> u64,
+        help: &'static str,
+    ) -> Self {
+        Self {
+            name,
+            kind,
+            unit,
+            help,
+            export: None,
+            form,
+            read,
+        }
+    }
+
+    /// A series without a name: the difference of two totals. Figures are read while they are
+    /// written ([`crate::observe::board`]): for a moment the part may be larger than the whole, so `read`
+    /// must not take that for granted.
+    const fn unnamed(kind: Kind, unit: Unit, read: fn(&F) -> u64) -> Self {
+        Self::new("", kind, unit, Form::Whole, read, "")
+    }
+
+    const fn export(self, family: &'static str, label: &'static str, value: &'static str) -> Self {
+        let label = if label.is_empty() {
+            None
+        } else {
+            Some((label, value))
+        };
+        let export = Some(Export { family, label });
+        Self { export, ..self }
+    }
+
+    /// The value at a time, in seconds since 1970.
+    #[must_use]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "15 digits are enough for whoever looks at a chart"
+    )]
+    pub fn value(&self, figures: &F, at: u64) -> f64 {
+        let value = (self.read)(figures);
+        match self.form {
+            Form::Whole => value as f64,
+            Form::Millionths => value as f64 / 1e6,
+            Form::Since if value == 0 => 0.0,
+            Form::Since => at.saturating_sub(value) as f64,
+            Form::Until if value == 0 => f64::INFINITY,
+            Form::Until => value.saturating_sub(at) as f64,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn check<F: Figures + PartialEq + std::fmt::Debug>() {
+        let named = F::TABLE.iter().filter(|metric| !metric.name.is_empty());
+        let names: Vec<_> = named.map(|metric| metric.name).collect();
+        let all: BTreeSet<_> = names.iter().collect();
+        assert_eq!(all.len(), names.len(), "a name stands for one series");
+        let families = F::TABLE
+            .iter()
+            .filter_map(|metric| Some(metric.export?.family));
+        let families: BTreeSet<_> = families.collect();
+        assert_eq!(
+            families,
+            F::FAMILIES.iter().map(|(name, _)| *name).collect()
+        );
+        let exports: Vec<_> = F::TABLE.iter().filter_map(|metric| metric.export).collect();
+        let places = exports.iter().map(|export| (export.family, export.label));
+        assert_eq!(places.collect::<BTreeSet<_>>().len(), exports.len());
+        let values: Vec<_> = (1..=F::COUNT as u64).map(|value| value * value).collect();
+        let figures = F::read(&values).expect("as many as there are");
+        let mut again = vec![0; F::COUNT];
+        figures.write(&mut again);
+        assert_eq!(again, values);
+        assert_eq!(F::read(&values[1..]), None);
+    }
+
+    #[test]
+    fn each_series_is_declared_once_and_figures_come_back() {
+        for object in Object::ALL {
+            with_figures!(object, F => check::<F>());
+            assert_eq!(Object::of(object.word()), Some(object));
+        }
+    }
+
+    /// A list that was read while it was written: each number is of another batch.
+    fn torn<F: Figures>() {
+        for newest_first in [true, false] {
+            let count = F::COUNT as u64;
+            let values = (0..count).map(|at| if newest_first { count - at } else { at });
+            let figures = F::read(&values.collect::<Vec<_>>()).expect("as many as there are");
+            for metric in F::TABLE {
+                assert!(metric.value(&figures, 0) <= 1e3, "{:?}", metric.export);
+            }
+        }
+    }
+
+    #[test]
+    fn figures_of_two_batches_are_numbers_still() {
+        torn::<QueueFigures>();
+        torn::<TopicFigures>();
+    }
+
+    #[test]
+    fn ages_grow_and_shares_are_parts_of_one() {
+        let state = QueueState {
+            oldest: 1_000,
+            fill: 250_000,
+            ..QueueState::default()
+        };
+        let figures = QueueFigures {
+            state,
+            ..QueueFigures::default()
+        };
+        let value = |name, at| QueueFigures::series(name).map(|it| it.value(&figures, at));
+        assert_eq!(value("oldest_seconds", 1_060), Some(60.0));
+        assert_eq!(value("fill_ratio", 0), Some(0.25));
+        assert_eq!(value("ready", 0), Some(0.0));
+        assert_eq!(value("", 0), None);
+        let unattended = |ready, leased, received_at| {
+            let mut figures = figures;
+            (figures.state.ready, figures.state.leased) = (ready, leased);
+            figures.receivers.received_at = received_at;
+            let series = QueueFigures::series("unattended_seconds").expect("one");
+            series.value(&figures, 1_060)
+        };
+        assert_eq!((unattended(1, 0, 0), unattended(1, 0, 1_040)), (60.0, 20.0));
+        assert_eq!(
+            (unattended(0, 0, 1_040), unattended(1, 1, 1_040)),
+            (0.0, 0.0)
+        );
+        let node = |certificate_ends| NodeFigures {
+            certificate_ends,
+            ..NodeFigures::default()
+        };
+        let ends = NodeFigures::series("certificate_seconds").expect("one");
+        assert_eq!(ends.value(&node(1_060), 1_000), 60.0);
+        assert_eq!(ends.value(&node(0), 1_000), f64::INFINITY);
+    }
+}

@@ -1,0 +1,40 @@
+//! The series of groups.
+
+use super::Form::{Millionths, Whole};
+use super::Kind::State;
+use super::Unit::{Count, Flag, Messages, Ratio, Requests, Seconds};
+use super::{Metric, counted};
+use crate::messaging::totals::{numbers, sums};
+
+numbers! {
+    /// What the leader of a group knows of it.
+    GroupFigures {
+        /// 1 while some node leads the group.
+        has_leader,
+        /// Log entries that the member furthest behind does not have yet.
+        lag_entries,
+        /// Commands that wait for a place in a batch.
+        waiting,
+        /// Deliveries that wait to be carried to other groups.
+        outbox,
+        /// How long it took lately on average to commit a batch of commands, in microseconds; 0
+        /// when there was none.
+        commit_micros,
+        /// How much alarms look at of what they may, in millionths; of the catalog's group alone.
+        alarm_fill,
+    }
+}
+
+type Row = Metric<GroupFigures>;
+
+// `/metrics` has the others.
+counted! { GroupFigures, "group", [
+    ("has_leader", "1 if the group has a leader, otherwise 0."),
+], [
+    Row::new("has_leader", State, Flag, Whole, |it| it.has_leader, "1 if the group has a leader, otherwise 0. Without one, its topics and queues accept nothing").export("has_leader", "", ""),
+    Row::new("lag_entries", State, Count, Whole, |it| it.lag_entries, "Replication lag of the slowest member, in log entries"),
+    Row::new("waiting", State, Requests, Whole, |it| it.waiting, "Commands waiting to be batched"),
+    Row::new("outbox", State, Messages, Whole, |it| it.outbox, "Deliveries waiting to be relayed to other groups"),
+    Row::new("commit_seconds", State, Seconds, Millionths, |it| it.commit_micros, "Recent average time to commit a batch of commands; 0 if there was none"),
+    Row::new("alarm_fill_ratio", State, Ratio, Millionths, |it| it.alarm_fill, "Group 0 only: share of the alarm evaluation limit in use; above 1, objects are skipped. Unmodified built-in alarms do not count"),
+]}

@@ -1,0 +1,60 @@
+//! The series of nodes.
+
+use super::Form::{Millionths, Until, Whole};
+use super::Kind::State;
+use super::Unit::{Bytes, Count, Flag, Ratio, Seconds};
+use super::{Metric, counted};
+use crate::messaging::totals::{numbers, sums};
+
+numbers! {
+    /// What a node tells of itself.
+    NodeFigures {
+        /// 1 while it answers.
+        up,
+        /// 1 while it is ready to serve.
+        ready,
+        /// How full the disk of its log is, in millionths.
+        disk_used,
+        /// How far its clock is from that of whoever asked, in microseconds.
+        clock_offset,
+        /// When the first of its certificates ends, in seconds since 1970; 0 without one.
+        certificate_ends,
+        /// How many cores its process kept busy lately, in millionths.
+        cpu,
+        /// Memory of the process that is in RAM, in bytes.
+        memory,
+        /// How many files and connections of those that may be open are, in millionths.
+        files,
+        /// How long a sync of the log took lately on average, in microseconds; 0 when there was
+        /// none.
+        sync_micros,
+    }
+}
+
+impl NodeFigures {
+    /// The value of `disk_used` while a node refuses events for lack of space.
+    pub const DISK_FULL: u64 = 1_000_000;
+}
+
+type Row = Metric<NodeFigures>;
+
+counted! { NodeFigures, "node", [
+    ("up", "1 if the node responds to other nodes, otherwise 0."),
+    ("ready", "1 if the node is ready to serve requests, otherwise 0."),
+    ("disk_free_ratio", "Free share of the disk that holds the log."),
+    ("clock_offset_seconds", "Offset of the node's clock from that of the leader of group 0."),
+    ("cpu_cores", "Recent CPU usage of the node's process, in cores."),
+    ("memory_bytes", "Resident memory of the process."),
+    ("open_files_ratio", "Open files and connections, as a share of the limit."),
+    ("sync_seconds", "Recent average duration of a log sync; 0 if there was none."),
+], [
+    Row::new("up", State, Flag, Whole, |it| it.up, "1 if the node responds, otherwise 0").export("up", "", ""),
+    Row::new("ready", State, Flag, Whole, |it| it.ready, "1 if the node is ready to serve requests, otherwise 0").export("ready", "", ""),
+    Row::new("disk_free_ratio", State, Ratio, Millionths, |it| 1_000_000_u64.saturating_sub(it.disk_used), "Free share of the disk that holds the log").export("disk_free_ratio", "", ""),
+    Row::new("clock_offset_seconds", State, Seconds, Millionths, |it| it.clock_offset, "Offset of the node's clock from that of the reporting node").export("clock_offset_seconds", "", ""),
+    Row::new("certificate_seconds", State, Seconds, Until, |it| it.certificate_ends, "Time until the node's first certificate expires; null if it has none"),
+    Row::new("cpu_cores", State, Count, Millionths, |it| it.cpu, "Recent CPU usage of the node's process, in cores").export("cpu_cores", "", ""),
+    Row::new("memory_bytes", State, Bytes, Whole, |it| it.memory, "Resident memory of the process").export("memory_bytes", "", ""),
+    Row::new("open_files_ratio", State, Ratio, Millionths, |it| it.files, "Open files and connections, as a share of the limit").export("open_files_ratio", "", ""),
+    Row::new("sync_seconds", State, Seconds, Millionths, |it| it.sync_micros, "Recent average duration of a log sync; 0 if there was none").export("sync_seconds", "", ""),
+]}

@@ -1,0 +1,49 @@
+//! The series of plugin versions.
+
+use super::Form::{Millionths, Whole};
+use super::Kind::{State, Total};
+use super::Unit::{Count, Messages, Ratio, Seconds};
+use super::{Metric, counted};
+use crate::messaging::totals::{numbers, sums};
+
+numbers! {
+    /// What all nodes know of a plugin version.
+    PluginFigures {
+        /// Events that it was called with.
+        events,
+        /// Events that it failed on.
+        failures,
+        /// Events that it was called with again.
+        retries,
+        /// Time in its calls, in microseconds.
+        run_micros,
+        /// Instructions that it took.
+        fuel,
+        /// Its calls, each counted once for each [`crate::limit::PLUGIN_CALL_FUEL_MAX`] instructions
+        /// that it was granted. The sum of the instructions would overflow within weeks.
+        calls,
+        /// Lines that it wrote to its log.
+        log_lines,
+        /// On what share of the last events it failed, in millionths.
+        failure_ratio,
+        /// How much of the granted instructions the last calls took, in millionths.
+        fuel_ratio,
+    }
+}
+
+type Row = Metric<PluginFigures>;
+
+// `/metrics` has the others, by subscription.
+counted! { PluginFigures, "plugin", [
+    ("failure_ratio", "Share of recent events on which the plugin failed."),
+    ("fuel_ratio", "Instructions used by recent calls, as a share of the limit per call."),
+], [
+    Row::new("events", Total, Messages, Whole, |it| it.events, "Events passed to the plugin"),
+    Row::new("failures", Total, Messages, Whole, |it| it.failures, "Events that the plugin failed on"),
+    Row::new("failure_ratio", State, Ratio, Millionths, |it| it.failure_ratio, "Share of recent events on which the plugin failed; 0 if there were none").export("failure_ratio", "", ""),
+    Row::new("retries", Total, Messages, Whole, |it| it.retries, "Events retried at the plugin's request"),
+    Row::new("run_seconds", Total, Seconds, Millionths, |it| it.run_micros, "Time spent in plugin calls, including waiting"),
+    Row::new("fuel", Total, Count, Whole, |it| it.fuel, "WebAssembly instructions executed by the plugin"),
+    Row::new("fuel_ratio", State, Ratio, Millionths, |it| it.fuel_ratio, "Instructions used by recent calls, as a share of the limit per call").export("fuel_ratio", "", ""),
+    Row::new("log_lines", Total, Count, Whole, |it| it.log_lines, "Lines that the plugin wrote to its log"),
+]}

@@ -1,0 +1,46 @@
+//! The series of subscriptions.
+
+use super::Form::Whole;
+use super::Kind::{State, Total};
+use super::Unit::Messages;
+use super::{Metric, counted};
+use crate::messaging::totals::{numbers, sums};
+
+numbers! {
+    /// What is known of a subscription: by the leader of its group, and by all nodes that plan.
+    SubscriptionFigures {
+        /// Events on its parked list.
+        parked_events,
+        /// Events that it took and sent somewhere.
+        delivered,
+        /// Events that its filter did not take.
+        filtered,
+        /// Events that its plugin dropped.
+        dropped,
+        /// Events that came onto its parked list.
+        parked,
+        /// Events that its plugin refused to the publisher.
+        rejected,
+        /// Events that it has not come to yet, if it runs over the events of its topic.
+        lag,
+        /// Events that its topic dropped before it came to them.
+        missed,
+    }
+}
+
+type Row = Metric<SubscriptionFigures>;
+
+counted! { SubscriptionFigures, "subscription", [
+    ("parked_events", "Events on the parked list of the subscription."),
+    ("events", "Published events, by the subscription's decision."),
+    ("lag_events", "Retained events that a from_events subscription has not processed yet."),
+], [
+    Row::new("parked_events", State, Messages, Whole, |it| it.parked_events, "Events on the parked list").export("parked_events", "", ""),
+    Row::new("delivered", Total, Messages, Whole, |it| it.delivered, "Events delivered to at least one destination").export("events", "outcome", "delivered"),
+    Row::new("filtered", Total, Messages, Whole, |it| it.filtered, "Events that did not match the filter").export("events", "outcome", "filtered"),
+    Row::new("dropped", Total, Messages, Whole, |it| it.dropped, "Events that the plugin dropped").export("events", "outcome", "dropped"),
+    Row::new("parked", Total, Messages, Whole, |it| it.parked, "Events added to the parked list").export("events", "outcome", "parked"),
+    Row::new("rejected", Total, Messages, Whole, |it| it.rejected, "Events that the plugin rejected at publish").export("events", "outcome", "rejected"),
+    Row::new("lag", State, Messages, Whole, |it| it.lag, "Events that the subscription has not processed yet").export("lag_events", "", ""),
+    Row::new("missed", Total, Messages, Whole, |it| it.missed, "Events that the topic dropped before the subscription processed them").export("events", "outcome", "missed"),
+]}

@@ -1,0 +1,112 @@
+//! The metrics of topics.
+
+use super::Form::Whole;
+use super::Kind::{State, Total};
+use super::Unit::{Bytes, Messages, Requests};
+use super::{Figures, Metric};
+use crate::messaging::totals::{TopicTotals, numbers, sums};
+
+numbers! {
+    /// How many events a topic has accepted, and how much it retains.
+    TopicState {
+        /// Events that the topic accepted since it was created.
+        published,
+        /// Events that the topic retains.
+        retained,
+        /// Bytes of the retained events.
+        retained_bytes,
+    }
+}
+
+numbers! {
+    /// Counts of the refused and unmatched events of a topic. Each node counts in memory, and adds
+    /// the counts that the other nodes report. So a refused event needs no log entry.
+    ArrivalFigures {
+        /// Events for which publishers got an error.
+        refused,
+        /// Events that no subscription took.
+        unmatched,
+    }
+}
+
+impl ArrivalFigures {
+    /// Adds the figures of two topics, or of one topic at two nodes.
+    #[must_use]
+    pub fn with(self, other: Self) -> Self {
+        sums(self.values(), other.values()).into()
+    }
+}
+
+/// All figures of a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TopicFigures {
+    /// Accepted and retained events. Part of the replicated state.
+    pub state: TopicState,
+    /// Further totals since the topic was created. Part of the replicated state.
+    pub totals: TopicTotals,
+    /// Refused and unmatched events. Not replicated: the nodes exchange these counts in reports.
+    pub arrivals: ArrivalFigures,
+}
+
+type Row = Metric<TopicFigures>;
+
+#[rustfmt::skip]
+impl Figures for TopicFigures {
+    const COUNT: usize = TopicState::COUNT + TopicTotals::COUNT + ArrivalFigures::COUNT;
+    const KIND: &'static str = "topic";
+    const FAMILIES: &'static [(&'static str, &'static str)] = &[
+        ("events", "Published events; batch shows whether they were published in a batch."),
+        ("publishes", "Publish requests; batch shows whether they had several events."),
+        ("bytes", "Bytes of the published events; batch shows whether they were published in a batch."),
+        ("refused", "Events for which publishers got an error."),
+        ("unmatched", "Events that matched no subscription."),
+        ("retained_events", "Events retained by the topic."),
+        ("retained_bytes", "Bytes of the events retained by the topic."),
+    ];
+    const TABLE: &'static [Row] = &[
+        Row::new("published", Total, Messages, Whole, |it| it.state.published, "Events that were published to the topic"),
+        Row::unnamed(Total, Messages, |it| it.state.published.saturating_sub(it.totals.batch_published)).export("events", "batch", "false"),
+        Row::new("batch_published", Total, Messages, Whole, |it| it.totals.batch_published, "Events published in batches").export("events", "batch", "true"),
+        Row::new("publishes", Total, Requests, Whole, |it| it.totals.publishes, "Publish requests"),
+        Row::unnamed(Total, Requests, |it| it.totals.publishes.saturating_sub(it.totals.batch_publishes)).export("publishes", "batch", "false"),
+        Row::new("batch_publishes", Total, Requests, Whole, |it| it.totals.batch_publishes, "Publish requests with several events").export("publishes", "batch", "true"),
+        Row::new("bytes", Total, Bytes, Whole, |it| it.totals.bytes, "Bytes of the published events"),
+        Row::unnamed(Total, Bytes, |it| it.totals.bytes.saturating_sub(it.totals.batch_bytes)).export("bytes", "batch", "false"),
+        Row::new("batch_bytes", Total, Bytes, Whole, |it| it.totals.batch_bytes, "Bytes of the events published in batches").export("bytes", "batch", "true"),
+        Row::new("refused", Total, Messages, Whole, |it| it.arrivals.refused, "Events for which publishers got an error").export("refused", "", ""),
+        Row::new("unmatched", Total, Messages, Whole, |it| it.arrivals.unmatched, "Events that matched no subscription").export("unmatched", "", ""),
+        Row::new("retained", State, Messages, Whole, |it| it.state.retained, "Events retained by the topic").export("retained_events", "", ""),
+        Row::new("retained_bytes", State, Bytes, Whole, |it| it.state.retained_bytes, "Bytes of the events retained by the topic").export("retained_bytes", "", ""),
+    ];
+
+    fn write(&self, values: &mut [u64]) {
+        let (state, rest) = values.split_at_mut(TopicState::COUNT);
+        let (totals, arrivals) = rest.split_at_mut(TopicTotals::COUNT);
+        state.copy_from_slice(&self.state.values());
+        totals.copy_from_slice(&self.totals.values());
+        arrivals.copy_from_slice(&self.arrivals.values());
+    }
+
+    fn read(values: &[u64]) -> Option<Self> {
+        let (state, rest) = values.split_at_checked(TopicState::COUNT)?;
+        let (totals, arrivals) = rest.split_at_checked(TopicTotals::COUNT)?;
+        Some(Self {
+            state: <[u64; TopicState::COUNT]>::try_from(state).ok()?.into(),
+            totals: <[u64; TopicTotals::COUNT]>::try_from(totals).ok()?.into(),
+            arrivals: <[u64; ArrivalFigures::COUNT]>::try_from(arrivals).ok()?.into(),
+        })
+    }
+
+    fn ended(self) -> Self {
+        let published = self.state.published;
+        Self { state: TopicState { published, ..TopicState::default() }, ..self }
+    }
+
+    fn with(self, other: Self) -> Self {
+        Self {
+            state: sums(self.state.values(), other.state.values()).into(),
+            totals: sums(self.totals.values(), other.totals.values()).into(),
+            arrivals: self.arrivals.with(other.arrivals),
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Statistics, reports, alarms, findings and logs.
+//!
+//! It may use `config` and the folders below that.
+
+pub mod alarm;
+pub mod board;
+pub mod finding;
+pub mod histogram;
+pub mod metric;
+pub mod plugin_log;
+pub mod push_status;
+pub mod report;
+pub mod trace;

@@ -1,0 +1,173 @@
+//! What a node knows of the endpoints that it pushes to. It is kept in memory, and not replicated.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::link::Activities;
+use crate::{QueueId, Timestamp, limit};
+
+/// One request to an endpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushAttempt {
+    /// When it ended.
+    pub at: Timestamp,
+    /// How long it took, in microseconds.
+    pub micros: u64,
+    /// The sequence and receive count of its first message; `None` if it failed before any.
+    pub message: Option<(u64, u32)>,
+    /// The HTTP status, if there was a response.
+    pub status: Option<u16>,
+    /// The start of an error response, or the reason why there was no response.
+    pub text: String,
+}
+
+impl PushAttempt {
+    /// Whether the endpoint accepted the request.
+    #[must_use]
+    pub fn is_success(&self) -> bool {
+        matches!(self.status, Some(200..300))
+    }
+}
+
+/// The last attempts of a queue. Failures have their own list, so that successes cannot evict them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushHistory {
+    /// Newest first.
+    pub successes: VecDeque<PushAttempt>,
+    /// Newest first.
+    pub failures: VecDeque<PushAttempt>,
+    /// The first failure after the last success.
+    pub failing_since: Option<Timestamp>,
+}
+
+impl PushHistory {
+    fn add(&mut self, attempt: PushAttempt) {
+        let list = if attempt.is_success() {
+            self.failing_since = None;
+            &mut self.successes
+        } else {
+            self.failing_since.get_or_insert(attempt.at);
+            &mut self.failures
+        };
+        list.truncate(limit::PUSH_ATTEMPTS_KEPT_MAX - 1);
+        list.push_front(attempt);
+    }
+
+    /// Combines the histories of the nodes that have pushed a queue.
+    #[must_use]
+    pub fn merge(nodes: impl IntoIterator<Item = Self>) -> Self {
+        let (mut merged, mut attempts, mut starts) = (Self::default(), Vec::new(), Vec::new());
+        for node in nodes {
+            starts.extend(node.failing_since);
+            attempts.extend(node.successes.into_iter().chain(node.failures).rev());
+        }
+        attempts.sort_by_key(|it| it.at);
+        attempts.into_iter().for_each(|it| merged.add(it));
+        let success = merged.successes.front().map(|it| it.at);
+        starts.retain(|it| Some(*it) >= success);
+        merged.failing_since = starts.into_iter().chain(merged.failing_since).min();
+        merged
+    }
+}
+
+/// The state of all endpoints of a node.
+#[derive(Debug, Default)]
+pub struct PushStatus {
+    /// The links that the node runs.
+    pub links: Activities,
+    failing: Mutex<BTreeSet<QueueId>>,
+    histories: Mutex<BTreeMap<QueueId, PushHistory>>,
+}
+
+impl PushStatus {
+    /// Records whether the endpoint of a queue is considered down.
+    pub fn set_failing(&self, queue: QueueId, is_failing: bool) {
+        if is_failing {
+            lock(&self.failing).insert(queue);
+        } else {
+            lock(&self.failing).remove(&queue);
+        }
+    }
+
+    /// The queues whose endpoints are considered down.
+    #[must_use]
+    pub fn failing(&self) -> BTreeSet<QueueId> {
+        lock(&self.failing).clone()
+    }
+
+    /// Records an attempt. At the limit of queues, the less recently active half is forgotten.
+    pub fn record(&self, queue: QueueId, attempt: PushAttempt) {
+        let mut all = lock(&self.histories);
+        all.entry(queue).or_default().add(attempt);
+        if all.len() > limit::PUSH_HISTORIES_MAX {
+            let newest = |it: &PushHistory| {
+                it.successes
+                    .iter()
+                    .chain(&it.failures)
+                    .map(|it| it.at)
+                    .max()
+            };
+            let by_age: BTreeSet<_> = all.iter().map(|(id, it)| (newest(it), *id)).collect();
+            for (_, id) in by_age.iter().take(limit::PUSH_HISTORIES_MAX / 2) {
+                all.remove(id);
+            }
+        }
+    }
+
+    /// The attempts that this node has made for a queue.
+    #[must_use]
+    pub fn history(&self, queue: QueueId) -> PushHistory {
+        lock(&self.histories)
+            .get(&queue)
+            .cloned()
+            .unwrap_or_default()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn attempt(at: u64, status: u16) -> PushAttempt {
+        PushAttempt {
+            at: Timestamp(at),
+            status: Some(status),
+            ..PushAttempt::default()
+        }
+    }
+
+    #[test]
+    fn an_outage_keeps_its_start_until_any_node_succeeds() {
+        let (mut old, mut new) = (PushHistory::default(), PushHistory::default());
+        (1..50).for_each(|at| old.add(attempt(at, 503)));
+        new.add(attempt(60, 503));
+        assert_eq!(
+            PushHistory::merge([new.clone(), old.clone()]).failing_since,
+            Some(Timestamp(1))
+        );
+        (70..99).for_each(|at| new.add(attempt(at, 204)));
+        let merged = PushHistory::merge([new, old]);
+        assert_eq!(
+            (merged.failing_since, merged.failures[0].at),
+            (None, Timestamp(60))
+        );
+        assert_eq!(merged.failures.len(), limit::PUSH_ATTEMPTS_KEPT_MAX);
+    }
+
+    #[test]
+    fn idle_queues_are_forgotten_first() {
+        let status = PushStatus::default();
+        for id in 0..=limit::PUSH_HISTORIES_MAX as u32 {
+            status.record(QueueId(0), attempt(id.into(), 500));
+            status.record(QueueId(id), attempt(id.into(), 500));
+        }
+        assert_eq!(status.history(QueueId(0)).failing_since, Some(Timestamp(0)));
+        assert_eq!(status.history(QueueId(1)), PushHistory::default());
+    }
+}

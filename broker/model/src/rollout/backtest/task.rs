@@ -1,0 +1,56 @@
+//! Backtests that run in the background. Each lives in the memory of the node that started it. A
+//! backtest changes nothing, so a lost one can be started again.
+
+use std::fmt::Debug;
+
+use serde::{Deserialize, Serialize};
+
+use super::BacktestReport;
+use crate::base::id::SubscriptionId;
+use crate::jobs::cursor::Obstacle;
+use crate::jobs::job::{JobState, long_job};
+use crate::time::Timestamp;
+
+/// A backtest that goes on, or went on, by itself.
+///
+/// Invariants: `processed <= total`; it runs exactly while `ended_at` is `None`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BacktestTask {
+    /// Its number: no other backtest of the cluster has it.
+    pub id: u64,
+    /// The subscription whose plugin is compared with another one.
+    pub subscription: SubscriptionId,
+    /// How it stands.
+    pub state: JobState,
+    /// Sequences that it has passed.
+    pub processed: u64,
+    /// Sequences of its range.
+    pub total: u64,
+    /// When it began.
+    pub started_at: Timestamp,
+    /// When it ended, if it has.
+    pub ended_at: Option<Timestamp>,
+    /// Why it has failed.
+    pub obstacle: Option<Obstacle>,
+    /// The findings so far.
+    pub report: BacktestReport,
+}
+
+long_job!(BacktestTask);
+
+/// What one node asks another about its backtests.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct BacktestsWanted {
+    /// Only backtests of this subscription.
+    pub subscription: SubscriptionId,
+    /// Only this one.
+    pub id: Option<u64>,
+    /// Whether they are to end, and when that is.
+    pub cancelled_at: Option<Timestamp>,
+}
+
+/// The backtests of this node, which the cluster reads when a node asks for them.
+pub trait LocalBacktests: Debug + Send + Sync {
+    /// Returns the wanted backtests, oldest first, and cancels them if `wanted` says so.
+    fn query(&self, wanted: &BacktestsWanted) -> Vec<BacktestTask>;
+}

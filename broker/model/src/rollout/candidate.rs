@@ -1,0 +1,84 @@
+//! The version that a request asks for, before it has inherited configurations.
+
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use crate::base::name::Name;
+use crate::config::pipeline::{Fields, Pipeline, PluginBinding, empty_object};
+use crate::document::JsonDocument;
+use crate::problem::Problem;
+
+/// A plugin version for a subscription.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Candidate {
+    /// Name of the plugin.
+    #[schema(value_type = String)]
+    pub name: Name,
+    /// Version of the plugin.
+    pub version: String,
+    /// Its configuration; when absent, that of the subscription if it has a version of the same
+    /// plugin, else `{}`.
+    #[serde(default)]
+    pub config: Option<JsonDocument>,
+}
+
+/// The fields `plugin` and `plugins` of a request.
+pub type Candidates<'c> = Fields<'c, Candidate>;
+
+impl<'c> Candidates<'c> {
+    /// The fields at the top of a request.
+    #[must_use]
+    pub fn of(plugin: Option<&'c Candidate>, plugins: Option<&'c [Candidate]>) -> Self {
+        Self {
+            parent: "",
+            plugin,
+            plugins,
+        }
+    }
+
+    /// The version for a subscription that has `present` now. A stage without a configuration
+    /// inherits that of the present stage of the same plugin. Stages of a repeated plugin are
+    /// matched in order.
+    ///
+    /// # Errors
+    /// As [`Fields::problem`], and when it is ambiguous which configuration a stage inherits.
+    pub fn resolve(&self, present: &[PluginBinding]) -> Result<Pipeline, Problem> {
+        if let Some(problem) = self.problem(true) {
+            return Err(problem);
+        }
+        let stages = self.stages().iter().enumerate().map(|(index, stage)| {
+            let config = match &stage.config {
+                Some(config) => config.clone(),
+                None => self.inherited(index, present)?,
+            };
+            Ok(PluginBinding {
+                name: stage.name.clone(),
+                version: stage.version.clone(),
+                config,
+            })
+        });
+        stages.collect::<Result<_, _>>().map(Pipeline)
+    }
+
+    fn inherited(&self, index: usize, present: &[PluginBinding]) -> Result<JsonDocument, Problem> {
+        let stages = self.stages();
+        let name = &stages[index].name;
+        let count = |stages: &[Candidate]| stages.iter().filter(|it| it.name == *name).count();
+        let same: Vec<_> = present.iter().filter(|it| it.name == *name).collect();
+        match same[..] {
+            [] => Ok(empty_object()),
+            [only] => Ok(only.config.clone()),
+            _ if same.len() == count(stages) => Ok(same[count(&stages[..index])].config.clone()),
+            _ => {
+                let detail = format!(
+                    "the current version has {} stages of {name}: specify this stage's \
+                     configuration",
+                    same.len()
+                );
+                let pointer = format!("{}/config", self.pointer(index));
+                Err(Problem::new(pointer, "missing_field", detail))
+            }
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! Deployments: which plugin versions a subscription had, and why each took the place of the one
+//! before.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::auth::audit::Actor;
+use crate::base::id::{Revision, SubscriptionId};
+use crate::config::guard::Guard;
+pub use crate::config::permissions::Permissions;
+use crate::config::pipeline::{Pipeline, PluginBinding};
+use crate::config::subscription::{Canary, Destinations};
+use crate::problem::Problem;
+pub use crate::rollout::candidate::{Candidate, Candidates};
+use crate::rollout::score::{DeploymentId, Figures};
+use crate::time::Timestamp;
+
+/// A change of the plugin or canary of a subscription, or of a topic's admission. It holds for
+/// every event that the topic's group accepts after it adopted the change, and for none before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployment {
+    /// Its number: the first of a subscription is 1.
+    pub number: u64,
+    /// The revision of the catalog that made it.
+    pub revision: Revision,
+    /// When it was made.
+    pub at: Timestamp,
+    /// Who made it; `None` when the broker did, since a guard said so.
+    pub by: Option<Actor>,
+    /// The version that the change set.
+    #[serde(default, rename = "plugin")]
+    pub pipeline: Pipeline,
+    /// The canary that the change set; `None` if the subscription has none since.
+    pub canary: Option<Canary>,
+    /// The reason that was given for the change.
+    pub reason: Option<String>,
+    /// How the canary did until it ended.
+    pub score: Option<Figures>,
+    /// What happens to the state of the plugin before.
+    pub old_state: OldState,
+    /// Whether it is the first one of a subscription that ran without a plugin until then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_no_plugin: bool,
+    /// The destinations that it set, if it changed them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<Destinations>,
+    /// The destinations before it, if it changed them or an update has changed their names since.
+    /// A rollback restores them. An update that only replaces a queue outlasts a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_to: Option<Destinations>,
+}
+
+/// What is remembered of a change of plugins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cause {
+    /// Why.
+    pub reason: Option<String>,
+    /// The figures of the canary that ends with this deployment.
+    pub score: Option<Figures>,
+    /// What happens to the state of the plugin before.
+    pub old_state: OldState,
+    /// Whether other destinations make a deployment even with the same plugins.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deploys_destinations: bool,
+}
+
+impl Cause {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The state of a deployment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = DeploymentState)]
+pub enum State {
+    /// The version is being tested, as a canary or a shadow.
+    Running,
+    /// The version handles all events, or did until a later deployment.
+    Promoted,
+    /// The previous version was restored.
+    RolledBack,
+    /// Another deployment replaced it.
+    Replaced,
+}
+
+impl Deployment {
+    /// The deployment of a history whose two versions are being compared.
+    #[must_use]
+    pub fn on_trial(subscription: SubscriptionId, all: &[Self]) -> Option<DeploymentId> {
+        let last = all.last()?;
+        let canary = last.canary.as_ref().filter(|canary| !canary.migrates);
+        canary.map(|_| DeploymentId {
+            subscription,
+            number: last.number,
+        })
+    }
+
+    /// The version from before the deployment at `place` of a history; for a canary, the one that
+    /// kept running beside it. `None` if there was none, or it is no longer in the history.
+    #[must_use]
+    pub fn previous(all: &[Self], place: usize) -> Option<&[PluginBinding]> {
+        let own = &all[place];
+        match place.checked_sub(1) {
+            _ if own.canary.is_some() => Some(&own.pipeline),
+            Some(before) => Some(&all[before].pipeline),
+            None => own.follows_no_plugin.then_some(&[]),
+        }
+    }
+
+    /// The destinations of [`Self::previous`], unless they are the current ones.
+    #[must_use]
+    pub fn previous_destinations(all: &[Self], place: usize) -> Option<&Destinations> {
+        // The previous version runs on during a trial, and its destinations can change.
+        let since = place + usize::from(all[place].canary.is_some());
+        all[since..].iter().find_map(|it| it.previous_to.as_ref())
+    }
+
+    /// The destinations of [`Self::deployed`], if they differ from the previous ones.
+    #[must_use]
+    pub fn deployed_destinations(&self) -> Option<&Destinations> {
+        self.canary.as_ref().map_or(&self.to, |it| &it.to).as_ref()
+    }
+
+    /// The version that is deployed: the canary, if there is one.
+    #[must_use]
+    pub fn deployed(&self) -> &[PluginBinding] {
+        self.canary.as_ref().map_or(&self.pipeline, Canary::stages)
+    }
+
+    /// What became of the deployment at `place` of a history, and the deployment that ended it.
+    #[must_use]
+    pub fn fate(all: &[Self], place: usize) -> (State, Option<&Self>) {
+        let (own, later) = (&all[place], &all[place + 1..]);
+        let Some(canary) = &own.canary else {
+            let end = later
+                .iter()
+                .find(|it| it.pipeline != own.pipeline || it.to.is_some());
+            let restores = |end: &Self| end.to.is_none() || end.to == own.previous_to;
+            let before = Self::previous(all, place);
+            let state = match end {
+                None => State::Promoted,
+                Some(end) if Some(&end.pipeline[..]) == before && restores(end) => {
+                    State::RolledBack
+                }
+                Some(_) => State::Replaced,
+            };
+            return (state, end);
+        };
+        let Some(end) = later.first() else {
+            return (State::Running, None);
+        };
+        let state = match &end.pipeline {
+            _ if end.canary.is_some() => State::Replaced,
+            // A version that migrates its own state stays deployed if the migration fails.
+            now if canary.migrates && *now == own.pipeline && end.old_state.is_kept() => {
+                State::RolledBack
+            }
+            now if now[..] == *canary.stages() && (canary.to.is_none() || end.to == canary.to) => {
+                State::Promoted
+            }
+            now if *now == own.pipeline => State::RolledBack,
+            _ => State::Replaced,
+        };
+        (state, Some(end))
+    }
+}
+
+/// How a version replaces the current one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    /// Handles all events immediately. With a guard, it is compared with the current version for a
+    /// while, and rolled back if it violates the guard.
+    #[default]
+    Switch,
+    /// Runs on every event in the background; its decisions are ignored.
+    Shadow,
+    /// Handles a share of the events.
+    Canary,
+}
+
+impl Mode {
+    /// The mode of a canary.
+    #[must_use]
+    pub fn of(canary: Option<&Canary>) -> Self {
+        match canary {
+            Some(canary) if canary.is_shadow() => Self::Shadow,
+            Some(canary) if (1..=99).contains(&canary.share_percent) => Self::Canary,
+            _ => Self::Switch,
+        }
+    }
+}
+
+/// What happens to the state of a plugin when another version takes over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OldState {
+    /// The new version keeps the state.
+    #[default]
+    Keep,
+    /// The new version starts with an empty state.
+    Reset,
+    /// The new version migrates the state, and takes over when it has finished. If the migration
+    /// fails, the current version continues.
+    Migrate,
+}
+
+impl OldState {
+    /// Whether the next one goes on with it.
+    #[must_use]
+    pub fn is_kept(&self) -> bool {
+        *self == Self::Keep
+    }
+}
+
+/// A new plugin, version or configuration for a subscription.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Deploy {
+    /// The plugin to deploy.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    pub plugin: Option<Candidate>,
+    /// Instead of `plugin`, a pipeline; empty for no plugin.
+    #[serde(default)]
+    #[schema(nullable = false, max_items = 8)]
+    pub plugins: Option<Vec<Candidate>>,
+    /// The destinations of the version, as in a subscription. Default: those that it has on trial,
+    /// or else the current ones.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    pub to: Option<Destinations>,
+    /// How it replaces the current version. Default: immediately.
+    #[serde(default)]
+    pub mode: Mode,
+    /// The share of the events that a canary handles, 1 to 100 percent; 10 when absent.
+    #[serde(default, deserialize_with = "crate::whole::optional")]
+    #[schema(minimum = 1, maximum = 100)]
+    pub share_percent: Option<u8>,
+    /// Conditions for an automatic rollback. The default for a canary or a shadow is `{}`.
+    #[serde(default)]
+    pub guard: Option<Guard>,
+    /// The reason, recorded in the history. At most 1,024 bytes.
+    #[serde(default)]
+    pub reason: Option<String>,
+    /// What happens to the state of the plugin.
+    #[serde(default)]
+    pub state: OldState,
+    /// The additional permissions of the new version ([`Permissions::added`]) that the caller
+    /// accepts.
+    #[serde(default)]
+    pub accept: Vec<String>,
+}
+
+impl Deploy {
+    /// The version to deploy.
+    #[must_use]
+    pub fn candidates(&self) -> Candidates<'_> {
+        Candidates::of(self.plugin.as_ref(), self.plugins.as_deref())
+    }
+
+    /// The share of events that the version begins with; `None` when it takes the place of the
+    /// present one for good.
+    ///
+    /// # Errors
+    /// What does not fit together.
+    pub fn share(&self) -> Result<Option<u8>, Problem> {
+        let wrong = |code: &str, detail: &str| Problem::new("/share_percent", code, detail);
+        match (self.mode, self.share_percent) {
+            (Mode::Canary, None) => Ok(Some(SHARE_PERCENT_DEFAULT)),
+            (Mode::Canary, Some(share @ 1..=100)) => Ok(Some(share)),
+            (Mode::Canary, Some(_)) => {
+                let detail = "must be 1 to 100; use `shadow` for a version that handles no events";
+                Err(wrong("out_of_range", detail))
+            }
+            (_, Some(_)) => Err(wrong("conflicting_settings", "only a `canary` has a share")),
+            (Mode::Shadow, None) => Ok(Some(0)),
+            (Mode::Switch, None) => Ok(self.guard.as_ref().map(|_| 100)),
+        }
+    }
+}
+
+/// [`Deploy::share_percent`] of a canary when it is absent.
+const SHARE_PERCENT_DEFAULT: u8 = 10;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::document::JsonDocument;
+
+    /// A history of plugins, by version, and canaries.
+    fn history(all: &[(&str, Option<&str>)]) -> Vec<Deployment> {
+        let binding = |version: &str| PluginBinding {
+            name: "router".parse().expect("a name"),
+            version: version.to_owned(),
+            config: JsonDocument(Value::Null),
+        };
+        let canary = |version: &str| Canary::new(binding(version).into(), 10, Guard::default());
+        let numbered = (1..).zip(all);
+        let deployment = |(number, (plugin, other)): (u64, &(&str, Option<&str>))| Deployment {
+            number,
+            revision: Revision(number),
+            at: Timestamp(number),
+            by: None,
+            pipeline: binding(plugin).into(),
+            canary: other.map(canary),
+            reason: None,
+            score: None,
+            old_state: OldState::Keep,
+            follows_no_plugin: false,
+            to: None,
+            previous_to: None,
+        };
+        numbered.map(deployment).collect()
+    }
+
+    #[test]
+    fn a_history_tells_how_each_deployment_ended() {
+        let all = history(&[
+            ("1", None),
+            ("1", Some("2")),
+            ("2", None),
+            ("1", None),
+            ("1", Some("3")),
+            ("1", Some("4")),
+            ("1", None),
+            ("5", None),
+            ("5", Some("6")),
+        ]);
+        let fates = (0..all.len()).map(|place| {
+            let (state, end) = Deployment::fate(&all, place);
+            (state, end.map(|end| end.number))
+        });
+        let expected = [
+            (State::Replaced, Some(3)),
+            (State::Promoted, Some(3)),
+            (State::RolledBack, Some(4)),
+            (State::Replaced, Some(8)),
+            (State::Replaced, Some(6)),
+            (State::RolledBack, Some(7)),
+            (State::Replaced, Some(8)),
+            (State::Promoted, None),
+            (State::Running, None),
+        ];
+        assert_eq!(fates.collect::<Vec<_>>(), expected);
+    }
+}

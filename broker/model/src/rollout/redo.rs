@@ -1,0 +1,149 @@
+//! Redos: what a plugin made of events that their topic keeps is put right by another version.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::encoding::json_text;
+use crate::base::id::{QueueId, TopicId};
+use crate::config::pipeline::Pipeline;
+use crate::jobs::cursor::Obstacle;
+use crate::jobs::job::{JobState, long_job};
+use crate::time::Timestamp;
+
+/// Sequences of changed events that a redo tells of.
+const EXAMPLES_MAX: usize = 10;
+
+/// Events that go through a subscription once more, a few at a time.
+///
+/// Invariants: `from <= next <= to + 1`; it runs exactly while `ended_at` is `None`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedoTask {
+    /// Its number: the first one of a subscription is 1.
+    pub id: u64,
+    /// The topic of the subscription.
+    pub topic: TopicId,
+    /// The plugins that decide now, under their full names.
+    #[serde(with = "json_text")]
+    pub pipeline: Pipeline,
+    /// What it does with what it finds.
+    pub mode: RedoMode,
+    /// The first event.
+    pub from: u64,
+    /// The last event.
+    pub to: u64,
+    /// The next event.
+    pub next: u64,
+    /// The results so far.
+    pub found: Found,
+    /// Why the next event is not done yet; of a redo that has failed, why it ended.
+    pub obstacle: Option<Obstacle>,
+    /// When it began.
+    pub started_at: Timestamp,
+    /// When it ended, if it has.
+    pub ended_at: Option<Timestamp>,
+    /// How it stands.
+    pub state: JobState,
+}
+
+/// What a redo does. The first two are encoded as `false` and `true`, as format 2 has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RedoMode {
+    /// Corrects the messages.
+    Correct,
+    /// Only counts what it would change.
+    Dry,
+    /// As `Correct`, and each message that it sends has a new id.
+    CorrectWithNewIds,
+    /// As `Dry`, for a redo with new ids.
+    DryWithNewIds,
+}
+
+impl RedoMode {
+    /// The mode with these properties.
+    #[must_use]
+    pub fn new(is_dry: bool, has_new_ids: bool) -> Self {
+        match (is_dry, has_new_ids) {
+            (false, false) => Self::Correct,
+            (true, false) => Self::Dry,
+            (false, true) => Self::CorrectWithNewIds,
+            (true, true) => Self::DryWithNewIds,
+        }
+    }
+
+    /// Whether nothing is changed.
+    #[must_use]
+    pub fn is_dry(self) -> bool {
+        matches!(self, Self::Dry | Self::DryWithNewIds)
+    }
+
+    /// Whether the messages get new ids ([`crate::Feature::RedoIds`]).
+    #[must_use]
+    pub fn has_new_ids(self) -> bool {
+        matches!(self, Self::CorrectWithNewIds | Self::DryWithNewIds)
+    }
+}
+
+/// What a redo has found and done; of a dry one, what it would have done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Found {
+    /// Events of which something has changed.
+    pub changed: u64,
+    /// Sequences of the first of them.
+    pub examples: Vec<u64>,
+    /// Events that have left the parked list.
+    pub unparked: u64,
+    /// Events that the plugin fails on: they stay as they are.
+    pub failed: u64,
+    /// Why it failed on the first of them.
+    pub failure: Option<Obstacle>,
+    /// Events that stay as they are because nobody can tell what belongs to them: they went on to a
+    /// topic, or would, or have more than [`crate::limit::DECISIONS_KEPT_MAX`] deliveries.
+    pub passed_over: u64,
+    /// Events that the topic dropped before their turn came.
+    pub gone: u64,
+    /// Messages by queue.
+    pub queues: BTreeMap<QueueId, Corrected>,
+}
+
+/// Messages of one queue that a redo was about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Corrected {
+    /// Wrong ones that waited, and were taken back.
+    pub recalled: u64,
+    /// Wrong ones that a consumer had already, or has now.
+    pub consumed: u64,
+    /// Missing ones that were sent.
+    pub sent: u64,
+}
+
+long_job!(RedoTask);
+
+impl Found {
+    /// Counts an event of which something changes.
+    pub fn change(&mut self, sequence: u64) {
+        self.changed += 1;
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(sequence);
+        }
+    }
+
+    /// Counts an event that the plugin fails on.
+    pub fn fail(&mut self, why: Obstacle) {
+        self.failed += 1;
+        self.failure.get_or_insert(why);
+    }
+
+    /// Adds what came of messages.
+    pub fn add(&mut self, queue: QueueId, more: &Corrected) {
+        let own = self.queue(queue);
+        own.recalled += more.recalled;
+        own.consumed += more.consumed;
+        own.sent += more.sent;
+    }
+
+    /// The counts of a queue.
+    pub fn queue(&mut self, queue: QueueId) -> &mut Corrected {
+        self.queues.entry(queue).or_default()
+    }
+}

@@ -1,0 +1,305 @@
+//! How two versions of a plugin do on the same events, and when the new one has to go.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::base::id::SubscriptionId;
+use crate::config::guard::Guard;
+use crate::decimal::Decimal;
+use crate::observe::report::Counts;
+
+impl Guard {
+    /// Whether there are enough events to judge by.
+    #[must_use]
+    pub fn has_enough(&self, score: &Score) -> bool {
+        score.events >= self.min_events
+    }
+
+    /// Whether the events suffice for a promotion. Those on which both versions fail say nothing,
+    /// and may all be retries of one.
+    #[must_use]
+    pub fn is_proven_by(&self, score: &Score) -> bool {
+        let shared = score.to.failed.saturating_sub(score.newly_failed);
+        score.events.saturating_sub(shared) >= self.min_events
+    }
+
+    /// Why the new version has to go, if it has to.
+    #[must_use]
+    pub fn broken_by(&self, score: &Score) -> Option<String> {
+        if !self.has_enough(score) {
+            return None;
+        }
+        let Score {
+            events, from, to, ..
+        } = score;
+        if score.is_impure {
+            return Some("its results depend on other events".to_owned());
+        }
+        let newly = score.newly_failed;
+        if self.failures_percent.is_passed_by(newly, *events) {
+            let (failed, others) = (to.failed, from.failed);
+            let reason = format!(
+                "it failed on {failed} of {events} events, and the previous version on {others}"
+            );
+            return Some(match newly + others > failed {
+                true => format!("{reason}; {newly} events failed only with the new one"),
+                false => reason,
+            });
+        }
+        let is_passed = |most: Decimal| most.is_passed_by(score.drifted, *events);
+        if self.drift_percent.is_some_and(is_passed) {
+            let drifted = score.drifted;
+            return Some(format!(
+                "{drifted} of {events} events had different results"
+            ));
+        }
+        let (own, others) = (to.fuel.percentile(99), from.fuel.percentile(99));
+        let is_passed = |most: Decimal| {
+            u128::from(own) * 1_000 > u128::from(others) * u128::from(most.thousandths())
+        };
+        (others > 0 && self.fuel_p99_ratio.is_some_and(is_passed)).then(|| {
+            format!(
+                "an event took up to {own} instructions, and {others} with the previous version"
+            )
+        })
+    }
+}
+
+/// What is counted of a deployment on one node since its start, or on all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Score {
+    /// Events that both versions ran on.
+    pub events: u64,
+    /// Events that the versions sent to different places, or changed differently.
+    pub drifted: u64,
+    /// Events that were not compared: there was no time for them.
+    pub skipped: u64,
+    /// Whether an answer of the new version was seen to depend on other events.
+    pub is_impure: bool,
+    /// The present version.
+    pub from: Tally,
+    /// The new version.
+    pub to: Tally,
+    /// Events on which only the new version failed. Peers send it beside the score, whose wire
+    /// form is that of format 2.
+    #[serde(skip)]
+    pub newly_failed: u64,
+}
+
+/// What one version did.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tally {
+    /// Events that it failed on.
+    pub failed: u64,
+    /// The instructions that it took for each event.
+    pub fuel: Spread,
+}
+
+impl Score {
+    /// Adds what another node has counted.
+    pub fn add(&mut self, other: &Self) {
+        self.events += other.events;
+        self.drifted += other.drifted;
+        self.skipped += other.skipped;
+        self.newly_failed += other.newly_failed;
+        self.is_impure |= other.is_impure;
+        for (own, others) in [(&mut self.from, &other.from), (&mut self.to, &other.to)] {
+            own.failed += others.failed;
+            own.fuel.add(&others.fuel);
+        }
+    }
+
+    /// The figures for people.
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        let of = |figure: fn(&Tally) -> u64| Both {
+            from: figure(&self.from),
+            to: figure(&self.to),
+        };
+        Figures {
+            events: self.events,
+            drifted: self.drifted,
+            skipped: self.skipped,
+            failed: of(|tally| tally.failed),
+            fuel_p99: of(|tally| tally.fuel.percentile(99)),
+        }
+    }
+}
+
+/// A histogram of the instructions or nanoseconds that events took. Each bucket ends about a
+/// quarter higher than the one before. Empty before the first event.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Spread(Vec<u64>);
+
+/// The number of buckets: enough for more instructions than a call may take.
+const BUCKETS: usize = 64;
+
+/// The first bucket ends here.
+const FIRST_BUCKET: f64 = 512.0;
+
+/// Buckets for each doubling of the value.
+const BUCKETS_EACH_OCTAVE: f64 = 3.0;
+
+impl Spread {
+    /// Counts an event.
+    pub fn count(&mut self, taken: u64) {
+        self.0.resize(BUCKETS, 0);
+        let octaves = (taken as f64 / FIRST_BUCKET).max(1.0).log2();
+        let bucket = (octaves * BUCKETS_EACH_OCTAVE).ceil() as usize;
+        self.0[bucket.min(BUCKETS - 1)] += 1;
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.0.resize(self.0.len().max(other.0.len()), 0);
+        for (own, others) in self.0.iter_mut().zip(&other.0) {
+            *own += others;
+        }
+    }
+
+    /// A percentile, rounded up to the end of its bucket. 0 before the first event.
+    #[must_use]
+    pub fn percentile(&self, percent: u8) -> u64 {
+        let all: u64 = self.0.iter().sum();
+        let mut left = (all * u64::from(percent)).div_ceil(100);
+        for (bucket, count) in self.0.iter().enumerate() {
+            if left <= *count && left > 0 {
+                let octaves = bucket as f64 / BUCKETS_EACH_OCTAVE;
+                return (FIRST_BUCKET * octaves.exp2()) as u64;
+            }
+            left -= count;
+        }
+        0
+    }
+}
+
+/// How the versions of a deployment performed on the same events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = DeploymentScore)]
+pub struct Figures {
+    /// Events that both versions ran on.
+    pub events: u64,
+    /// Events that the versions routed or transformed differently.
+    pub drifted: u64,
+    /// Events that were not compared, because comparison is limited to a quarter of one core.
+    pub skipped: u64,
+    /// Events that each version failed on.
+    pub failed: Both,
+    /// 99th-percentile instruction count per event, with a resolution of 25 percent.
+    pub fuel_p99: Both,
+}
+
+/// A value for each of the two versions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = BothVersions)]
+pub struct Both {
+    /// The current version.
+    pub from: u64,
+    /// The new version.
+    pub to: u64,
+}
+
+/// Names a deployment over all subscriptions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DeploymentId {
+    /// The subscription, or [`crate::catalog::Topic::admission_id`].
+    pub subscription: SubscriptionId,
+    /// Its number in the subscription.
+    pub number: u64,
+}
+
+/// Keeps the scores of one node, and what else it counts. Implemented by `plugins/host`.
+pub trait Scores: std::fmt::Debug + Send + Sync + 'static {
+    /// The score of a deployment; an empty one when nothing was compared here.
+    fn score(&self, deployment: DeploymentId) -> Score;
+
+    /// What subscriptions and plugins did on this node.
+    fn counts(&self) -> Counts;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn score(events: u64, drifted: u64, failed: [u64; 2], fuel: [u64; 2]) -> Score {
+        let tally = |at: usize| {
+            let mut tally = Tally {
+                failed: failed[at],
+                ..Tally::default()
+            };
+            (0..events).for_each(|_| tally.fuel.count(fuel[at]));
+            tally
+        };
+        Score {
+            events,
+            drifted,
+            newly_failed: failed[1].saturating_sub(failed[0]),
+            from: tally(0),
+            to: tally(1),
+            ..Score::default()
+        }
+    }
+
+    fn broken(guard: &str, score: &Score) -> Option<String> {
+        let guard: Guard = serde_json::from_str(guard).expect("a guard");
+        assert!(guard.problems().is_empty());
+        guard.broken_by(score)
+    }
+
+    #[test]
+    fn a_new_version_may_fail_a_little_more_often() {
+        let judged = |events, failed| broken("{}", &score(events, 0, [20, failed], [1, 1]));
+        assert_eq!(judged(19, 19), None, "too few events to tell");
+        assert_eq!(judged(1_000, 30), None, "2 % as before, and 1 % more");
+        let reason = judged(1_000, 31).expect("more than that");
+        assert!(
+            reason.starts_with("it failed on 31 of 1000 events"),
+            "{reason}"
+        );
+    }
+
+    #[test]
+    fn fixed_events_do_not_make_up_for_broken_ones() {
+        let traded = Score {
+            newly_failed: 50,
+            ..score(100, 0, [50, 50], [1, 1])
+        };
+        let reason = broken("{}", &traded).expect("a rollback");
+        assert!(
+            reason.ends_with("50 events failed only with the new one"),
+            "{reason}"
+        );
+    }
+
+    #[test]
+    fn drift_and_fuel_count_when_they_are_asked_for() {
+        let drifts = score(200, 3, [0, 0], [1_000, 1_000]);
+        assert_eq!(broken("{}", &drifts), None);
+        assert_eq!(broken(r#"{"drift_percent": 1.5}"#, &drifts), None);
+        assert!(broken(r#"{"drift_percent": 1.4}"#, &drifts).is_some());
+        let slow = score(200, 0, [0, 0], [10_000, 20_000]);
+        assert_eq!(broken(r#"{"fuel_p99_ratio": 2.5}"#, &slow), None);
+        assert!(broken(r#"{"fuel_p99_ratio": 1.5}"#, &slow).is_some());
+        let same = score(200, 0, [0, 0], [10_000, 10_000]);
+        assert_eq!(broken(r#"{"fuel_p99_ratio": 1}"#, &same), None);
+    }
+
+    #[test]
+    fn scores_of_nodes_add_up() {
+        let mut all = score(10, 1, [1, 2], [1_000, 5_000]);
+        all.add(&score(90, 2, [3, 4], [1_000, 5_000]));
+        assert_eq!(all, score(100, 3, [4, 6], [1_000, 5_000]));
+        let Both { from, to } = all.figures().fuel_p99;
+        assert!((1_000..1_300).contains(&from) && (5_000..6_500).contains(&to));
+        assert_eq!(Score::default().figures(), Figures::default());
+    }
+
+    #[test]
+    fn the_99th_of_a_hundred_counts() {
+        let mut fuel = Spread::default();
+        (0..99).for_each(|_| fuel.count(1_000));
+        fuel.count(1_000_000);
+        assert!(fuel.percentile(99) < 1_300);
+        fuel.count(1_000_000);
+        assert!(fuel.percentile(99) > 999_999, "{}", fuel.percentile(99));
+    }
+}

@@ -1,0 +1,419 @@
+//! [`Names`]: the names that commands and things of the catalog hold, in full and short forms.
+
+use std::sync::Arc;
+
+use crate::auth::access::{PolicyConfig, PolicyOwner, shipped};
+use crate::auth::user::{AccountConfig, CollaboratorConfig, Key, TeamConfig, UserConfig};
+use crate::base::account::Account;
+use crate::base::name::Name;
+use crate::catalog::{Former, Named, Queue, Subscription, Topic, TopicRoute};
+use crate::config::link::LinkConfig;
+use crate::config::plugin::PluginVersion;
+use crate::config::queue::QueueConfig;
+use crate::config::schedule::ScheduleConfig;
+use crate::config::subscription::{
+    Canary, Destination, Destinations, PluginBinding, SubscriptionConfig,
+};
+use crate::config::topic::TopicConfig;
+use crate::log::command::CatalogCommand;
+use crate::log::outcome::Outcome;
+use crate::observe::alarm::{AlarmConfig, NotifierConfig, Record, SilenceConfig, Standing};
+use crate::rollout::deployment::Deployment;
+
+/// What a name stands for, which decides whose it may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Something of the account.
+    Own,
+    /// A policy: of the account, or one that every broker has.
+    Policy,
+    /// Something that may be of another account.
+    Any,
+    /// A part of something else, such as a subscription of a topic: never has an account.
+    Part,
+}
+
+/// The name is of another account, and stands where that cannot be.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} belongs to another account: only resources of the same account can be named here")]
+pub struct Foreign(pub Name);
+
+/// What looks at a name, and may change it.
+type Change<'c> = &'c mut dyn FnMut(Role, &mut Name);
+
+/// Holds names of things of the catalog.
+pub trait Names {
+    /// Calls `change` on each name.
+    fn names(&mut self, change: Change<'_>);
+}
+
+impl Account {
+    /// Replaces the names that were used in this account by the full names of the catalog.
+    ///
+    /// # Errors
+    /// [`Foreign`]: then some names may be changed already.
+    pub fn expand(self, said: &mut impl Names) -> Result<(), Foreign> {
+        let mut foreign = None;
+        said.names(&mut |role, name| {
+            let account = name.account();
+            let is_own = account.is_none_or(|it| it == self);
+            match role {
+                Role::Part if account.is_none() => {}
+                Role::Policy if shipped().contains_key(name.as_str()) => {}
+                Role::Own | Role::Policy if is_own => *name = name.full(self),
+                Role::Any => *name = name.full(self),
+                Role::Own | Role::Policy | Role::Part => {
+                    foreign.get_or_insert_with(|| name.clone());
+                }
+            }
+        });
+        foreign.map_or(Ok(()), |name| Err(Foreign(name)))
+    }
+
+    /// Gives something of the catalog the names that it has in this account.
+    pub fn shorten(self, thing: &mut impl Names) {
+        thing.names(&mut |role, name| match role {
+            Role::Part => {}
+            Role::Policy if shipped().contains_key(name.as_str()) => {}
+            Role::Own | Role::Policy | Role::Any => *name = name.short(self),
+        });
+    }
+}
+
+macro_rules! nameless {
+    ($($config:ty),*) => {$(
+        impl Names for $config {
+            fn names(&mut self, _change: Change<'_>) {}
+        }
+    )*};
+}
+
+// Patterns say themselves whose names they mean.
+nameless!(AccountConfig, PolicyConfig, SilenceConfig);
+// Alarms give things the names that their account does.
+nameless!(Standing);
+
+impl Names for AlarmConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let notifiers = self.notify.iter_mut();
+        notifiers.for_each(|name| change(Role::Own, name));
+    }
+}
+
+impl Names for NotifierConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let places = self.topic.iter_mut().chain(&mut self.queue);
+        places.for_each(|name| change(Role::Own, name));
+    }
+}
+
+/// The object of the alarm keeps the names that the account gives it.
+impl Names for Record {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.alarm);
+        self.rule.names(change);
+        let notifiers = self.telling.iter_mut();
+        notifiers.for_each(|telling| change(Role::Own, &mut telling.notifier));
+    }
+}
+
+impl Names for QueueConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let sources = self.dead_letter_sources.iter_mut().flatten();
+        let dead_letter = self.dead_letter.iter_mut().map(|it| &mut it.queue);
+        (sources.chain(dead_letter)).for_each(|name| change(Role::Own, name));
+    }
+}
+
+impl Names for ScheduleConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let (Destination::Queue(name) | Destination::Topic(name)) = &mut self.to;
+        change(Role::Own, name);
+    }
+}
+
+impl Names for LinkConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let (Destination::Queue(name) | Destination::Topic(name)) = &mut self.local;
+        self.dead_letter
+            .iter_mut()
+            .chain([name])
+            .for_each(|name| change(Role::Own, name));
+        self.plugins.iter_mut().for_each(|it| it.names(change));
+    }
+}
+
+impl Names for UserConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let policies = self.policies.iter_mut();
+        policies.for_each(|name| change(Role::Policy, name));
+        self.teams
+            .iter_mut()
+            .for_each(|name| change(Role::Own, name));
+    }
+}
+
+impl Names for CollaboratorConfig {
+    fn names(&mut self, change: Change<'_>) {
+        self.0.names(change);
+    }
+}
+
+impl Names for TeamConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let policies = self.policies.iter_mut();
+        policies.for_each(|name| change(Role::Policy, name));
+    }
+}
+
+impl Names for Destinations {
+    fn names(&mut self, change: Change<'_>) {
+        match self {
+            Self::Queue(name) => change(Role::Any, name),
+            Self::Topic(name) => change(Role::Own, name),
+            Self::Destinations(all) => {
+                for (label, to) in all {
+                    change(Role::Part, &mut label.clone());
+                    match to {
+                        Destination::Queue(name) => change(Role::Any, name),
+                        Destination::Topic(name) => change(Role::Own, name),
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Names for PluginBinding {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.name);
+    }
+}
+
+impl Names for TopicConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let admission = self.admission.iter_mut();
+        admission.for_each(|it| it.plugin.names(change));
+        let canary = self.admission_canary.iter_mut();
+        (canary.flat_map(Canary::stages_mut)).for_each(|plugin| plugin.names(change));
+    }
+}
+
+impl Names for SubscriptionConfig {
+    fn names(&mut self, change: Change<'_>) {
+        let plugins = self.all_plugins_mut();
+        plugins.for_each(|plugin| plugin.names(change));
+        let notification = self.notification.iter_mut();
+        let dead_letter = notification.flat_map(|it| &mut it.dead_letter);
+        dead_letter.for_each(|name| change(Role::Own, name));
+        // Written out, since `Destinations` has a method `names` of its own.
+        Names::names(&mut self.to, change);
+        let canary = self.canary.iter_mut().flat_map(|it| &mut it.to);
+        canary.for_each(|to| Names::names(to, change));
+    }
+}
+
+impl Names for Deployment {
+    fn names(&mut self, change: Change<'_>) {
+        let by = self.by.iter_mut().flat_map(|by| &mut by.user);
+        by.for_each(|user| change(Role::Any, user));
+        let canary = self.canary.iter_mut().flat_map(Canary::stages_mut);
+        let plugins = self.pipeline.iter_mut().chain(canary);
+        plugins.for_each(|plugin| plugin.names(change));
+        let canary = self.canary.iter_mut().flat_map(|it| &mut it.to);
+        let destinations = self
+            .to
+            .iter_mut()
+            .chain(&mut self.previous_to)
+            .chain(canary);
+        destinations.for_each(|to| Names::names(to, change));
+    }
+}
+
+impl<C: Names> Names for Named<C> {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.name);
+        self.settings.config.names(change);
+    }
+}
+
+impl Names for Subscription {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Part, &mut self.name);
+        self.settings.config.names(change);
+        let deployments = self.deployments.iter_mut();
+        deployments.for_each(|deployment| deployment.names(change));
+    }
+}
+
+impl Names for Former {
+    fn names(&mut self, change: Change<'_>) {
+        self.subscription.names(change);
+    }
+}
+
+impl Names for Topic {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.name);
+        self.settings.config.names(change);
+        let deployments = self.deployments.iter_mut();
+        deployments.for_each(|deployment| deployment.names(change));
+        if let Some(policy) = &mut self.policy {
+            change(Role::Own, &mut Arc::make_mut(policy).name);
+        }
+    }
+}
+
+impl Names for TopicRoute {
+    fn names(&mut self, change: Change<'_>) {
+        Arc::make_mut(&mut self.topic).names(change);
+        let all = std::mem::take(&mut self.subscriptions);
+        self.subscriptions = all
+            .into_iter()
+            .map(|(name, mut one)| {
+                Arc::make_mut(&mut one).names(change);
+                (name, one)
+            })
+            .collect();
+    }
+}
+
+impl Names for Queue {
+    fn names(&mut self, change: Change<'_>) {
+        for partition in &mut self.partitioning.others {
+            Arc::make_mut(partition).names(change);
+        }
+        change(Role::Own, &mut self.name);
+        self.settings.config.names(change);
+        if let Some(policy) = &mut self.policy {
+            change(Role::Own, &mut Arc::make_mut(policy).name);
+        }
+    }
+}
+
+impl Names for PluginVersion {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.name);
+    }
+}
+
+impl Names for Key {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.user);
+    }
+}
+
+impl Names for PolicyOwner {
+    fn names(&mut self, change: Change<'_>) {
+        let (Self::Queue(name) | Self::Topic(name)) = self;
+        change(Role::Own, name);
+    }
+}
+
+impl Names for CatalogCommand {
+    fn names(&mut self, change: Change<'_>) {
+        use CatalogCommand as C;
+        macro_rules! both {
+            ($name:ident, $config:ident) => {{
+                change(Role::Own, $name);
+                $config.names(change);
+            }};
+        }
+        match self {
+            C::DeleteTopic { name, .. }
+            | C::DeleteQueue { name, .. }
+            | C::MoveQueue { name, .. }
+            | C::DeletePlugin { name, .. }
+            | C::DeleteSchedule { name, .. }
+            | C::DeleteLink { name, .. }
+            | C::DeleteAlarm { name, .. }
+            | C::DeleteNotifier { name, .. }
+            | C::TestNotifier { name }
+            | C::DeleteSilence { name, .. }
+            | C::DeleteUser { name, .. }
+            | C::DeleteTeam { name, .. }
+            | C::DeletePolicy { name, .. }
+            | C::DeleteCollaborator { name, .. }
+            | C::AddKey { user: name, .. }
+            | C::DeleteKey { user: name, .. }
+            | C::EndTelling { notifier: name, .. } => change(Role::Own, name),
+            C::PutTopic { name, config, .. } => both!(name, config),
+            C::PutQueue { name, config, .. } => both!(name, config),
+            C::PutSchedule { name, config, .. } => both!(name, config),
+            C::PutLink { name, config, .. } => both!(name, config),
+            C::PutAlarm { name, config, .. } => both!(name, config),
+            C::PutNotifier { name, config, .. } => both!(name, config),
+            C::PutSilence { name, config, .. } => both!(name, config),
+            C::PutUser { name, config, .. } => both!(name, config),
+            C::PutTeam { name, config, .. } => both!(name, config),
+            C::PutPolicy { name, config, .. } => both!(name, config),
+            C::PutCollaborator { name, config, .. } => both!(name, config),
+            C::PutSubscription {
+                topic,
+                name,
+                config,
+                ..
+            } => {
+                change(Role::Own, topic);
+                change(Role::Part, name);
+                config.names(change);
+            }
+            C::DeleteSubscription { topic, name, .. } => {
+                change(Role::Own, topic);
+                change(Role::Part, name);
+            }
+            C::PutPlugin { version } => version.names(change),
+            C::PutResourcePolicy { of, .. } | C::DeleteResourcePolicy { of, .. } => {
+                of.names(change);
+            }
+            C::PutAccount { name, .. } | C::DeleteAccount { name, .. } => change(Role::Part, name),
+            // Who asks is known by a full name everywhere.
+            C::By { command, .. } | C::Before { command, .. } => command.names(change),
+            C::Forget { .. }
+            | C::RaiseVersion { .. }
+            | C::StartAtVersion { .. }
+            | C::SetLayout(_)
+            | C::RaisePartitions { .. }
+            | C::EndRaise { .. }
+            | C::Hold { .. }
+            | C::Move { .. }
+            | C::Leave { .. }
+            | C::EndMove { .. }
+            | C::NoteAlarm(_)
+            | C::PutPart { .. }
+            | C::Note { .. } => {}
+        }
+    }
+}
+
+/// What a change of the catalog gave back.
+impl Names for Outcome {
+    fn names(&mut self, change: Change<'_>) {
+        macro_rules! show {
+            ($thing:ident) => {
+                Arc::make_mut($thing).names(change)
+            };
+        }
+        match self {
+            Self::Topic { topic, .. } => show!(topic),
+            Self::Subscription { subscription, .. } => show!(subscription),
+            Self::Queue { queue, .. } => show!(queue),
+            Self::Plugin { version, .. } => show!(version),
+            Self::Schedule { schedule, .. } => show!(schedule),
+            Self::Link { link, .. } => show!(link),
+            Self::Alarm { alarm, .. } => show!(alarm),
+            Self::Notifier { notifier, .. } => show!(notifier),
+            Self::Silence { silence, .. } => show!(silence),
+            Self::User { user, .. } => show!(user),
+            Self::Team { team, .. } => show!(team),
+            Self::Policy { policy, .. } => show!(policy),
+            Self::Collaborator { collaborator, .. } => show!(collaborator),
+            Self::Key { key } => show!(key),
+            Self::ResourcePolicy { policy, .. } => {
+                change(Role::Own, &mut Arc::make_mut(policy).name);
+            }
+            // The others have no names, or are of the default account.
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! What one account sees of the catalog: its own things, under the names that it gives them.
+
+use std::sync::Arc;
+
+use imbl::ordmap::DiffItem;
+
+use super::Names;
+use crate::base::account::Account;
+use crate::base::name::Name;
+use crate::catalog::{Catalog, SharedMap, Whole};
+
+/// The same map before and after a change.
+type Change<'m, K, V> = (&'m SharedMap<K, Arc<V>>, &'m SharedMap<K, Arc<V>>);
+
+impl Catalog {
+    /// What `account` sees of `whole`. `before` is any earlier view of the account: only the
+    /// changes since then are processed.
+    #[must_use]
+    pub fn seen_by(account: Account, whole: &Arc<Self>, before: &Self) -> Self {
+        let nothing = Self::default();
+        let past = before.whole.as_ref().map_or(&nothing, |it| &*it.catalog);
+        let mut seen = before.clone();
+        let view = View(account);
+        macro_rules! follow {
+            ($($map:ident),*) => {
+                $(view.follow(&mut seen.$map, (&past.$map, &whole.$map), |name, _| view.key(name));)*
+            };
+        }
+        follow!(
+            topics,
+            queues,
+            schedules,
+            links,
+            alarms,
+            standing,
+            notifiers,
+            silences,
+            users,
+            teams,
+            policies,
+            collaborators
+        );
+        let plugins = (&past.plugins, &whole.plugins);
+        view.follow(&mut seen.plugins, plugins, |(name, version), _| {
+            Some((view.key(name)?, version.clone()))
+        });
+        view.follow(&mut seen.keys, (&past.keys, &whole.keys), |id, key| {
+            view.key(&key.user).map(|_| *id)
+        });
+        let log = (&past.alarm_log, &whole.alarm_log);
+        view.follow(&mut seen.alarm_log, log, |number, record| {
+            view.key(&record.alarm).map(|_| *number)
+        });
+        // Whoever looks asks for the subscriptions of a topic that the account sees.
+        view.follow(&mut seen.former, (&past.former, &whole.former), |at, _| {
+            Some(*at)
+        });
+        seen.revision = whole.revision;
+        seen.version = whole.version;
+        seen.placement = whole.placement.clone();
+        seen.queue_names = whole.queue_names.clone();
+        if account.is_default() {
+            seen.accounts = whole.accounts.clone();
+        }
+        let catalog = Arc::clone(whole);
+        seen.whole = Some(Whole { account, catalog });
+        seen
+    }
+}
+
+/// How an account sees things.
+#[derive(Clone, Copy)]
+struct View(Account);
+
+impl View {
+    /// The name of a thing in the account, if it is the account's.
+    fn key(self, full: &Name) -> Option<Name> {
+        let is_own = full.account().unwrap_or_default() == self.0;
+        is_own.then(|| full.short(self.0))
+    }
+
+    /// Brings what the account sees of a map up to date.
+    fn follow<K: Ord + Clone, V: Names + Clone + Eq>(
+        self,
+        seen: &mut SharedMap<K, Arc<V>>,
+        (past, present): Change<'_, K, V>,
+        key: impl Fn(&K, &V) -> Option<K>,
+    ) {
+        for item in past.diff(present) {
+            match item {
+                DiffItem::Add(full, thing)
+                | DiffItem::Update {
+                    new: (full, thing), ..
+                } => {
+                    if let Some(key) = key(full, thing) {
+                        seen.insert(key, self.shown(thing));
+                    }
+                }
+                DiffItem::Remove(full, thing) => {
+                    if let Some(key) = key(full, thing) {
+                        seen.remove(&key);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The thing with the names that it has in the account. The default account has the full names.
+    fn shown<V: Names + Clone>(self, thing: &Arc<V>) -> Arc<V> {
+        if self.0.is_default() {
+            return Arc::clone(thing);
+        }
+        let mut shown = V::clone(thing);
+        self.0.shorten(&mut shown);
+        Arc::new(shown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::catalog::User;
+
+    fn user(name: &str, policy: &str) -> Arc<User> {
+        let version = json!({ "version": 1, "created_at": 0, "updated_at": 0 });
+        let mut settings = version.as_object().unwrap().clone();
+        settings.insert(
+            "config".to_owned(),
+            json!({ "policies": ["viewer", policy] }),
+        );
+        Arc::new(serde_json::from_value(json!({ "name": name, "settings": settings })).unwrap())
+    }
+
+    fn with(users: &[(&str, &str)]) -> Arc<Catalog> {
+        let users = users.iter().map(|(name, policy)| user(name, policy));
+        Arc::new(Catalog {
+            users: users.map(|user| (user.name.clone(), user)).collect(),
+            ..Catalog::default()
+        })
+    }
+
+    fn told(seen: &Catalog) -> Vec<String> {
+        let users = seen.users.iter();
+        let told = users.map(|(key, user)| {
+            assert_eq!(*key, user.name);
+            format!("{key} {:?}", user.settings.config.policies)
+        });
+        told.collect()
+    }
+
+    #[test]
+    fn an_account_sees_its_own_things_under_short_names() {
+        let shop: Account = "123456789012".parse().unwrap();
+        let first = with(&[("ann", "own"), ("123456789012:ann", "123456789012:own")]);
+        let seen = Catalog::seen_by(shop, &first, &Catalog::default());
+        assert_eq!(told(&seen), [r#"ann ["viewer", "own"]"#]);
+        let home = Catalog::seen_by(Account::DEFAULT, &first, &Catalog::default());
+        assert_eq!(told(&home), [r#"ann ["viewer", "own"]"#]);
+        let second = with(&[
+            ("123456789012:bob", "123456789012:new"),
+            ("222222222222:eve", "222222222222:x"),
+        ]);
+        assert_eq!(
+            told(&Catalog::seen_by(shop, &second, &seen)),
+            [r#"bob ["viewer", "new"]"#]
+        );
+        let back = Catalog::seen_by(shop, &first, &Catalog::seen_by(shop, &second, &seen));
+        assert_eq!(back, seen);
+        assert!(told(&Catalog::seen_by(Account::DEFAULT, &second, &home)).is_empty());
+    }
+}

@@ -1,7 +1,0 @@
-//! What one account sees of the catalog, and the names that it gives to things: short ones for its
-//! own.
-
-mod names;
-mod seen;
-
-pub use names::{Foreign, Names, Role};

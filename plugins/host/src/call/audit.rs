@@ -1,0 +1,113 @@
+//! Audits: check whether a plugin's answer for an event depends on earlier events, or on other
+//! events of the same call.
+//!
+//! Instances are reused, since a new one costs more than an event. A plugin that keeps state would
+//! then give answers that depend on how events happen to be batched. So another instance repeats
+//! some runs in the background, event by event.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use millrace_model::{Event, Timestamp};
+
+use crate::call::binding::{Binding, Verdict};
+use crate::runtime::instance::Decision;
+
+/// This many first runs of a binding are all audited.
+const FIRST_RUNS: u64 = 8;
+/// After the first runs, one in this many is audited: a new instance takes up to 40 times as long
+/// as an event.
+const THEN_EVERY: u64 = 1_024;
+
+/// Most events of a run that are repeated.
+const EVENTS_MAX: usize = 64;
+
+/// After this long an audit repeats no further event, once it has repeated two.
+const TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Whether the run with this number, from 0 on, is audited.
+fn is_due(run: u64) -> bool {
+    run < FIRST_RUNS || run.is_multiple_of(THEN_EVERY)
+}
+
+/// A run that is repeated.
+struct Audit {
+    events: Vec<Event>,
+    accepted_at: Timestamp,
+    /// The decisions of the run; none where the plugin failed.
+    said: Vec<Option<Decision>>,
+}
+
+impl Binding {
+    /// Repeats a run of this binding in the background, if an audit is due. While another one is at
+    /// work for its account, it stays due.
+    pub(crate) fn audit(
+        self: &Arc<Self>,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        verdicts: &[Verdict],
+    ) {
+        if self.remembers() || !is_due(self.next_run()) {
+            return;
+        }
+        let Some(turn) = self.shared.audits.try_take(self.tenant) else {
+            // The stages of a pipeline are due in the same runs, and the first would always win.
+            self.repeat_run();
+            return;
+        };
+        let said = verdicts
+            .iter()
+            .map(|verdict| verdict.said.as_ref().ok().cloned());
+        let audit = Audit {
+            events: events
+                .iter()
+                .take(EVENTS_MAX)
+                .map(|event| (*event).clone())
+                .collect(),
+            accepted_at,
+            said: said.take(EVENTS_MAX).collect(),
+        };
+        let (binding, other) = (Arc::downgrade(self), self.for_audit());
+        tokio::spawn(async move {
+            let _turn = turn;
+            if let Some(event) = audit.differing(&binding, &other).await
+                && let Some(binding) = binding.upgrade()
+            {
+                binding.note_impurity(&event);
+            }
+        });
+    }
+}
+
+impl Audit {
+    /// The `id` of an event that gets another answer from `other` when it is alone. It ends
+    /// early when the audited binding is dropped.
+    async fn differing(self, audited: &Weak<Binding>, other: &Binding) -> Option<String> {
+        let (room, began) = (other.shared.room(), Instant::now());
+        for (done, (event, said)) in self.events.iter().zip(&self.said).enumerate() {
+            if audited.strong_count() == 0 || (done >= 2 && began.elapsed() > TIME_MAX) {
+                break;
+            }
+            // A failure has been judged by a new instance already.
+            let Some(said) = said else { continue };
+            let mut verdicts = other.run(&[event], self.accepted_at, &room).await.ok()?;
+            let alone = verdicts.pop().and_then(|verdict| verdict.said.ok());
+            let tells = |one: &Decision| !matches!(one, Decision::NoRoom);
+            if tells(said) && alone.is_some_and(|alone| tells(&alone) && alone != *said) {
+                return Some(event.id.clone());
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_runs_are_audited_and_later_ones_seldom() {
+        let due = (0..10_000).filter(|run| is_due(*run)).count();
+        assert_eq!(due, 8 + 9);
+    }
+}

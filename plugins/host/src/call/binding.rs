@@ -1,0 +1,495 @@
+//! [`Binding`]: a plugin version with a configuration, as one subscription uses it.
+
+mod instances;
+mod stateful;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use millrace_lane::Tenant;
+use millrace_model::PluginVersion;
+use millrace_model::config::plugin::Wishes;
+use millrace_model::event::Event;
+use millrace_model::observe::plugin_log::Level;
+use millrace_model::router::PlanError;
+use millrace_model::time::Timestamp;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::call::batching::Batching;
+use crate::call::isolation::Isolation;
+use crate::call::plan_budget::Room;
+use crate::call::shared::Shared;
+use crate::observe::fuel_account::Account;
+use crate::observe::log_ring::Source;
+use crate::observe::log_writer::LogWriter;
+use crate::observe::owner::Owner;
+use crate::observe::stats::Stats;
+use crate::runtime::configured::Configured;
+use crate::runtime::contract::Problem;
+use crate::runtime::failure::{CallError, Failure};
+use crate::runtime::instance::Decision;
+
+/// The result of a plugin for one event.
+#[derive(Clone)]
+pub(crate) struct Verdict {
+    /// A decision, or why the plugin failed on it.
+    pub(crate) said: Result<Decision, Failure>,
+    /// Instructions that the plugin used for it: its part of a call for several events.
+    pub(crate) fuel: u64,
+    /// Its part of the time that the call took, waiting included; zero for a failed one.
+    pub(crate) time: Duration,
+    /// The same without waiting.
+    pub(crate) ran: Duration,
+    /// The index of the last stage that got the event: the one that failed on it or dropped it, if
+    /// one did.
+    pub(crate) stage: usize,
+}
+
+impl Verdict {
+    /// A verdict that used no fuel and no time.
+    pub(crate) fn of(said: Result<Decision, Failure>) -> Self {
+        Self {
+            said,
+            fuel: 0,
+            time: Duration::ZERO,
+            ran: Duration::ZERO,
+            stage: 0,
+        }
+    }
+}
+
+/// One binding. It bounds how many of its calls run and wait at a time: a plugin that never returns
+/// uses up its own turns and nobody else's.
+pub(crate) struct Binding {
+    pub(crate) shared: Arc<Shared>,
+    number: u64,
+    version: Arc<PluginVersion>,
+    /// `name@version`.
+    pub(crate) plugin: String,
+    log: Arc<LogWriter>,
+    config: String,
+    destinations: Vec<String>,
+    /// Calls that may run.
+    turns: Semaphore,
+    /// Calls that may run or wait.
+    places: Semaphore,
+    stats: Arc<Stats>,
+    /// Whether the answer for an event was seen to depend on other events: the plugin draws random
+    /// numbers while it decides, or remembers something. Each event is alone then.
+    is_impure: AtomicBool,
+    /// Whether the plugin is impure because it keeps state between events. Each event gets a new
+    /// instance then.
+    remembers: AtomicBool,
+    /// Events in a call with which a run begins.
+    batch_events: AtomicUsize,
+    /// Runs so far.
+    runs: AtomicU64,
+    /// The fuel account of the subscription.
+    account: Arc<Account>,
+    /// Whose share of the slow lane and of the memory budget it uses.
+    pub(crate) tenant: Tenant,
+    /// The memory that a new instance reserves, in bytes: what earlier ones needed.
+    memory_bytes: AtomicUsize,
+    /// Whether a run waits for fuel. Only the first stage of a pipeline does: a later one that gave
+    /// up would waste the work of those before it, on every attempt.
+    pub(crate) waits_for_fuel: bool,
+}
+
+/// Why a binding has no instance to run.
+enum NotReady {
+    /// The plugin is at fault: its events get this failure.
+    Failed(Failure),
+    /// The node is at fault: no plan can be made now.
+    Now(PlanError),
+    /// The memory budget stopped an instance that needed this many bytes.
+    Starved(usize),
+}
+
+impl Binding {
+    /// A binding that loads its component when it is first used. A binding without an owner only
+    /// tries a version out. It counts in no metric, because alarms are about real traffic.
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        version: Arc<PluginVersion>,
+        config: String,
+        destinations: Vec<String>,
+        owner: Option<Owner>,
+    ) -> Self {
+        let limits = &shared.sandbox.limits;
+        let plugin = format!("{}@{}", version.name, version.version);
+        let stats = match &owner {
+            Some(owner) => shared.stats.of(&plugin, owner),
+            None => Arc::default(),
+        };
+        let account = owner.as_ref().map(|owner| Arc::clone(&owner.account));
+        let account = account.unwrap_or_else(|| Arc::new(Account::new(None)));
+        // The plugins of a subscription share its fuel account.
+        let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
+        let source = Source {
+            plugin: plugin.clone(),
+            subscription: owner.map(|owner| (owner.topic, owner.subscription)),
+        };
+        let log = LogWriter::new(&shared.sandbox.log, source, Arc::clone(&stats));
+        Self {
+            number: shared.number(),
+            log: Arc::new(log),
+            turns: Semaphore::new(limits.binding_runs_max),
+            places: Semaphore::new(limits.binding_runs_max + limits.binding_waiting_max),
+            stats,
+            is_impure: AtomicBool::new(false),
+            remembers: AtomicBool::new(false),
+            batch_events: AtomicUsize::new(limits.batch_events_max),
+            runs: AtomicU64::new(0),
+            account,
+            tenant,
+            memory_bytes: AtomicUsize::new(0),
+            waits_for_fuel: true,
+            shared: Arc::clone(shared),
+            plugin,
+            version,
+            config,
+            destinations,
+        }
+    }
+
+    /// Runs the plugin on all events, in calls of bounded size: one verdict for each event. When a
+    /// call fails as a whole, it is run again in parts, so that one bad event fails alone. A
+    /// verdict that does not fit into `room` becomes [`Decision::NoRoom`].
+    ///
+    /// # Errors
+    /// [`PlanError`] when there is no turn, no instance or no component now.
+    pub(crate) async fn run(
+        &self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let _place = self
+            .places
+            .try_acquire()
+            .map_err(|_| PlanError::Overloaded)?;
+        let _turn = self.turn().await?;
+        self.settle().await?;
+        let mut verdicts = Vec::with_capacity(events.len());
+        let mut restarts = 0;
+        let ran = loop {
+            let attempt = self.run_in_turn(events, accepted_at, room, &mut verdicts);
+            let attempt = attempt.await;
+            if !self.restarts(&attempt, &mut restarts) {
+                break attempt;
+            }
+        };
+        if let Err(not_ready) = ran {
+            // The plugin cannot be started: all remaining events get this failure.
+            let (failure, left) = (self.failure(not_ready)?, events.len() - verdicts.len());
+            fail_all(room, left, (&failure, 0), &mut verdicts)?;
+        }
+        self.try_again(events, accepted_at, room, &mut verdicts)
+            .await?;
+        assert_eq!(verdicts.len(), events.len(), "one verdict for each event");
+        self.count(&verdicts);
+        Ok(verdicts)
+    }
+
+    async fn run_in_turn(
+        &self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        room: &Room<'_>,
+        verdicts: &mut Vec<Verdict>,
+    ) -> Result<(), NotReady> {
+        let mut instance = self.instance().await?;
+        let mut batching = Batching::new(&self.shared.sandbox.limits, &self.batch_events);
+        while verdicts.len() < events.len() {
+            let rest = &events[verdicts.len()..];
+            let count = if self.is_impure() {
+                1
+            } else {
+                batching.count(rest, instance.wants_body())
+            };
+            let was_fresh = instance.is_fresh();
+            let result = self
+                .call(&mut instance, &rest[..count], accepted_at)
+                .await?;
+            if instance.drew_unseeded() {
+                self.is_impure.store(true, Ordering::Relaxed);
+                instance = self.renew(instance).await?;
+                continue;
+            }
+            let is_spent = result.is_err() || self.remembers() || instance.retains_random();
+            // Batching weighs a call against its limits, which grow with its events.
+            let ran = instance.ran() / instance.units();
+            match result {
+                Ok(results) => {
+                    batching.succeeded(count, ran, instance.fuel() / u64::from(instance.units()));
+                    for verdict in results {
+                        verdicts.push(kept(room, verdict).map_err(NotReady::Now)?);
+                    }
+                }
+                // State from earlier batches may have caused the failure: repeat the call in a
+                // fresh instance.
+                Err(_) if count == 1 && !was_fresh => {}
+                Err(failure) => {
+                    if !batching.splits(count, ran) {
+                        let failure = if count > 1 { failure.shared() } else { failure };
+                        let failed = (&failure, instance.fuel() / count as u64);
+                        fail_all(room, count, failed, verdicts).map_err(NotReady::Now)?;
+                    }
+                }
+            }
+            if is_spent {
+                if verdicts.len() == events.len() {
+                    return Ok(());
+                }
+                instance = self.renew(instance).await?;
+            }
+        }
+        if instance.keeps() && !self.remembers() {
+            self.keep(instance);
+        }
+        Ok(())
+    }
+
+    /// Retries once each event for which the plugin asked for a retry: alone, in a new instance.
+    /// The second answer is final. A third time, or a pause, would change nothing, since a plugin
+    /// has no clock and `accepted_at` stays.
+    async fn try_again(
+        &self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        room: &Room<'_>,
+        verdicts: &mut [Verdict],
+    ) -> Result<(), PlanError> {
+        let mut isolation = Isolation::new(self.shared.sandbox.limits.isolation_time_max);
+        let mut restarts = 0;
+        for (event, verdict) in events.iter().zip(verdicts) {
+            let may_succeed = matches!(&verdict.said, Err(failure) if failure.may_succeed);
+            if !may_succeed || !isolation.goes_on() {
+                continue;
+            }
+            let again = loop {
+                let attempt = self.call_alone(event, accepted_at, &mut isolation).await;
+                if !self.restarts(&attempt, &mut restarts) {
+                    break attempt;
+                }
+            };
+            match again {
+                Ok(Ok(mut results)) => *verdict = kept(room, results.swap_remove(0))?,
+                Ok(Err(failure)) => verdict.said = Err(failure),
+                // If the plugin cannot be started, what it said the first time holds.
+                Err(not_ready) => return self.failure(not_ready).map(drop),
+            }
+        }
+        Ok(())
+    }
+
+    async fn call_alone(
+        &self,
+        event: &Event,
+        accepted_at: Timestamp,
+        isolation: &mut Isolation,
+    ) -> Result<Result<Vec<Verdict>, Failure>, NotReady> {
+        let mut instance = self.fresh().await?;
+        let result = self.call(&mut instance, &[event], accepted_at).await?;
+        self.stats.tried_again();
+        isolation.spend(instance.ran());
+        Ok(result)
+    }
+
+    /// Instantiates and configures once, as a run would.
+    ///
+    /// # Errors
+    /// The outer one as [`Binding::run`]; the inner ones are the plugin's: problems, or a failure.
+    pub(crate) async fn try_out(
+        &self,
+    ) -> Result<Result<Result<Wishes, Vec<Problem>>, Failure>, PlanError> {
+        let _place = self
+            .places
+            .try_acquire()
+            .map_err(|_| PlanError::Overloaded)?;
+        let _turn = self.turn().await?;
+        let mut restarts = 0;
+        loop {
+            match self.configured().await {
+                attempt if self.restarts(&attempt, &mut restarts) => {}
+                Ok(answer) => return Ok(Ok(answer.map(|configured| configured.wishes()))),
+                Err(not_ready) => return self.failure(not_ready).map(Err),
+            }
+        }
+    }
+
+    /// One call. After the inner error, which is the plugin's failure, the instance is spent.
+    async fn call(
+        &self,
+        instance: &mut Configured,
+        events: &[&Event],
+        accepted_at: Timestamp,
+    ) -> Result<Result<Vec<Verdict>, Failure>, NotReady> {
+        if self.account.is_heavy() {
+            instance.begin_slowly(self.shared.sandbox.slow_place(self.tenant).await);
+        }
+        let began = Instant::now();
+        let draws = self.is_impure() || self.is_stateful();
+        let result = instance.run(events, accepted_at, draws).await;
+        let fuel = instance.fuel();
+        let time = began.elapsed();
+        self.stats.ran(events.len(), instance.units(), time, fuel);
+        self.account.charge(fuel);
+        match result {
+            Ok(said) => {
+                let fuel = fuel / events.len() as u64;
+                let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
+                let (time, ran) = (time / count, instance.ran() / count);
+                let verdicts = said.into_iter().map(|said| Verdict {
+                    fuel,
+                    time,
+                    ran,
+                    ..Verdict::of(said)
+                });
+                Ok(Ok(verdicts.collect()))
+            }
+            Err(CallError::Failed(failure)) => Ok(Err(failure)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Waits until the subscription has used no more instructions than it may.
+    async fn settle(&self) -> Result<(), PlanError> {
+        let waits = self.waits_for_fuel && !self.account.has_cursor;
+        let most = self.shared.sandbox.limits.binding_wait_max;
+        if waits && !self.account.settle(most).await {
+            return Err(PlanError::FuelSpent(self.plugin.clone()));
+        }
+        Ok(())
+    }
+
+    /// The counters of this plugin version for its subscription.
+    pub(crate) fn stats(&self) -> &Stats {
+        &self.stats
+    }
+
+    /// Whether the plugin was seen to remember something between events.
+    pub(crate) fn remembers(&self) -> bool {
+        self.remembers.load(Ordering::Relaxed)
+    }
+
+    /// Whether each event is decided alone.
+    fn is_impure(&self) -> bool {
+        self.is_impure.load(Ordering::Relaxed)
+    }
+
+    /// The number of the next run, from 0 on.
+    pub(crate) fn next_run(&self) -> u64 {
+        self.runs.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Undoes [`Self::next_run`].
+    pub(crate) fn repeat_run(&self) {
+        self.runs.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// The same version with the same configuration, which counts in no metric, writes no log, and
+    /// has instances of its own.
+    pub(crate) fn for_audit(&self) -> Self {
+        let (version, config) = (Arc::clone(&self.version), self.config.clone());
+        let destinations = self.destinations.clone();
+        let mut other = Self::new(&self.shared, version, config, destinations, None);
+        // The plugin's log lines were already written in the original run.
+        if let Some(log) = Arc::get_mut(&mut other.log) {
+            log.mute();
+        }
+        other
+    }
+
+    /// Decides each event alone from now on: one of them got another answer without the others.
+    pub(crate) fn note_impurity(&self, event: &str) {
+        self.is_impure.store(true, Ordering::Relaxed);
+        self.remembers.store(true, Ordering::Relaxed);
+        self.shared.idle.forget(self.number);
+        self.stats.found_impure();
+        self.tell(
+            Level::Warn,
+            format!(
+                "the result for event {event} depends on other events: from now on each event \
+             gets a new instance, which is slower and may change results; a plugin must not keep \
+             state between events"
+            ),
+        );
+    }
+
+    async fn turn(&self) -> Result<SemaphorePermit<'_>, PlanError> {
+        if let Ok(turn) = self.turns.try_acquire() {
+            return Ok(turn);
+        }
+        let waiting = tokio::time::timeout(
+            self.shared.sandbox.limits.binding_wait_max,
+            self.turns.acquire(),
+        );
+        waiting
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(PlanError::Overloaded)
+    }
+
+    fn count(&self, verdicts: &[Verdict]) {
+        let remembers = self.remembers();
+        for verdict in verdicts {
+            match &verdict.said {
+                Err(failure) => self.stats.failed(&failure.code),
+                // The result is used, but a new instance may change it: raise `plugin-fails`.
+                Ok(_) if remembers => self.stats.failed("impure_plugin"),
+                Ok(_) => {}
+            }
+        }
+    }
+
+    /// Writes a line of the broker's own to the log of the plugin.
+    fn tell(&self, level: Level, line: String) {
+        self.log.write(vec![(level, line)], 0, &[]);
+    }
+}
+
+/// The verdict, if there is room for it.
+pub(crate) fn kept(room: &Room<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
+    let said = verdict.said.as_ref();
+    let bytes = said.map_or_else(Failure::bytes, Decision::bytes);
+    if room.take(size_of::<Verdict>() + bytes)? {
+        return Ok(verdict);
+    }
+    Ok(Verdict {
+        said: Ok(Decision::NoRoom),
+        ..verdict
+    })
+}
+
+/// Gives each of `count` events the same failure, with the fuel of one event.
+fn fail_all(
+    room: &Room<'_>,
+    count: usize,
+    (failure, fuel): (&Failure, u64),
+    verdicts: &mut Vec<Verdict>,
+) -> Result<(), PlanError> {
+    for _ in 0..count {
+        let failed = Verdict::of(Err(failure.clone()));
+        verdicts.push(kept(room, Verdict { fuel, ..failed })?);
+    }
+    Ok(())
+}
+
+impl Drop for Binding {
+    fn drop(&mut self) {
+        self.shared.idle.forget(self.number);
+    }
+}
+
+impl From<CallError> for NotReady {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Failed(failure) => Self::Failed(failure),
+            CallError::Busy => Self::Now(PlanError::Overloaded),
+            CallError::Starved(bytes) => Self::Starved(bytes),
+        }
+    }
+}

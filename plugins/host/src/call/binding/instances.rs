@@ -1,0 +1,109 @@
+//! How a binding gets its instances within the memory budget, and gives them back.
+
+use std::sync::atomic::Ordering;
+
+use millrace_model::router::PlanError;
+
+use super::{Binding, NotReady};
+use crate::compile::jobs::CompileError;
+use crate::runtime::configured::Configured;
+use crate::runtime::contract::{Problem, Setup};
+use crate::runtime::failure::Failure;
+use crate::runtime::memory_budget::Claim;
+
+/// How often a run continues after the budget stopped a call. Each time doubles the reservation.
+const RESTARTS_MAX: u32 = 12;
+
+impl Binding {
+    /// An idle instance, or else a new one.
+    pub(super) async fn instance(&self) -> Result<Configured, NotReady> {
+        let idle = self.shared.idle.take(self.number);
+        match idle.and_then(|idle| idle.resume(self.claim())) {
+            Some(instance) => Ok(instance),
+            None => self.fresh().await,
+        }
+    }
+
+    /// Keeps an instance for the next run.
+    pub(super) fn keep(&self, instance: Configured) {
+        let bytes = instance.memory_bytes();
+        self.memory_bytes.store(bytes, Ordering::Relaxed);
+        self.shared.idle.put(self.number, instance);
+    }
+
+    /// Replaces an instance. It is dropped first, since its successor may wait for memory.
+    pub(super) async fn renew(&self, spent: Configured) -> Result<Configured, NotReady> {
+        drop(spent);
+        self.fresh().await
+    }
+
+    /// A new instance, configured. The caller must hold no other one.
+    pub(super) async fn fresh(&self) -> Result<Configured, NotReady> {
+        self.configured().await?.map_err(|problems| {
+            let first = problems.first().map_or_else(String::new, |one| {
+                format!("{}: {}", one.pointer, one.message)
+            });
+            let detail = format!("the plugin rejected its configuration: {first}");
+            NotReady::Failed(Failure::new("plugin_refuses_configuration", detail))
+        })
+    }
+
+    /// A new instance, or the plugin's objections to its configuration.
+    pub(super) async fn configured(&self) -> Result<Result<Configured, Vec<Problem>>, NotReady> {
+        let (shared, version) = (&self.shared, &self.version);
+        let compiled = shared.compiler.load(&version.digest, version.bytes).await;
+        let compiled = compiled.map_err(|error| {
+            NotReady::Now(match error {
+                CompileError::Overloaded => PlanError::Overloaded,
+                CompileError::Invalid(why) | CompileError::Unavailable(why) => {
+                    PlanError::Unavailable(format!("{}: {why}", self.plugin))
+                }
+            })
+        })?;
+        let bytes = self.memory_bytes.load(Ordering::Relaxed);
+        let instance = shared.instance(&compiled, &self.log, (self.tenant, bytes, self.claim()));
+        let instance = instance.await?;
+        let instance = instance.ok_or_else(|| NotReady::Now(self.memory_spent()))?;
+        let setup = Setup {
+            config: &self.config,
+            destinations: &self.destinations,
+        };
+        Ok(Configured::new(instance, setup).await?)
+    }
+
+    /// Whether the budget stopped an attempt, which then continues with a larger reservation.
+    pub(super) fn restarts<T>(&self, attempt: &Result<T, NotReady>, restarts: &mut u32) -> bool {
+        let Err(NotReady::Starved(bytes)) = attempt else {
+            return false;
+        };
+        let bytes = (2 * bytes).min(self.shared.sandbox.limits.memory_bytes_max);
+        self.memory_bytes.fetch_max(bytes, Ordering::Relaxed);
+        *restarts += 1;
+        *restarts <= RESTARTS_MAX
+    }
+
+    /// The failure of the plugin.
+    ///
+    /// # Errors
+    /// [`PlanError`] when the node is at fault.
+    pub(super) fn failure(&self, not_ready: NotReady) -> Result<Failure, PlanError> {
+        match not_ready {
+            NotReady::Failed(failure) => Ok(failure),
+            NotReady::Now(error) => Err(error),
+            NotReady::Starved(_) => Err(self.memory_spent()),
+        }
+    }
+
+    fn memory_spent(&self) -> PlanError {
+        PlanError::MemorySpent(self.plugin.clone())
+    }
+
+    fn claim(&self) -> Claim {
+        let runs = self.shared.sandbox.limits.binding_runs_max - self.turns.available_permits();
+        if runs > 1 {
+            Claim::Further
+        } else {
+            Claim::First
+        }
+    }
+}

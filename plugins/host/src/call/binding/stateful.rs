@@ -1,0 +1,211 @@
+//! Runs stateful plugins, one event at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::config::plugin::World;
+use millrace_model::event::Event;
+use millrace_model::limit::{STATE_GET_KEYS_MAX, STATE_MIGRATED_BYTES_MAX};
+use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::state::Entry;
+use millrace_model::router::{Migrated, PlanError};
+use millrace_model::time::Timestamp;
+
+use super::{Binding, NotReady, Verdict, kept};
+use crate::call::plan_budget::Room;
+use crate::runtime::configured::Configured;
+use crate::runtime::failure::{CallError, Failure};
+use crate::runtime::instance::{Decision, writes_bytes};
+
+/// One step of a migration ends once its writes have this many bytes.
+const MIGRATED_BYTES_MAX: usize = 4 << 20;
+
+/// It also ends once its successful calls have run for this long.
+const MIGRATING_TIME_MAX: Duration = Duration::from_millis(500);
+
+impl Binding {
+    /// Whether the plugin is of the world `stateful`.
+    pub(crate) fn is_stateful(&self) -> bool {
+        self.version.description.world == World::Stateful
+    }
+
+    /// Runs a stateful plugin up to the first event on which it fails. Later events get
+    /// [`Decision::NoRoom`], since the state that they must see is not yet decided.
+    ///
+    /// # Errors
+    /// As [`Binding::run`], and when the state has changed meanwhile.
+    pub(crate) async fn handle(
+        &self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        memory: &Arc<dyn Memory>,
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let place = self.places.try_acquire();
+        let _place = place.map_err(|_| PlanError::Overloaded)?;
+        let _turn = self.turn().await?;
+        self.settle().await?;
+        let mut verdicts = Vec::with_capacity(events.len());
+        let mut restarts = 0;
+        let handled = loop {
+            let rest = &events[verdicts.len()..];
+            let attempt = self.handle_in_turn(rest, (accepted_at, memory), room, &mut verdicts);
+            let attempt = attempt.await;
+            if !self.restarts(&attempt, &mut restarts) {
+                break attempt;
+            }
+        };
+        if let Err(not_ready) = handled {
+            verdicts.push(Verdict::of(Err(self.failure(not_ready)?)));
+        }
+        verdicts.resize_with(events.len(), Verdict::no_room);
+        self.count(&verdicts);
+        Ok(verdicts)
+    }
+
+    async fn handle_in_turn(
+        &self,
+        events: &[&Event],
+        with: (Timestamp, &Arc<dyn Memory>),
+        room: &Room<'_>,
+        verdicts: &mut Vec<Verdict>,
+    ) -> Result<(), NotReady> {
+        let mut instance = self.instance().await?;
+        for event in events {
+            let verdict;
+            (verdict, instance) = self.handle_one(instance, event, with).await?;
+            let verdict = kept(room, verdict).map_err(NotReady::Now)?;
+            let goes_on = matches!(verdict.said, Ok(Decision::Handled(..)));
+            verdicts.push(verdict);
+            if !goes_on {
+                return Ok(());
+            }
+        }
+        instance.lend(None);
+        if instance.keeps() && !instance.retains_random() {
+            self.keep(instance);
+        }
+        Ok(())
+    }
+
+    async fn handle_one(
+        &self,
+        mut instance: Configured,
+        event: &Event,
+        (accepted_at, memory): (Timestamp, &Arc<dyn Memory>),
+    ) -> Result<(Verdict, Configured), NotReady> {
+        if instance.retains_random() {
+            instance = self.renew(instance).await?;
+        }
+        loop {
+            let was_fresh = instance.is_fresh();
+            instance.lend(Some(Arc::clone(memory)));
+            memory.begin(accepted_at);
+            match self.call(&mut instance, &[event], accepted_at).await? {
+                Ok(mut verdicts) => {
+                    let mut verdict = verdicts.swap_remove(0);
+                    let said = &verdict.said;
+                    if !was_fresh && matches!(said, Err(failure) if failure.may_succeed) {
+                        self.stats.tried_again();
+                        instance = self.renew(instance).await?;
+                        continue;
+                    }
+                    let writes = memory.end(verdict.said.is_ok());
+                    verdict.said = verdict.said.map(|decision| match decision {
+                        Decision::Outputs(outputs) => Decision::Handled(outputs, writes),
+                        other => other,
+                    });
+                    return Ok((verdict, instance));
+                }
+                // What earlier events left in the instance may be to blame.
+                Err(_) if !was_fresh => instance = self.renew(instance).await?,
+                Err(failure) => {
+                    memory.end(false);
+                    return Ok((Verdict::of(Err(failure)), instance));
+                }
+            }
+        }
+    }
+}
+
+impl Binding {
+    /// Lets the plugin build its state, `memory`, from the state `old` of another version. Stops
+    /// before the last key at the limits of a step. The inner error is the plugin's failure.
+    ///
+    /// # Errors
+    /// As [`Binding::handle`].
+    pub(crate) async fn migrate(
+        &self,
+        old: &[Entry],
+        (at, memory): (Timestamp, &Arc<dyn Memory>),
+    ) -> Result<Result<Migrated, Failure>, PlanError> {
+        let place = self.places.try_acquire();
+        let _place = place.map_err(|_| PlanError::Overloaded)?;
+        let _turn = self.turn().await?;
+        let (mut migrated, mut restarts) = (Migrated::default(), 0);
+        loop {
+            match self.migrate_in_turn(old, (at, memory), &mut migrated).await {
+                attempt if self.restarts(&attempt, &mut restarts) => {}
+                Ok(()) => return Ok(Ok(migrated)),
+                Err(not_ready) => {
+                    let failure = self.failure(not_ready)?;
+                    self.stats.failed(&failure.code);
+                    return Ok(Err(failure));
+                }
+            }
+        }
+    }
+
+    async fn migrate_in_turn(
+        &self,
+        old: &[Entry],
+        (at, memory): (Timestamp, &Arc<dyn Memory>),
+        migrated: &mut Migrated,
+    ) -> Result<(), NotReady> {
+        if old.is_empty() {
+            return Ok(());
+        }
+        let mut instance = self.fresh().await?;
+        instance.lend(Some(Arc::clone(memory)));
+        let (mut most, mut ran) = (STATE_GET_KEYS_MAX, Duration::ZERO);
+        while migrated.keys < old.len() && writes_bytes(&migrated.writes) < MIGRATED_BYTES_MAX {
+            let part = first_part(&old[migrated.keys..], most);
+            memory.begin(at);
+            let said = instance.migrate(part, at).await;
+            let holds = matches!(said, Ok(Ok(())));
+            migrated.writes.extend(memory.end(holds));
+            if part.len() > 1 && matches!(said, Err(CallError::Failed(_))) {
+                // The limits of a call may be too tight for these keys together.
+                most = part.len() / 2;
+                instance = self.renew(instance).await?;
+                instance.lend(Some(Arc::clone(memory)));
+                continue;
+            }
+            said?.map_err(NotReady::Failed)?;
+            migrated.keys += part.len();
+            ran += instance.ran();
+            if ran >= MIGRATING_TIME_MAX {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Verdict {
+    /// The verdict for an event that the plugin has not handled yet.
+    pub(crate) fn no_room() -> Self {
+        Self::of(Ok(Decision::NoRoom))
+    }
+}
+
+/// As many entries as a plugin gets at once: from one to `most`.
+fn first_part(old: &[Entry], most: usize) -> &[Entry] {
+    let mut bytes = 0;
+    let fits = |(key, value): &&Entry| {
+        bytes += key.len() + value.bytes.len();
+        bytes <= STATE_MIGRATED_BYTES_MAX
+    };
+    let count = old.iter().take(most).take_while(fits).count();
+    &old[..count.max(1)]
+}

@@ -1,0 +1,89 @@
+//! [`Shared`]: the parts of the host that bindings hold on to.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use millrace_lane::{Tenant, Turns};
+use millrace_model::limit;
+
+use crate::call::plan_budget::{NodeRoom, Room};
+use crate::call::side_lane::SideLane;
+use crate::compile::compiler::Compiler;
+use crate::observe::log_writer::LogWriter;
+use crate::observe::score::ScoreBoard;
+use crate::observe::stats::AllStats;
+use crate::runtime::compiled::Compiled;
+use crate::runtime::failure::CallError;
+use crate::runtime::idle::Idle;
+use crate::runtime::instance::Instance;
+use crate::runtime::memory_budget::{Budget, Claim};
+use crate::runtime::sandbox::Sandbox;
+
+/// Audits that run at a time. An account has one of them at most.
+const AUDITS_MAX: usize = 4;
+
+/// Sandbox, compiler, idle instances, counters and room for plans.
+pub(crate) struct Shared {
+    pub(crate) sandbox: Arc<Sandbox>,
+    pub(crate) idle: Arc<Idle>,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) stats: Arc<AllStats>,
+    pub(crate) compiler: Arc<Compiler>,
+    pub(crate) scores: Arc<ScoreBoard>,
+    pub(crate) side_lane: SideLane,
+    pub(crate) audits: Turns,
+    bindings: AtomicU64,
+    room: NodeRoom,
+}
+
+impl Shared {
+    pub(crate) fn new(sandbox: Arc<Sandbox>, compiler: Compiler, scores: Arc<ScoreBoard>) -> Self {
+        let idle = Arc::new(Idle::new(sandbox.limits.idle_instances_max));
+        let evictable = Arc::downgrade(&idle);
+        let evict = move || evictable.upgrade().is_some_and(|idle| idle.make_room());
+        Self {
+            idle,
+            budget: Arc::new(Budget::new(&sandbox.limits, evict)),
+            compiler: Arc::new(compiler),
+            room: NodeRoom::new(sandbox.limits.node_plans_bytes_max),
+            sandbox,
+            stats: Arc::clone(&scores.plugins),
+            scores,
+            side_lane: SideLane::default(),
+            audits: Turns::new(AUDITS_MAX, 1),
+            bindings: AtomicU64::new(0),
+        }
+    }
+
+    /// Room for the plans of one request, or for what plugins answer at one stop.
+    pub(crate) fn room(&self) -> Room<'_> {
+        Room::new(&self.room, limit::REQUEST_PLANS_BYTES_MAX)
+    }
+
+    /// A number for a new binding.
+    pub(crate) fn number(&self) -> u64 {
+        self.bindings.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A fresh instance with `bytes` of memory reserved. Idle ones make room when the budget or the
+    /// pool is used up. `None` if there is no memory in time.
+    ///
+    /// # Errors
+    /// [`CallError`] when it fails in its start, or every instance is at work.
+    pub(crate) async fn instance(
+        &self,
+        compiled: &Compiled,
+        log: &Arc<LogWriter>,
+        (tenant, bytes, claim): (Tenant, usize, Claim),
+    ) -> Result<Option<Instance>, CallError> {
+        loop {
+            let Some(lease) = self.budget.reserve(tenant, bytes, claim).await else {
+                return Ok(None);
+            };
+            match Instance::start(&self.sandbox, compiled, Arc::clone(log), lease).await {
+                Err(CallError::Busy) if self.idle.make_room() => {}
+                started => return started.map(Some),
+            }
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! [`Cache`]: compiled components on disk, so that each is compiled once a node.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, OpenOptions};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
+
+use wasmtime::Engine;
+use wasmtime::component::Component;
+
+use crate::compile::artifact::{Seal, TAG_BYTES};
+use crate::limits::Limits;
+
+/// The file with the secret of the tags.
+const SECRET: &str = "secret";
+
+/// Extension of files that are being written.
+const PART: &str = "part";
+
+/// How files with compiled components end.
+const COMPILED: &str = "cwasm";
+
+/// The folder of compiled components, bounded in bytes.
+pub(crate) struct Cache {
+    folder: PathBuf,
+    seal: Seal,
+    /// Digest of the engine's version and settings: the end of each file's name.
+    engine: String,
+    artifact_bytes_max: u64,
+    bytes_max: u64,
+    /// Digests of components that are bound: their files are evicted last.
+    bound: Mutex<BTreeSet<String>>,
+    parts: AtomicU64,
+    /// Names of the files that an earlier process left.
+    inherited: BTreeSet<String>,
+}
+
+/// The result of looking up a digest in the folder.
+pub(crate) enum Found {
+    /// The component, as it was compiled.
+    Component(Component),
+    /// The component exceeds the limits of the engine; the text says why.
+    Refused(String),
+    /// There is no file.
+    Nothing,
+    /// The file could not be trusted, and was deleted.
+    Damaged,
+}
+
+/// A file with a compiled component.
+struct Entry {
+    path: PathBuf,
+    bytes: u64,
+    made: SystemTime,
+    bound: bool,
+}
+
+impl Cache {
+    /// Opens the folder, or makes it. What an interrupted compilation or another engine left in it
+    /// is deleted.
+    ///
+    /// # Errors
+    /// When the folder cannot be made or read.
+    pub(crate) fn open(folder: &Path, engine: &Engine, limits: &Limits) -> io::Result<Self> {
+        make_private(folder)?;
+        let mut hasher = DefaultHasher::new();
+        engine.precompile_compatibility_hash().hash(&mut hasher);
+        let mut cache = Self {
+            folder: folder.to_owned(),
+            seal: Seal::new(secret(&folder.join(SECRET))?),
+            engine: format!("{:016x}", hasher.finish()),
+            artifact_bytes_max: limits.artifact_bytes_max,
+            bytes_max: limits.cache_bytes_max,
+            bound: Mutex::default(),
+            parts: AtomicU64::new(0),
+            inherited: BTreeSet::new(),
+        };
+        cache.inherited = cache.inherit()?;
+        Ok(cache)
+    }
+
+    /// Whether there is a file for the component with this digest. Only [`Cache::load`] tells
+    /// whether the file is good.
+    pub(crate) fn has(&self, digest: &str) -> bool {
+        self.path(digest).exists()
+    }
+
+    /// The compiled component with this digest. Reads and checks the whole file: milliseconds of
+    /// disk and processor.
+    pub(crate) fn load(&self, engine: &Engine, digest: &str) -> Found {
+        let path = self.path(digest);
+        let file = match read(&path, self.artifact_bytes_max + TAG_BYTES as u64) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nothing,
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error,
+                    "failed to read a compiled component");
+                return self.damaged(&path);
+            }
+        };
+        match self.seal.load(engine, &self.name(digest), &file) {
+            Some(Ok(component)) => Found::Component(component),
+            Some(Err(error)) => Found::Refused(format!("exceeds the limits: {error:#}")),
+            None => self.damaged(&path),
+        }
+    }
+
+    fn damaged(&self, path: &Path) -> Found {
+        tracing::warn!(path = %path.display(), "a compiled component is corrupt; recompiling it");
+        delete(path);
+        Found::Damaged
+    }
+
+    /// Where the compiler may write a component.
+    pub(crate) fn part(&self) -> PathBuf {
+        let number = self.parts.fetch_add(1, Ordering::Relaxed);
+        self.folder.join(format!("{number}.{PART}"))
+    }
+
+    /// Takes what the compiler wrote as the compiled form of the component with this digest.
+    ///
+    /// # Errors
+    /// When the file cannot be read, written or made durable; it is deleted then.
+    pub(crate) fn take(&self, part: &Path, digest: &str) -> io::Result<()> {
+        self.seal(part, digest).inspect_err(|_| delete(part))?;
+        self.make_room()
+    }
+
+    fn seal(&self, part: &Path, digest: &str) -> io::Result<()> {
+        let artifact = read(part, self.artifact_bytes_max)?;
+        let mut file = OpenOptions::new().write(true).open(part)?;
+        file.seek(io::SeekFrom::End(0))?;
+        file.write_all(&self.seal.tag(&self.name(digest), &artifact))?;
+        file.sync_all()?;
+        fs::rename(part, self.path(digest))
+    }
+
+    /// Deletes the compiled form of a component.
+    pub(crate) fn remove(&self, digest: &str) {
+        delete(&self.path(digest));
+    }
+
+    /// Deletes the files of an earlier process that belong to none of these components. Files of
+    /// this process stay: they may belong to an upload that is not stored yet.
+    pub(crate) fn retain(&self, digests: &BTreeSet<String>) {
+        let names: BTreeSet<String> = digests.iter().map(|digest| self.name(digest)).collect();
+        for name in self.inherited.difference(&names) {
+            delete(&self.folder.join(name));
+        }
+    }
+
+    /// Sets the components whose files are evicted last.
+    pub(crate) fn bind(&self, digests: &BTreeSet<String>) {
+        self.bound
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone_from(digests);
+    }
+
+    /// Deletes files, those that were made longest ago first, until the rest fits.
+    fn make_room(&self) -> io::Result<()> {
+        let mut entries = self.entries()?;
+        let mut bytes: u64 = entries.iter().map(|entry| entry.bytes).sum();
+        entries.sort_by_key(|entry| (entry.bound, entry.made));
+        for entry in entries {
+            if bytes <= self.bytes_max {
+                break;
+            }
+            delete(&entry.path);
+            bytes -= entry.bytes;
+        }
+        Ok(())
+    }
+
+    fn entries(&self) -> io::Result<Vec<Entry>> {
+        let bound: BTreeSet<String> = self
+            .bound
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .map(|digest| self.name(digest))
+            .collect();
+        let mut entries = Vec::new();
+        for entry in fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with(COMPILED) {
+                let metadata = entry.metadata()?;
+                entries.push(Entry {
+                    path: entry.path(),
+                    bytes: metadata.len(),
+                    made: metadata.modified()?,
+                    bound: bound.contains(&name),
+                });
+            }
+        }
+        Ok(entries)
+    }
+
+    /// The names of components that this engine compiled. All other files are deleted, but for the
+    /// secret.
+    fn inherit(&self) -> io::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for entry in fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with(&self.ending()) {
+                names.insert(name);
+            } else if name != SECRET {
+                delete(&entry.path());
+            }
+        }
+        Ok(names)
+    }
+
+    fn path(&self, digest: &str) -> PathBuf {
+        self.folder.join(self.name(digest))
+    }
+
+    fn name(&self, digest: &str) -> String {
+        let digest = digest.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        format!("{digest}{}", self.ending())
+    }
+
+    fn ending(&self) -> String {
+        format!("-{}.{COMPILED}", self.engine)
+    }
+}
+
+/// Makes `folder` one that belongs to this user alone. A folder of another user is not trusted, and
+/// is deleted with its contents.
+fn make_private(folder: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(folder) {
+        Ok(found) if found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() => {
+            return fs::set_permissions(folder, fs::Permissions::from_mode(0o700));
+        }
+        Ok(found) if found.is_dir() => fs::remove_dir_all(folder)?,
+        Ok(_) => fs::remove_file(folder)?,
+        Err(_) => {}
+    }
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+}
+
+/// The secret in `path`, which is made when there is none. A new secret only means that all
+/// components are compiled again.
+fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
+    let known = read(path, blake3::KEY_LEN as u64).ok();
+    if let Some(secret) = known.and_then(|bytes| bytes.try_into().ok()) {
+        return Ok(secret);
+    }
+    let mut secret = [0; blake3::KEY_LEN];
+    File::open("/dev/urandom")?.read_exact(&mut secret)?;
+    delete(path);
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?
+        .write_all(&secret)?;
+    Ok(secret)
+}
+
+/// Reads a file. Fails if it belongs to another user or is larger than `bytes_max`.
+fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let nofollow = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
+    let mut file = OpenOptions::new()
+        .read(true)
+        .custom_flags(nofollow)
+        .open(path)?;
+    let found = file.metadata()?;
+    let ours = found.is_file() && found.uid() == rustix::process::geteuid().as_raw();
+    if !ours || found.len() > bytes_max {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut bytes = Vec::with_capacity(usize::try_from(found.len()).unwrap_or(0));
+    (&mut file).take(bytes_max).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn delete(path: &Path) {
+    match fs::remove_file(path) {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(path = %path.display(), %error, "failed to delete a file"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_an_upload_is_writing_stays_when_deleted_plugins_go() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let open = || Cache::open(folder.path(), &Engine::default(), &Limits::default());
+        let keep = |cache: &Cache, digest: &str| {
+            let part = cache.part();
+            fs::write(&part, digest).expect("written");
+            cache.take(&part, digest).expect("sealed");
+        };
+        let before = open().expect("a cache");
+        keep(&before, "sha256:deleted");
+        keep(&before, "sha256:stored");
+        let cache = open().expect("the same folder");
+        keep(&cache, "sha256:uploaded");
+        let part = cache.part();
+        fs::write(&part, "half").expect("written");
+        cache.retain(&BTreeSet::from(["sha256:stored".to_owned()]));
+        let there = ["deleted", "stored", "uploaded"].map(|it| cache.has(&format!("sha256:{it}")));
+        assert_eq!((there, part.exists()), ([false, true, true], true));
+    }
+}

@@ -1,0 +1,135 @@
+//! The process that compiles one component: [`compile_plugin`].
+//!
+//! Compiling is the one thing that a stranger's bytes can make expensive without being run: some
+//! take gigabytes. In a process of its own it has a limit of memory that the kernel keeps, and can
+//! be killed, and nothing of it stays in the broker.
+
+use std::fs::OpenOptions;
+use std::io::{self, Read, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::sync::mpsc;
+
+use rustix::process::{Resource, Rlimit, nice, setrlimit};
+
+use crate::compile::request::{ORDER_BYTES_MAX, Order, code};
+use crate::runtime::engine;
+
+/// Gives the compiler a quarter of a core that a busy thread also wants. At the lowest priority it
+/// would get a seventieth, while requests wait for it.
+const NICENESS: i32 = 5;
+
+/// Compiles the component on standard input as the preceding order says, and returns the exit code
+/// of the process. The host starts `millrace compile-plugin` for it (see [`crate::Compilation`]);
+/// nobody else can use it for anything.
+#[must_use]
+pub fn compile_plugin() -> u8 {
+    match work() {
+        Ok(Ok(())) => code::DONE,
+        Ok(Err(why)) => tell(code::INVALID, &why),
+        Err(error) => tell(code::FAILED, &error.to_string()),
+    }
+}
+
+fn tell(code: u8, why: &str) -> u8 {
+    // If this fails, the reader is gone.
+    let _ = io::stderr().write_all(why.as_bytes());
+    code
+}
+
+/// The inner error says what is wrong with the component, the outer one with this process.
+fn work() -> io::Result<Result<(), String>> {
+    let order = order()?;
+    let (has_component, wait) = mpsc::channel();
+    // The thread's stack is allocated before memory is limited, so that only compiling can hit the
+    // limit.
+    std::thread::Builder::new().spawn(move || end_with_the_broker(&wait))?;
+    restrain(&order)?;
+    let component = component()?;
+    has_component.send(()).map_err(io::Error::other)?;
+    let engine =
+        engine::compiling(&order.form).map_err(|error| io::Error::other(format!("{error:#}")))?;
+    let compiled = match engine.precompile_component(&component) {
+        Ok(compiled) => compiled,
+        Err(error) => return Ok(Err(format!("not a valid component: {error:#}"))),
+    };
+    if compiled.len() as u64 > order.output_bytes_max {
+        return Ok(Err(format!(
+            "the compiled component is larger than {} MiB",
+            order.output_bytes_max >> 20
+        )));
+    }
+    let mut output = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&order.output)?;
+    output.write_all(&compiled)?;
+    Ok(Ok(()))
+}
+
+fn order() -> io::Result<Order> {
+    let mut length = [0; 4];
+    io::stdin().read_exact(&mut length)?;
+    let length = u32::from_le_bytes(length) as usize;
+    if length > ORDER_BYTES_MAX {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut order = vec![0; length];
+    io::stdin().read_exact(&mut order)?;
+    serde_json::from_slice(&order).map_err(io::Error::other)
+}
+
+fn component() -> io::Result<Vec<u8>> {
+    let mut length = [0; 8];
+    io::stdin().read_exact(&mut length)?;
+    let length = u64::from_le_bytes(length);
+    let mut component = Vec::new();
+    io::stdin().take(length).read_to_end(&mut component)?;
+    if component.len() as u64 == length {
+        Ok(component)
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+/// Exits when the broker is gone. Nothing follows the component on standard input, so a read
+/// returns only then.
+fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
+    if has_component.recv().is_err() {
+        return;
+    }
+    let _ = io::stdin().read(&mut [0]);
+    std::process::exit(code::FAILED.into());
+}
+
+/// Sets hard resource limits for this process, and lowers its priority.
+fn restrain(order: &Order) -> io::Result<()> {
+    let limit = |resource, most| {
+        let both = Rlimit {
+            current: Some(most),
+            maximum: Some(most),
+        };
+        setrlimit(resource, both)
+    };
+    limit(Resource::Core, 0)?;
+    // The soft limit sends SIGXCPU. The hard one sends SIGKILL, which looks like a lack of memory.
+    let seconds = Rlimit {
+        current: Some(order.seconds_max),
+        maximum: Some(order.seconds_max + 1),
+    };
+    setrlimit(Resource::Cpu, seconds)?;
+    limit(Resource::Data, data_bytes()? + order.memory_bytes_max)?;
+    nice(NICENESS)?;
+    // When the machine has no memory left, the kernel kills this process before the broker. A
+    // container may be killed as a whole, so the order also respects the limit of the cgroup.
+    std::fs::write("/proc/self/oom_score_adj", "1000")
+}
+
+/// Writable memory of its own that this process has already.
+fn data_bytes() -> io::Result<u64> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
+    let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    kib.map(|kib| kib * 1024)
+        .ok_or_else(|| io::Error::other("/proc/self/status has no VmData"))
+}

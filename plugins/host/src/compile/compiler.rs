@@ -1,0 +1,341 @@
+//! [`Compiler`]: compiles components, each once a node, in tasks that outlive the requests that
+//! wait for them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::compile::cache::{Cache, Found};
+use crate::compile::components::Components;
+use crate::compile::jobs::{CompileError, Jobs, Outcome};
+use crate::compile::loaded::Loaded;
+use crate::compile::priority::Lane;
+use crate::compile::process::{Compilation, CompilerProcess, ProcessError};
+use crate::compile::shape::Shape;
+use crate::observe::stats::CompilerStats;
+use crate::runtime::compiled::{self, Compiled};
+use crate::runtime::sandbox::Sandbox;
+
+/// Where the bytes of a component are.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    /// In memory. Dropping this frees the upload's place in the waiting queue.
+    Upload {
+        bytes: Bytes,
+        _place: Arc<OwnedSemaphorePermit>,
+    },
+    /// In the store of components; so many bytes.
+    Stored(u64),
+}
+
+/// Finds a compiled component in memory, else in the folder on disk, else queues it for one of two
+/// compilers.
+pub(crate) struct Compiler {
+    sandbox: Arc<Sandbox>,
+    components: Arc<dyn Components>,
+    process: CompilerProcess,
+    cache: Arc<Cache>,
+    loaded: Loaded,
+    jobs: Jobs,
+    /// One upload at a time is read before it is compiled.
+    reading: Semaphore,
+    /// Places of uploads that are compiled or wait for it.
+    uploads: Arc<Semaphore>,
+    small: Lane,
+    large: Lane,
+    pub(crate) stats: CompilerStats,
+}
+
+impl Compiler {
+    /// A compiler for the engine of `sandbox`.
+    ///
+    /// # Errors
+    /// When the folder of compiled components cannot be used.
+    pub(crate) fn new(
+        sandbox: Arc<Sandbox>,
+        components: Arc<dyn Components>,
+        compilation: &Compilation,
+    ) -> std::io::Result<Self> {
+        let limits = &sandbox.limits;
+        Ok(Self {
+            process: CompilerProcess::new(compilation, sandbox.form.clone(), limits),
+            cache: Arc::new(Cache::open(&compilation.folder, &sandbox.engine, limits)?),
+            loaded: Loaded::new(limits.compiled_max),
+            jobs: Jobs::default(),
+            reading: Semaphore::new(1),
+            // One more for each of the two that are compiled at a time.
+            uploads: Arc::new(Semaphore::new(limits.compile_waiting_max + 2)),
+            small: Lane::default(),
+            large: Lane::default(),
+            stats: CompilerStats::default(),
+            sandbox,
+            components,
+        })
+    }
+
+    /// Compiles an uploaded component, or finds it compiled. A component with wrong imports,
+    /// exports or limits is refused before it queues for a compiler.
+    ///
+    /// # Errors
+    /// [`CompileError`] when it is no plugin, or too many uploads wait.
+    pub(crate) async fn upload(
+        self: &Arc<Self>,
+        digest: &str,
+        bytes: Bytes,
+    ) -> Result<(Shape, Arc<Compiled>), CompileError> {
+        let shape = self.shape(bytes.clone()).await?;
+        let place = Arc::clone(&self.uploads)
+            .try_acquire_owned()
+            .map_err(|_| CompileError::Overloaded)?;
+        let source = Source::Upload {
+            bytes,
+            _place: Arc::new(place),
+        };
+        let compiled = self.get(digest, &source, self.patience()).await;
+        if matches!(compiled, Err(CompileError::Invalid(_))) {
+            self.cache.remove(digest);
+        }
+        Ok((shape, compiled?))
+    }
+
+    /// The compiled component of a stored version. Waits for the compilation for up to
+    /// `load_wait_max`.
+    ///
+    /// # Errors
+    /// [`CompileError`]; compiling goes on even if the caller stops waiting.
+    pub(crate) async fn load(
+        self: &Arc<Self>,
+        digest: &str,
+        bytes: u64,
+    ) -> Result<Arc<Compiled>, CompileError> {
+        let patience = self.sandbox.limits.load_wait_max;
+        self.get(digest, &Source::Stored(bytes), patience).await
+    }
+
+    /// Loads a version for a change of configuration, which waits as long as an upload does.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub(crate) async fn load_patiently(
+        self: &Arc<Self>,
+        digest: &str,
+        bytes: u64,
+    ) -> Result<(), CompileError> {
+        let source = Source::Stored(bytes);
+        self.get(digest, &source, self.patience()).await.map(drop)
+    }
+
+    /// A component may pass through both lanes, and may have to wait for others.
+    fn patience(&self) -> Duration {
+        self.sandbox.limits.compile_time_max * 2
+    }
+
+    /// Compiles a stored version. If it is `bound`, loads it into memory, and compiles it only if
+    /// need be.
+    ///
+    /// # Errors
+    /// [`CompileError`].
+    pub(crate) async fn prepare(
+        self: &Arc<Self>,
+        digest: &str,
+        bytes: u64,
+        bound: bool,
+    ) -> Result<(), CompileError> {
+        let (source, patience) = (Source::Stored(bytes), Duration::MAX);
+        if bound {
+            return self.get(digest, &source, patience).await.map(drop);
+        }
+        self.compiled(digest, &source, patience).await
+    }
+
+    /// Whether the folder has the component.
+    pub(crate) fn is_on_disk(&self, digest: &str) -> bool {
+        self.cache.has(digest)
+    }
+
+    /// Whether the component can be instantiated at once.
+    pub(crate) fn has(&self, digest: &str) -> bool {
+        self.loaded.has(digest)
+    }
+
+    /// Says which components are bound: they stay in memory and on disk before all others.
+    pub(crate) fn bind(&self, digests: BTreeSet<String>) {
+        self.cache.bind(&digests);
+        self.loaded.bind(digests);
+    }
+
+    /// Forgets all components but these.
+    pub(crate) async fn retain(&self, digests: BTreeSet<String>) {
+        self.loaded.retain(&digests);
+        let cache = Arc::clone(&self.cache);
+        // A panic in there was reported where it happened.
+        let _ = tokio::task::spawn_blocking(move || cache.retain(&digests)).await;
+    }
+
+    /// Forgets a component that turned out to be no plugin.
+    pub(crate) fn forget(&self, digest: &str) {
+        self.loaded.remove(digest);
+        self.cache.remove(digest);
+    }
+
+    async fn shape(&self, bytes: Bytes) -> Result<Shape, CompileError> {
+        let turn = self.reading.acquire().await;
+        let _turn = turn.map_err(|_| CompileError::Overloaded)?;
+        let limits = Arc::clone(&self.sandbox.limits);
+        elsewhere(move || Shape::read(&bytes, &limits))
+            .await?
+            .map_err(CompileError::Invalid)
+    }
+
+    async fn get(
+        self: &Arc<Self>,
+        digest: &str,
+        source: &Source,
+        patience: Duration,
+    ) -> Result<Arc<Compiled>, CompileError> {
+        // Twice, since what the folder has may turn out to be damaged.
+        for _ in 0..2 {
+            if let Some(compiled) = self.loaded.get(digest, || self.read(digest)).await? {
+                return Ok(compiled);
+            }
+            self.compiled(digest, source, patience).await?;
+        }
+        match self.loaded.get(digest, || self.read(digest)).await? {
+            Some(compiled) => Ok(compiled),
+            None => Err(CompileError::Unavailable(
+                "the compiled component disappeared from the disk cache".into(),
+            )),
+        }
+    }
+
+    /// The component from the folder, if it is there and good.
+    async fn read(&self, digest: &str) -> Result<Option<Compiled>, CompileError> {
+        let (sandbox, cache) = (Arc::clone(&self.sandbox), Arc::clone(&self.cache));
+        let wanted = digest.to_owned();
+        let found = elsewhere(move || match cache.load(&sandbox.engine, &wanted) {
+            Found::Component(component) => Ok(Compiled::new(&sandbox, &component)),
+            missing => Err(missing),
+        });
+        match found.await? {
+            Ok(Ok(compiled)) => {
+                self.stats.loaded();
+                Ok(Some(compiled))
+            }
+            Ok(Err(why)) | Err(Found::Refused(why)) => Err(CompileError::Invalid(why)),
+            Err(Found::Damaged) => {
+                self.stats.damaged();
+                Ok(None)
+            }
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Waits until the folder has the component.
+    async fn compiled(
+        self: &Arc<Self>,
+        digest: &str,
+        source: &Source,
+        patience: Duration,
+    ) -> Result<(), CompileError> {
+        let job = self.jobs.join(digest, || {
+            let (compiler, digest) = (Arc::clone(self), digest.to_owned());
+            let source = source.clone();
+            async move { compiler.work(&digest, source).await }
+        });
+        match tokio::time::timeout(patience, job).await {
+            Ok(outcome) => outcome,
+            Err(_) => Err(CompileError::Unavailable(
+                "it is still being compiled on this node: retry shortly".into(),
+            )),
+        }
+    }
+
+    /// One compilation, from the queue to the folder.
+    async fn work(&self, digest: &str, source: Source) -> Outcome {
+        let began = std::time::Instant::now();
+        let done = self.compile(digest, &source).await;
+        let seconds = began.elapsed().as_secs_f64();
+        self.stats.compiled(done.is_ok(), began.elapsed());
+        match &done {
+            Ok(()) => tracing::info!(digest, seconds, "compiled a plugin"),
+            Err(error) => tracing::warn!(digest, seconds, %error, "failed to compile a plugin"),
+        }
+        done
+    }
+
+    async fn compile(&self, digest: &str, source: &Source) -> Outcome {
+        let limits = &self.sandbox.limits;
+        let bytes = match source {
+            Source::Upload { bytes, .. } => bytes.len() as u64,
+            Source::Stored(bytes) => *bytes,
+        };
+        if bytes <= limits.small_component_bytes_max as u64 {
+            let time = limits.small_compile_time_max;
+            match self.in_lane(&self.small, digest, source, time).await? {
+                Err(ProcessError::TimedOut) => {}
+                done => return outcome(done, time),
+            }
+        }
+        let time = limits.compile_time_max;
+        outcome(self.in_lane(&self.large, digest, source, time).await?, time)
+    }
+
+    async fn in_lane(
+        &self,
+        lane: &Lane,
+        digest: &str,
+        source: &Source,
+        time: Duration,
+    ) -> Result<Result<(), ProcessError>, CompileError> {
+        let _turn = lane.turn(matches!(source, Source::Upload { .. })).await;
+        let component = self.component(digest, source).await?;
+        let part = self.cache.part();
+        if let Err(error) = self.process.compile(&component, &part, time).await {
+            // It may have written some of it.
+            let _ = tokio::fs::remove_file(&part).await;
+            return Ok(Err(error));
+        }
+        let (cache, digest) = (Arc::clone(&self.cache), digest.to_owned());
+        let taken = elsewhere(move || cache.take(&part, &digest)).await?;
+        Ok(taken.map_err(|error| {
+            ProcessError::Failed(format!("failed to store the compiled component: {error}"))
+        }))
+    }
+
+    async fn component(&self, digest: &str, source: &Source) -> Result<Bytes, CompileError> {
+        if let Source::Upload { bytes, .. } = source {
+            return Ok(bytes.clone());
+        }
+        let bytes = self.components.component(digest).await;
+        let bytes = bytes.map_err(CompileError::Unavailable)?;
+        if compiled::digest(&bytes) == digest {
+            Ok(bytes)
+        } else {
+            let why = format!("the stored component does not match the digest {digest}");
+            Err(CompileError::Unavailable(why))
+        }
+    }
+}
+
+fn outcome(done: Result<(), ProcessError>, time: Duration) -> Outcome {
+    done.map_err(|error| match error {
+        ProcessError::Invalid(why) => CompileError::Invalid(why),
+        ProcessError::TimedOut => CompileError::Invalid(format!(
+            "it takes longer than {} s to compile",
+            time.as_secs()
+        )),
+        ProcessError::Failed(why) => CompileError::Unavailable(why),
+    })
+}
+
+/// Runs blocking work on a thread of the blocking pool.
+async fn elsewhere<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, CompileError> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|_| CompileError::Invalid("the plugin host failed while processing it".into()))
+}

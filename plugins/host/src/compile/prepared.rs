@@ -1,0 +1,185 @@
+//! [`Prepared`]: keeps all plugin versions of the catalog compiled, and the bound ones in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use millrace_model::catalog::Catalog;
+use millrace_model::config::plugin::PluginVersion;
+
+use crate::compile::compiler::Compiler;
+use crate::compile::jobs::CompileError;
+
+/// What is known of the versions of the catalog.
+#[derive(Default)]
+pub(crate) struct Prepared {
+    known: Mutex<Known>,
+    /// Everything that was bound has been loaded once: from then on the node counts as ready.
+    was_ready: AtomicBool,
+}
+
+#[derive(Default)]
+struct Known {
+    /// Digests of the catalog when it was last seen whole.
+    stored: Option<BTreeSet<String>>,
+    /// Digests of stored versions that cannot be compiled here: nobody waits for them.
+    failed: BTreeSet<String>,
+    /// Digests of unbound versions that were compiled ahead, or found on disk. If the folder evicts
+    /// such a version, it is compiled on demand: compiling ahead again would evict the next one.
+    precompiled: BTreeSet<String>,
+}
+
+/// Stored versions by digest.
+type Versions<'t> = BTreeMap<&'t str, &'t Arc<PluginVersion>>;
+
+impl Prepared {
+    /// See [`crate::Host::prepare`].
+    pub(crate) async fn prepare(
+        &self,
+        compiler: &Arc<Compiler>,
+        catalog: &Catalog,
+        is_whole: bool,
+    ) -> bool {
+        let bound = bound(catalog);
+        compiler.bind(bound.keys().copied().map(str::to_owned).collect());
+        if is_whole {
+            self.forget_deleted(compiler, catalog).await;
+        }
+        let mut is_left = false;
+        for version in bound.values() {
+            is_left |= !self.bring(compiler, version, true).await;
+        }
+        let loose = catalog
+            .plugins
+            .values()
+            .filter(|version| !bound.contains_key(&*version.digest));
+        is_left | self.bring_one(compiler, loose).await
+    }
+
+    /// Bound versions that are still being loaded. Once the list was empty, it stays empty.
+    pub(crate) fn loading(&self, compiler: &Compiler, catalog: &Catalog) -> Vec<String> {
+        if self.was_ready.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let known = self.known();
+        let loading: Vec<String> = bound(catalog)
+            .values()
+            .filter(|version| !known.failed.contains(&version.digest))
+            .filter(|version| !compiler.has(&version.digest))
+            .map(|version| {
+                format!(
+                    "the plugin {}@{} is being loaded",
+                    version.name, version.version
+                )
+            })
+            .collect();
+        self.was_ready
+            .fetch_or(loading.is_empty(), Ordering::Relaxed);
+        loading
+    }
+
+    /// Whether a component with this digest is in the catalog.
+    pub(crate) fn is_stored(&self, digest: &str) -> bool {
+        let known = self.known();
+        known
+            .stored
+            .as_ref()
+            .is_some_and(|stored| stored.contains(digest))
+    }
+
+    /// Compiles the first of these versions that was never on disk. Returns whether there may be
+    /// more.
+    async fn bring_one(
+        &self,
+        compiler: &Arc<Compiler>,
+        versions: impl Iterator<Item = &Arc<PluginVersion>>,
+    ) -> bool {
+        // All versions are looked at first, because the compilation may evict some of them.
+        let mut first = None;
+        for version in versions {
+            if self.is_missing(compiler, &version.digest) {
+                first = first.or(Some(version));
+            }
+        }
+        let Some(version) = first else {
+            return false;
+        };
+        if self.bring(compiler, version, false).await {
+            self.known().precompiled.insert(version.digest.clone());
+        }
+        true
+    }
+
+    /// Whether a version that is not bound is still to be compiled. Notes a version that is on
+    /// disk.
+    fn is_missing(&self, compiler: &Compiler, digest: &str) -> bool {
+        let mut known = self.known();
+        if known.failed.contains(digest) || known.precompiled.contains(digest) {
+            return false;
+        }
+        let is_on_disk = compiler.is_on_disk(digest);
+        if is_on_disk {
+            known.precompiled.insert(digest.to_owned());
+        }
+        !is_on_disk
+    }
+
+    /// Prepares one version. Returns whether nothing is left to do for it.
+    async fn bring(
+        &self,
+        compiler: &Arc<Compiler>,
+        version: &PluginVersion,
+        is_bound: bool,
+    ) -> bool {
+        let digest = &version.digest;
+        match compiler.prepare(digest, version.bytes, is_bound).await {
+            Ok(()) => {
+                self.known().failed.remove(digest);
+                true
+            }
+            Err(CompileError::Invalid(_)) => {
+                self.known().failed.insert(digest.clone());
+                true
+            }
+            Err(CompileError::Overloaded | CompileError::Unavailable(_)) => false,
+        }
+    }
+
+    async fn forget_deleted(&self, compiler: &Compiler, catalog: &Catalog) {
+        let stored: BTreeSet<String> = catalog
+            .plugins
+            .values()
+            .map(|version| version.digest.clone())
+            .collect();
+        let before = {
+            let mut known = self.known();
+            known.failed.retain(|digest| stored.contains(digest));
+            known.precompiled.retain(|digest| stored.contains(digest));
+            known.stored.replace(stored.clone())
+        };
+        match before {
+            None => compiler.retain(stored).await,
+            // An upload that is about to be stored is in neither set, so its file stays.
+            Some(before) => before
+                .difference(&stored)
+                .for_each(|digest| compiler.forget(digest)),
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The versions that subscriptions and topics use.
+fn bound(catalog: &Catalog) -> Versions<'_> {
+    let bound = catalog.topics.values().flat_map(|route| {
+        let subscriptions = route.subscriptions.values();
+        let plugins = subscriptions.flat_map(|one| one.settings.config.all_plugins());
+        plugins.chain(route.topic.settings.config.all_plugins())
+    });
+    bound
+        .filter_map(|binding| catalog.plugin(&binding.name, &binding.version))
+        .map(|version| (&*version.digest, version))
+        .collect()
+}

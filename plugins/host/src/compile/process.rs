@@ -1,0 +1,289 @@
+//! [`CompilerProcess`]: starts a process for each compilation, and ends it.
+
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, ChildStdin, Command};
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::compile::cgroup::Cgroup;
+use crate::compile::request::{Order, code};
+use crate::limits::Limits;
+use crate::runtime::engine::Form;
+
+/// Longest sentence that is taken from the process, in bytes.
+const SENTENCE_BYTES_MAX: u64 = 4096;
+
+/// Memory of the cgroup that no compiler gets, in bytes: the broker keeps serving meanwhile.
+const CGROUP_RESERVE_BYTES: u64 = 128 << 20;
+
+/// The least memory with which a compiler is started, in bytes.
+const COMPILER_BYTES_MIN: u64 = 16 << 20;
+
+/// Elapsed time after which a compiler is killed that has not used up its processor time.
+const ELAPSED_MAX: Duration = Duration::from_secs(3600);
+
+/// Shortest interval between two readings of a compiler's processor time.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How components are compiled on this node.
+#[derive(Clone, Debug)]
+pub struct Compilation {
+    /// A program that calls [`crate::compile_plugin`] and ends with what that gives. On Linux
+    /// `/proc/self/exe` is the very program that runs, also after its file was replaced.
+    pub program: PathBuf,
+    /// The arguments with which the program does so.
+    pub arguments: Vec<String>,
+    /// Where compiled components are kept. The folder is made, and all that is in it belongs to the
+    /// host.
+    pub folder: PathBuf,
+}
+
+/// Why nothing was compiled.
+#[derive(Debug)]
+pub(crate) enum ProcessError {
+    /// The component is not good, or takes too much memory; a sentence.
+    Invalid(String),
+    /// Its processor time is used up.
+    TimedOut,
+    /// The process could not do its work; a sentence.
+    Failed(String),
+}
+
+/// The way to compile: program, engine and limits.
+pub(crate) struct CompilerProcess {
+    program: PathBuf,
+    arguments: Vec<String>,
+    form: Form,
+    memory_bytes_max: u64,
+    artifact_bytes_max: u64,
+    cgroup: Option<Cgroup>,
+    /// Held during a compilation while the cgroup has no memory for two of them.
+    only_compiler: Mutex<()>,
+}
+
+impl CompilerProcess {
+    /// Processes of `compilation` that compile for the engine of this form.
+    pub(crate) fn new(compilation: &Compilation, form: Form, limits: &Limits) -> Self {
+        Self {
+            program: compilation.program.clone(),
+            arguments: compilation.arguments.clone(),
+            form,
+            memory_bytes_max: limits.compile_memory_bytes_max,
+            artifact_bytes_max: limits.artifact_bytes_max,
+            cgroup: Cgroup::own(),
+            only_compiler: Mutex::new(()),
+        }
+    }
+
+    /// The memory that the next compilation may take. At the limit of a container the kernel may
+    /// kill all of its processes, so compilers must stay below that limit together.
+    async fn memory_budget(&self) -> (u64, Option<MutexGuard<'_, ()>>) {
+        let spare = || {
+            let available = self.cgroup.as_ref().and_then(Cgroup::available_bytes);
+            available.map_or(u64::MAX, |bytes| bytes.saturating_sub(CGROUP_RESERVE_BYTES))
+        };
+        if spare() / 2 >= self.memory_bytes_max {
+            return (self.memory_bytes_max, None);
+        }
+        let turn = self.only_compiler.lock().await;
+        (spare().min(self.memory_bytes_max), Some(turn))
+    }
+
+    /// The error of a compilation that needs more than `budget` bytes.
+    fn out_of_memory(&self, budget: u64) -> ProcessError {
+        let mib = budget >> 20;
+        if budget < self.memory_bytes_max {
+            // Not the component's fault: another attempt may have more memory.
+            return ProcessError::Failed(format!(
+                "compiling it takes more than the {mib} MiB of memory that the broker's container \
+                 (cgroup) can spare: raise its memory limit"
+            ));
+        }
+        ProcessError::Invalid(format!(
+            "compiling it takes more than {mib} MiB of memory: split its large functions, or \
+             optimise it"
+        ))
+    }
+
+    /// Compiles `component` into the file `output` within `time` of processor time, so that a busy
+    /// machine does not fail a good component. The process ends when this does.
+    ///
+    /// # Errors
+    /// [`ProcessError`]; the file may be there in part.
+    pub(crate) async fn compile(
+        &self,
+        component: &[u8],
+        output: &Path,
+        time: Duration,
+    ) -> Result<(), ProcessError> {
+        let (budget, _turn) = self.memory_budget().await;
+        if budget < COMPILER_BYTES_MIN {
+            return Err(self.out_of_memory(budget));
+        }
+        let order = Order {
+            form: self.form.clone(),
+            output: output.to_owned(),
+            output_bytes_max: self.artifact_bytes_max,
+            memory_bytes_max: budget,
+            seconds_max: time.as_secs().max(1),
+        };
+        let mut child = self.spawn()?;
+        let id = child.id();
+        let ended = tokio::select! {
+            ended = run(&mut child, &order, component) => Ok(ended),
+            () = has_computed(id, time) => Err(ProcessError::TimedOut),
+            () = tokio::time::sleep(ELAPSED_MAX) => Err(ProcessError::Failed(
+                "the compiler got too little processor time: is the machine overloaded?".into(),
+            )),
+        };
+        match ended {
+            Ok(Ok((status, sentence))) => self.judge(status, sentence, budget),
+            Ok(Err(error)) => Err(ProcessError::Failed(format!("compiler error: {error}"))),
+            Err(error) => {
+                // It is killed when it is dropped, too; this waits until its memory is free.
+                let _ = child.kill().await;
+                Err(error)
+            }
+        }
+    }
+
+    fn spawn(&self) -> Result<Child, ProcessError> {
+        Command::new(&self.program)
+            .args(&self.arguments)
+            .env_clear()
+            // mimalloc would take a gigabyte at its start, which the limit of memory counts whether
+            // used or not.
+            .env("MIMALLOC_ARENA_EAGER_COMMIT", "0")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(|error| ProcessError::Failed(format!("failed to start the compiler: {error}")))
+    }
+
+    fn judge(&self, status: ExitStatus, sentence: String, budget: u64) -> Result<(), ProcessError> {
+        if status.code() == Some(code::DONE.into()) {
+            return Ok(());
+        }
+        if status.code() == Some(code::INVALID.into()) {
+            return Err(ProcessError::Invalid(sentence));
+        }
+        if status.code().is_some() {
+            return Err(ProcessError::Failed(format!("compiler error: {sentence}")));
+        }
+        // Rust prints this text when an allocation fails, and then aborts.
+        if sentence.contains("memory allocation of") {
+            return Err(self.out_of_memory(budget));
+        }
+        match status.signal() {
+            Some(signal) if signal == rustix::process::Signal::XCPU.as_raw() => {
+                Err(ProcessError::TimedOut)
+            }
+            Some(signal) if signal == rustix::process::Signal::KILL.as_raw() => {
+                Err(ProcessError::Failed(
+                    "the compiler was killed: is the machine out of memory?".into(),
+                ))
+            }
+            _ => Err(ProcessError::Invalid(format!(
+                "the compiler failed ({status})"
+            ))),
+        }
+    }
+}
+
+/// Resolves when the process has used `time` of processor time.
+async fn has_computed(id: Option<u32>, time: Duration) {
+    let mut left = time;
+    while !left.is_zero() {
+        tokio::time::sleep(left.max(POLL_INTERVAL)).await;
+        // Where it cannot be read, the process's own limit ends it.
+        left = time.saturating_sub(id.and_then(processor_time).unwrap_or_default());
+    }
+}
+
+fn processor_time(id: u32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+    // `utime` and `stime` are the 12th and 13th field after the name, which may contain spaces.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut next = || fields.next()?.parse::<u64>().ok();
+    let ms = (next()? + next()?) * 1000 / rustix::param::clock_ticks_per_second();
+    Some(Duration::from_millis(ms))
+}
+
+/// Hands over the order and waits for the end: how it ended, and what it said.
+async fn run(
+    child: &mut Child,
+    order: &Order,
+    component: &[u8],
+) -> std::io::Result<(ExitStatus, String)> {
+    let mut input = child.stdin.take().expect("it was asked for");
+    let mut errors = child.stderr.take().expect("it was asked for");
+    let mut sentence = Vec::new();
+    let said = async {
+        let mut first = (&mut errors).take(SENTENCE_BYTES_MAX);
+        first.read_to_end(&mut sentence).await?;
+        tokio::io::copy(&mut errors, &mut tokio::io::sink()).await
+    };
+    // A write error is ignored: if the process ended early, its exit status says why.
+    let (_, said) = tokio::join!(hand_over(&mut input, order, component), said);
+    said?;
+    let status = child.wait().await?;
+    // Until here the open input tells the process that somebody waits for it.
+    drop(input);
+    Ok((status, String::from_utf8_lossy(&sentence).into_owned()))
+}
+
+async fn hand_over(input: &mut ChildStdin, order: &Order, component: &[u8]) -> std::io::Result<()> {
+    let order = serde_json::to_vec(order)?;
+    let length = u32::try_from(order.len()).map_err(std::io::Error::other)?;
+    input.write_all(&length.to_le_bytes()).await?;
+    input.write_all(&order).await?;
+    let length = component.len() as u64;
+    input.write_all(&length.to_le_bytes()).await?;
+    input.write_all(component).await?;
+    input.flush().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn compilers_share_what_the_cgroup_has_left() {
+        let top = tempfile::tempdir().unwrap();
+        let compilation = Compilation {
+            program: top.path().join("no compiler"),
+            arguments: Vec::new(),
+            folder: top.path().to_owned(),
+        };
+        let form = serde_json::from_str("{}").unwrap();
+        let mut process = CompilerProcess::new(&compilation, form, &Limits::default());
+        let mounts = format!("1 0 0:1 / {} rw - cgroup2 none rw", top.path().display());
+        process.cgroup = Cgroup::find("0::/", &mounts);
+        let set = |file: &str, mib: u64| {
+            fs::write(top.path().join(file), (mib << 20).to_string()).unwrap();
+        };
+        set("memory.current", 200);
+        for (limit, budget, is_alone) in
+            [(4096, 1024, false), (2048, 1024, true), (1024, 696, true)]
+        {
+            set("memory.max", limit);
+            let (bytes, turn) = process.memory_budget().await;
+            assert_eq!((bytes >> 20, turn.is_some()), (budget, is_alone));
+        }
+        set("memory.max", 300);
+        let output = top.path().join("compiled");
+        let refused = process.compile(b"", &output, Duration::from_secs(60)).await;
+        let Err(ProcessError::Failed(why)) = refused else {
+            panic!("the component is not to blame: {refused:?}");
+        };
+        assert!(why.contains("raise its memory limit"), "{why}");
+    }
+}

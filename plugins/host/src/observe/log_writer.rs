@@ -1,0 +1,159 @@
+//! [`LogWriter`]: takes the lines that a plugin writes for one subscription, and no more than there
+//! is room for.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use millrace_model::Event;
+use millrace_model::observe::plugin_log::Level;
+
+use crate::observe::log_ring::{Called, LogRing, Source};
+use crate::observe::stats::Stats;
+
+/// Lines a second that a plugin may write for one subscription.
+const LINES_PER_SECOND: f64 = 100.0;
+
+/// Lines that it may write at once after a while of silence.
+const BURST_LINES: f64 = 1_000.0;
+
+/// Where the lines of one source go: to the ring of the node, and to the log of the broker.
+#[derive(Debug)]
+pub(crate) struct LogWriter {
+    /// None when nobody is to read the lines.
+    ring: Option<Arc<LogRing>>,
+    source: Arc<Source>,
+    stats: Arc<Stats>,
+    allowance: Mutex<Allowance>,
+}
+
+/// How much may be written now.
+#[derive(Debug)]
+struct Allowance {
+    lines: f64,
+    at: Instant,
+    /// Lines that were lost since the last written line.
+    lost: u64,
+}
+
+impl LogWriter {
+    pub(crate) fn new(ring: &Arc<LogRing>, source: Source, stats: Arc<Stats>) -> Self {
+        Self {
+            ring: Some(Arc::clone(ring)),
+            source: Arc::new(source),
+            stats,
+            allowance: Mutex::new(Allowance {
+                lines: BURST_LINES,
+                at: Instant::now(),
+                lost: 0,
+            }),
+        }
+    }
+
+    /// Keeps nothing from now on.
+    pub(crate) fn mute(&mut self) {
+        self.ring = None;
+    }
+
+    /// Writes the lines of one call, of which `lost` more were cut off. A loss is reported in a
+    /// line of its own.
+    pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
+        let Some(ring) = &self.ring else { return };
+        let called = Arc::new(Called::with(events, &self.source));
+        let wanted = lines.len();
+        let (taken, lost_before, loses) = {
+            let allowance = self.allowance.lock();
+            let mut allowance = allowance.unwrap_or_else(PoisonError::into_inner);
+            allowance.take(Instant::now(), wanted, lost.into())
+        };
+        if lost_before > 0 {
+            self.add(
+                ring,
+                Level::Warn,
+                format!("{lost_before} lines were dropped"),
+                &called,
+            );
+        }
+        for (level, text) in lines.into_iter().take(taken) {
+            self.add(ring, level, text, &called);
+        }
+        if loses {
+            let text = format!(
+                "further lines are dropped: a plugin may log {LINES_PER_SECOND} lines per second"
+            );
+            self.add(ring, Level::Warn, text, &called);
+        }
+        let lost = u64::from(lost) + (wanted - taken) as u64;
+        self.stats.logged(taken as u64, lost);
+    }
+
+    fn add(&self, ring: &LogRing, level: Level, text: String, called: &Arc<Called>) {
+        let plugin = &self.source;
+        match level {
+            Level::Trace => tracing::trace!(%plugin, "{text}"),
+            Level::Debug => tracing::debug!(%plugin, "{text}"),
+            Level::Info => tracing::info!(%plugin, "{text}"),
+            Level::Warn => tracing::warn!(%plugin, "{text}"),
+            Level::Error => tracing::error!(%plugin, "{text}"),
+        }
+        ring.add(&self.source, (level, text), called);
+    }
+}
+
+impl Allowance {
+    /// Takes room for up to `wanted` lines, of a call that lost `lost` already. Gives how many may
+    /// be written, how many were lost before them, and whether a loss begins behind them.
+    fn take(&mut self, now: Instant, wanted: usize, lost: u64) -> (usize, u64, bool) {
+        let passed = now.saturating_duration_since(self.at).as_secs_f64();
+        self.at = now;
+        self.lines = (self.lines + passed * LINES_PER_SECOND).min(BURST_LINES);
+        let taken = wanted.min(self.lines as usize);
+        self.lines -= taken as f64;
+        let lost = lost + (wanted - taken) as u64;
+        if taken == 0 {
+            let begins = lost > 0 && self.lost == 0;
+            self.lost += lost;
+            return (0, 0, begins);
+        }
+        (taken, std::mem::replace(&mut self.lost, lost), lost > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_flood_is_cut_and_told() {
+        let start = Instant::now();
+        let mut allowance = Allowance {
+            lines: BURST_LINES,
+            at: start,
+            lost: 0,
+        };
+        assert_eq!(allowance.take(start, 990, 0), (990, 0, false));
+        assert_eq!(allowance.take(start, 30, 5), (10, 0, true));
+        assert_eq!(allowance.take(start, 7, 0), (0, 0, false));
+        let later = start + Duration::from_millis(500);
+        assert_eq!(allowance.take(later, 3, 0), (3, 32, false));
+        assert_eq!(allowance.take(later, 100, 0), (47, 0, true));
+        let much_later = later + Duration::from_secs(3_600);
+        assert_eq!(allowance.take(much_later, 2_000, 0), (1_000, 53, true));
+    }
+
+    #[test]
+    fn silence_costs_nothing_and_tells_nothing() {
+        let start = Instant::now();
+        let mut allowance = Allowance {
+            lines: 0.0,
+            at: start,
+            lost: 0,
+        };
+        assert_eq!(allowance.take(start, 0, 0), (0, 0, false));
+        assert_eq!(allowance.take(start, 0, 3), (0, 0, true));
+        assert_eq!(allowance.take(start, 0, 3), (0, 0, false));
+        let later = start + Duration::from_secs(1);
+        assert_eq!(allowance.take(later, 1, 0), (1, 6, false));
+    }
+}

@@ -1,0 +1,13 @@
+//! [`Owner`]: the subscription that a plugin runs for.
+
+use std::sync::Arc;
+
+use crate::observe::fuel_account::Account;
+
+/// The subscription that a plugin runs for.
+#[derive(Clone, Debug)]
+pub(crate) struct Owner {
+    pub(crate) topic: String,
+    pub(crate) subscription: String,
+    pub(crate) account: Arc<Account>,
+}

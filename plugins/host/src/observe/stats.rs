@@ -1,0 +1,336 @@
+//! [`Stats`]: what plugins did, counted by version and subscription.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::observe::metric::{Figures as _, PluginFigures};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeCounterValue, NoLabelSet};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::{self, MetricType};
+use prometheus_client::registry::Registry;
+
+use crate::observe::owner::Owner;
+
+/// Different codes of failure that are told apart for one plugin version; what comes later counts
+/// as `other`.
+const CODES_MAX: usize = 32;
+
+/// Plugin versions and subscriptions that are told apart; what comes later counts as `other`.
+const SETS_MAX: usize = 1_000;
+
+/// The label of plugins and subscriptions that are not told apart.
+const OTHER: &str = "other";
+
+/// The labels of a set of counters: plugin version, topic and subscription.
+type Labels = [String; 3];
+
+/// Counters of a plugin version for one subscription.
+#[derive(Debug, Default)]
+pub(crate) struct Stats {
+    batches: AtomicU64,
+    /// The total instruction budget of all calls, in multiples of the per-call limit.
+    units: AtomicU64,
+    events: AtomicU64,
+    run_ns: AtomicU64,
+    fuel: AtomicU64,
+    /// What became of the events, by [`Verdict`].
+    outcomes: [AtomicU64; OUTCOMES.len()],
+    retries: AtomicU64,
+    impure: AtomicU64,
+    lines: AtomicU64,
+    lines_lost: AtomicU64,
+    failures: Mutex<BTreeMap<String, u64>>,
+}
+
+/// The decisions about an event that are counted.
+const OUTCOMES: [Verdict; 4] = [
+    Verdict::Delivered,
+    Verdict::Dropped,
+    Verdict::Parked,
+    Verdict::Rejected,
+];
+
+impl Stats {
+    /// A call is over, however it ended. The call took `fuel` instructions.
+    pub(crate) fn ran(&self, events: usize, units: u32, time: Duration, fuel: u64) {
+        self.units.fetch_add(units.into(), Ordering::Relaxed);
+        self.fuel.fetch_add(fuel, Ordering::Relaxed);
+        self.batches.fetch_add(1, Ordering::Relaxed);
+        self.events.fetch_add(events as u64, Ordering::Relaxed);
+        self.run_ns.fetch_add(
+            u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
+    }
+
+    /// Counts the outcome of an event.
+    pub(crate) fn decided(&self, outcome: Verdict) {
+        if let Some(at) = OUTCOMES.iter().position(|one| *one == outcome) {
+            self.outcomes[at].fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// An event was given to the plugin once more.
+    pub(crate) fn tried_again(&self) {
+        self.retries.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The plugin was found to remember something between events.
+    pub(crate) fn found_impure(&self) {
+        self.impure.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The plugin wrote lines to its log, and others that were lost.
+    pub(crate) fn logged(&self, lines: u64, lost: u64) {
+        self.lines.fetch_add(lines, Ordering::Relaxed);
+        self.lines_lost.fetch_add(lost, Ordering::Relaxed);
+    }
+
+    /// An event failed.
+    pub(crate) fn failed(&self, code: &str) {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = failures.contains_key(code) || failures.len() < CODES_MAX;
+        *failures
+            .entry(if known { code } else { OTHER }.to_owned())
+            .or_default() += 1;
+    }
+}
+
+/// One series for each result.
+type Results = metrics::family::Family<[(&'static str, &'static str); 1], Counter>;
+
+/// Counters of the compiler.
+#[derive(Debug, Default)]
+pub(crate) struct CompilerStats {
+    compilations: Results,
+    compile_seconds: Counter<f64, AtomicU64>,
+    loads: Results,
+}
+
+impl CompilerStats {
+    /// Makes the counters known to `registry`, each from 0 on.
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        for result in ["compiled", "failed"] {
+            drop(self.compilations.get_or_create(&[("result", result)]));
+        }
+        for result in ["loaded", "damaged"] {
+            drop(self.loads.get_or_create(&[("result", result)]));
+        }
+        registry.register(
+            "millrace_plugin_compilations",
+            "Plugin compilations on this node, by result",
+            self.compilations.clone(),
+        );
+        registry.register(
+            "millrace_plugin_compile_seconds",
+            "Time spent compiling plugins on this node",
+            self.compile_seconds.clone(),
+        );
+        registry.register(
+            "millrace_plugin_cache_loads",
+            "Compiled plugins loaded from this node's disk cache, by result; corrupt entries are \
+             recompiled",
+            self.loads.clone(),
+        );
+    }
+
+    /// A compilation is over.
+    pub(crate) fn compiled(&self, is_good: bool, time: Duration) {
+        self.compile_seconds.inc_by(time.as_secs_f64());
+        let result = if is_good { "compiled" } else { "failed" };
+        self.compilations.get_or_create(&[("result", result)]).inc();
+    }
+
+    /// A compiled component was loaded from disk.
+    pub(crate) fn loaded(&self) {
+        self.loads.get_or_create(&[("result", "loaded")]).inc();
+    }
+
+    /// A compiled component on disk was not what had been written there.
+    pub(crate) fn damaged(&self) {
+        self.loads.get_or_create(&[("result", "damaged")]).inc();
+    }
+}
+
+/// The counters of the plugins that ran since the start. Counters that no binding uses any more are
+/// dropped when there are too many.
+#[derive(Debug, Default)]
+pub(crate) struct AllStats(Mutex<BTreeMap<Labels, Arc<Stats>>>);
+
+impl AllStats {
+    /// The counters of `plugin` (`name@version`) for its owner.
+    pub(crate) fn of(&self, plugin: &str, owner: &Owner) -> Arc<Stats> {
+        let labels = [plugin, &owner.topic, &owner.subscription].map(str::to_owned);
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= SETS_MAX && !all.contains_key(&labels) {
+            all.retain(|own, stats| own[0] == OTHER || Arc::strong_count(stats) > 1);
+        }
+        let is_told_apart = all.len() < SETS_MAX || all.contains_key(&labels);
+        let labels = match is_told_apart {
+            true => labels,
+            false => std::array::from_fn(|_| OTHER.to_owned()),
+        };
+        Arc::clone(all.entry(labels).or_default())
+    }
+
+    /// What each plugin version did for all subscriptions. Those that are not told apart are left
+    /// out.
+    pub(crate) fn figures(&self) -> BTreeMap<String, PluginFigures> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sums = BTreeMap::<_, PluginFigures>::new();
+        for ([plugin, ..], stats) in all.iter().filter(|(labels, _)| labels[0] != OTHER) {
+            let sum = sums.entry(plugin.clone()).or_default();
+            *sum = sum.with(stats.figures());
+        }
+        sums
+    }
+}
+
+/// A family with one counter for each set of labels, or several that differ in one more label.
+type Family<'f> = (&'f str, &'f str, Option<&'f str>);
+
+impl Collector for AllStats {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let stats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut one = |name, help, value: fn(&Stats) -> &AtomicU64| {
+            let values =
+                |stats: &Stats| vec![(String::new(), value(stats).load(Ordering::Relaxed))];
+            family(&mut encoder, (name, help, None), &stats, values)
+        };
+        one(
+            "batches",
+            "Plugin calls, each with one or more events.",
+            |it| &it.batches,
+        )?;
+        one("events", "Events passed to a plugin.", |it| &it.events)?;
+        one(
+            "fuel",
+            "WebAssembly instructions executed by a plugin.",
+            |it| &it.fuel,
+        )?;
+        one(
+            "retries",
+            "Events passed to a plugin again because it requested a retry.",
+            |it| &it.retries,
+        )?;
+        one(
+            "impure",
+            "Times a plugin was found to keep state between events.",
+            |it| &it.impure,
+        )?;
+        one("log_lines", "Log lines written by a plugin.", |it| {
+            &it.lines
+        })?;
+        one(
+            "log_lines_lost",
+            "Plugin log lines dropped by the rate limit.",
+            |it| &it.lines_lost,
+        )?;
+        let seconds = |stats: &Stats| {
+            let time = Duration::from_nanos(stats.run_ns.load(Ordering::Relaxed));
+            vec![(String::new(), time.as_secs_f64())]
+        };
+        let about = (
+            "run_seconds",
+            "Time spent in plugin calls, including waiting.",
+            None,
+        );
+        family(&mut encoder, about, &stats, seconds)?;
+        let about = (
+            "outcomes",
+            "Events passed to a plugin, by outcome.",
+            Some("outcome"),
+        );
+        family(&mut encoder, about, &stats, Stats::outcomes)?;
+        let about = (
+            "failures",
+            "Events that a plugin failed on, by code.",
+            Some("code"),
+        );
+        family(&mut encoder, about, &stats, Stats::failures)
+    }
+}
+
+impl Stats {
+    fn figures(&self) -> PluginFigures {
+        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        PluginFigures {
+            events: read(&self.events),
+            failures: self.failures().iter().map(|(_, count)| count).sum(),
+            retries: read(&self.retries),
+            run_micros: read(&self.run_ns) / 1_000,
+            fuel: read(&self.fuel),
+            calls: read(&self.units),
+            log_lines: read(&self.lines),
+            ..PluginFigures::default()
+        }
+    }
+
+    fn outcomes(&self) -> Vec<(String, u64)> {
+        let counted = OUTCOMES.iter().zip(&self.outcomes);
+        let counted = counted.map(|(outcome, count)| (outcome, count.load(Ordering::Relaxed)));
+        let counted = counted.filter(|(_, count)| *count > 0);
+        counted
+            .map(|(outcome, count)| (outcome.as_str().to_owned(), count))
+            .collect()
+    }
+
+    fn failures(&self) -> Vec<(String, u64)> {
+        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        failures
+            .iter()
+            .map(|(code, count)| (code.clone(), *count))
+            .collect()
+    }
+}
+
+fn family<N: EncodeCounterValue>(
+    page: &mut DescriptorEncoder<'_>,
+    (name, help, further): Family<'_>,
+    stats: &BTreeMap<Labels, Arc<Stats>>,
+    values: impl Fn(&Stats) -> Vec<(String, N)>,
+) -> fmt::Result {
+    let name = format!("millrace_plugin_{name}");
+    let mut family = page.encode_descriptor(&name, help, None, MetricType::Counter)?;
+    for ([plugin, topic, subscription], stats) in stats {
+        for (word, value) in values(stats) {
+            let mut labels = vec![
+                ("plugin", plugin.as_str()),
+                ("topic", topic),
+                ("subscription", subscription),
+            ];
+            labels.extend(further.map(|further| (further, word.as_str())));
+            let mut counter = family.encode_family(&labels)?;
+            counter.encode_counter::<NoLabelSet, _, u64>(&value, None)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observe::fuel_account::Account;
+
+    #[test]
+    fn there_are_so_many_sets_of_labels_and_then_others() {
+        let all = AllStats::default();
+        let owner = |at: usize| Owner {
+            topic: "t".to_owned(),
+            subscription: at.to_string(),
+            account: Arc::new(Account::new(None)),
+        };
+        let kept: Vec<_> = (0..SETS_MAX).map(|at| all.of("p@1", &owner(at))).collect();
+        all.of("p@1", &owner(SETS_MAX)).decided(Verdict::Parked);
+        let others = all.of("p@1", &owner(SETS_MAX + 1));
+        assert_eq!(others.outcomes(), [("parked".to_owned(), 1)]);
+        assert!(kept.iter().all(|own| own.outcomes().is_empty()));
+        drop(kept);
+        assert!(!Arc::ptr_eq(&others, &all.of("p@1", &owner(SETS_MAX))));
+    }
+}

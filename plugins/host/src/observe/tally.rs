@@ -1,0 +1,202 @@
+//! [`Tallies`]: what subscriptions did with published events, and how many events topics refused or
+//! left unmatched.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use millrace_model::limit::REPORT_COUNTS_MAX;
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::observe::metric::{ArrivalFigures, SubscriptionFigures};
+use millrace_model::{SubscriptionId, TopicId};
+
+/// How many events came to a topic.
+pub(crate) type Seen = Arc<AtomicU64>;
+
+/// What a subscription did since somebody first published to its topic. The filtered events are
+/// computed as the remainder, so an event that the index skips needs no counting.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    delivered: AtomicU64,
+    dropped: AtomicU64,
+    parked: AtomicU64,
+    rejected: AtomicU64,
+    seen: Seen,
+    /// How many events had come to the topic before.
+    before: u64,
+}
+
+impl Tally {
+    /// Counts the outcome of an event.
+    pub(crate) fn decided(&self, outcome: Verdict) {
+        let count = match outcome {
+            Verdict::Delivered => &self.delivered,
+            Verdict::Dropped => &self.dropped,
+            Verdict::Parked => &self.parked,
+            Verdict::Rejected => &self.rejected,
+            Verdict::Filtered | Verdict::Waiting | Verdict::Skipped => return,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn figures(&self) -> SubscriptionFigures {
+        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let [delivered, dropped] = [&self.delivered, &self.dropped].map(read);
+        let [parked, rejected] = [&self.parked, &self.rejected].map(read);
+        let taken = delivered + dropped + parked + rejected;
+        SubscriptionFigures {
+            delivered,
+            filtered: (read(&self.seen) - self.before).saturating_sub(taken),
+            dropped,
+            parked,
+            rejected,
+            ..SubscriptionFigures::default()
+        }
+    }
+}
+
+/// Counts of the events that came to a topic.
+#[derive(Debug, Default)]
+pub(crate) struct Arrivals {
+    refused: AtomicU64,
+    unmatched: AtomicU64,
+}
+
+impl Arrivals {
+    /// Publishers got an error for so many events.
+    pub(crate) fn refused(&self, events: u64) {
+        self.refused.fetch_add(events, Ordering::Relaxed);
+    }
+
+    /// No subscription took so many events.
+    pub(crate) fn unmatched(&self, events: u64) {
+        if events > 0 {
+            self.unmatched.fetch_add(events, Ordering::Relaxed);
+        }
+    }
+
+    fn figures(&self) -> ArrivalFigures {
+        ArrivalFigures {
+            refused: self.refused.load(Ordering::Relaxed),
+            unmatched: self.unmatched.load(Ordering::Relaxed),
+        }
+    }
+}
+
+/// Counters by id, which are reported to the other nodes. Counters beyond `REPORT_COUNTS_MAX` are
+/// not reported.
+#[derive(Debug, Default)]
+struct Told<K, C>(Mutex<BTreeMap<K, Arc<C>>>);
+
+impl<K: Copy + Ord, C> Told<K, C> {
+    /// The counters of `id`: the existing ones, or else new ones.
+    fn of(&self, id: K, fresh: impl FnOnce() -> C) -> Arc<C> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(counts) = all.get(&id) {
+            return Arc::clone(counts);
+        }
+        if all.len() >= REPORT_COUNTS_MAX {
+            all.retain(|_, counts| Arc::strong_count(counts) > 1);
+        }
+        let counts = Arc::new(fresh());
+        if all.len() < REPORT_COUNTS_MAX {
+            all.insert(id, Arc::clone(&counts));
+        }
+        counts
+    }
+
+    fn figures<F>(&self, figures: fn(&C) -> F) -> BTreeMap<K, F> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = all.iter();
+        all.map(|(id, counts)| (*id, figures(counts))).collect()
+    }
+}
+
+/// The tallies of all topics in use and of their subscriptions.
+#[derive(Debug, Default)]
+pub(crate) struct Tallies {
+    seen: Mutex<BTreeMap<TopicId, Weak<AtomicU64>>>,
+    arrivals: Told<TopicId, Arrivals>,
+    subscriptions: Told<SubscriptionId, Tally>,
+    /// The tallies of subscriptions that run over the events of their topic on this node.
+    followers: Told<SubscriptionId, Tally>,
+}
+
+impl Tallies {
+    /// How many events came to a topic: the existing counter, if it is still in use.
+    pub(crate) fn seen(&self, id: TopicId) -> Seen {
+        let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(seen) = all.get(&id).and_then(Weak::upgrade) {
+            return seen;
+        }
+        all.retain(|_, seen| seen.strong_count() > 0);
+        let seen = Seen::default();
+        all.insert(id, Arc::downgrade(&seen));
+        seen
+    }
+
+    /// What became of the events of a topic.
+    pub(crate) fn arrivals(&self, id: TopicId) -> Arc<Arrivals> {
+        self.arrivals.of(id, Arrivals::default)
+    }
+
+    /// The tally of a subscription: the existing one, or else a new one.
+    pub(crate) fn of(&self, id: SubscriptionId, seen: &Seen) -> Arc<Tally> {
+        self.subscriptions.of(id, || Tally {
+            before: seen.load(Ordering::Relaxed),
+            seen: Arc::clone(seen),
+            ..Tally::default()
+        })
+    }
+
+    /// The tally of a subscription that runs over events, with the count of the events that it has
+    /// read.
+    pub(crate) fn follower(&self, id: SubscriptionId) -> (Seen, Arc<Tally>) {
+        let tally = self.followers.of(id, Tally::default);
+        (Arc::clone(&tally.seen), tally)
+    }
+
+    /// A subscription no longer runs while events are published.
+    pub(crate) fn forget(&self, id: SubscriptionId) {
+        let all = self.subscriptions.0.lock();
+        all.unwrap_or_else(PoisonError::into_inner).remove(&id);
+    }
+
+    /// What all subscriptions did.
+    pub(crate) fn figures(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
+        let mut figures = self.subscriptions.figures(Tally::figures);
+        figures.extend(self.followers.figures(Tally::figures));
+        figures
+    }
+
+    /// What became of the events of all topics.
+    pub(crate) fn of_topics(&self) -> BTreeMap<TopicId, ArrivalFigures> {
+        self.arrivals.figures(Arrivals::figures)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_subscription_did_not_take_was_filtered() {
+        let tallies = Tallies::default();
+        let seen = tallies.seen(TopicId(1));
+        seen.fetch_add(5, Ordering::Relaxed);
+        let tally = tallies.of(SubscriptionId(7), &seen);
+        tallies.seen(TopicId(1)).fetch_add(4, Ordering::Relaxed);
+        tally.decided(Verdict::Delivered);
+        // The subscription is changed.
+        tallies
+            .of(SubscriptionId(7), &seen)
+            .decided(Verdict::Parked);
+        let expected = SubscriptionFigures {
+            delivered: 1,
+            parked: 1,
+            filtered: 2,
+            ..SubscriptionFigures::default()
+        };
+        assert_eq!(tallies.figures(), [(SubscriptionId(7), expected)].into());
+    }
+}

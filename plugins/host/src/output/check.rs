@@ -1,0 +1,279 @@
+//! Checks the outputs of a plugin, and makes events of them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Queue, Subscription};
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
+use millrace_model::messaging::output::{self, Destination, UNTOUCHED};
+use millrace_model::router::{PlanRequest, Scope};
+use millrace_model::{Event, Name, Notification, SubscriptionConfig, Timestamp};
+
+use crate::output::draft::Due;
+use crate::output::edit;
+use crate::output::targets::{BothTargets, Target, Targets};
+use crate::piece_id::piece_id;
+use crate::runtime::contract::Output;
+use crate::runtime::failure::Failure;
+use crate::runtime::instance::Decision;
+
+/// The code of a delay that outlasts the retention of a queue.
+pub(crate) const TOO_LATE: &str = "out_of_range";
+
+/// An output that is known to be good.
+pub(crate) struct Prepared<'r> {
+    pub(crate) targets: Vec<&'r Target>,
+    pub(crate) changed: Option<(Event, Bytes)>,
+    pub(crate) delay_ms: Option<u64>,
+    /// Set if the plugin changed or removed `deliverat`.
+    pub(crate) due: Option<Due>,
+    /// The number in its id; 0 if it has the id of the event.
+    pub(crate) piece: u32,
+    /// As [`output::Output::content`] and [`output::Output::byte_hash`], once they are computed.
+    pub(crate) content: u64,
+    pub(crate) byte_hash: u64,
+}
+
+/// Which hashes of an output are needed.
+#[derive(Clone, Copy)]
+pub(crate) struct Hashes {
+    pub(crate) content: bool,
+    pub(crate) bytes: bool,
+}
+
+impl<'r> Prepared<'r> {
+    /// Prepares the output at `place`, from 1 on. `id` is its own id if the event has several
+    /// outputs. If the first output leaves the event unchanged, it *is* the event, and keeps the
+    /// event's id.
+    pub(crate) fn new(
+        targets: &'r Targets,
+        event: &Event,
+        output: Output,
+        (place, id): (usize, Option<String>),
+    ) -> Result<Self, Failure> {
+        let targets = targets.chosen(&output.to)?;
+        let delay_ms = output.delay_ms;
+        let piece = id
+            .as_ref()
+            .map_or(0, |_| u32::try_from(place).unwrap_or(u32::MAX));
+        let changed = changed(event, output, (place, id))?;
+        let due = changed.as_ref().map(|(changed, _)| changed.deliver_at());
+        Ok(Self {
+            piece: changed.as_ref().map_or(0, |_| piece),
+            due: due.filter(|due| *due != event.deliver_at()).map(Due),
+            targets,
+            changed,
+            delay_ms,
+            content: UNTOUCHED,
+            byte_hash: UNTOUCHED,
+        })
+    }
+
+    /// Hashes the plugin's output. This comes before `notified`, because the envelope is not part
+    /// of the output.
+    pub(crate) fn hashed(mut self, wanted: Hashes) -> Self {
+        if let Some((event, stored)) = &self.changed {
+            if wanted.content {
+                self.content = output::content(event);
+            }
+            if wanted.bytes {
+                self.byte_hash = output::byte_hash(stored);
+            }
+        }
+        self
+    }
+
+    /// The output at each of its destinations.
+    fn outputs(&self) -> impl Iterator<Item = output::Output> {
+        let destinations = self.targets.iter().filter_map(|target| match target {
+            Target::Queue { id, .. } => Some(Destination::Queue(*id)),
+            Target::Topic(id, _) => Some(Destination::Topic(*id)),
+            Target::Closed(_) | Target::Gone(_) | Target::Missing(_) => None,
+        });
+        destinations.map(|to| output::Output {
+            to,
+            content: self.content,
+            delay_ms: self.delay_ms,
+            byte_hash: self.byte_hash,
+        })
+    }
+
+    /// Wraps the output in the subscription's notification, if it has one.
+    pub(crate) fn notified(
+        mut self,
+        notification: Option<&Notification>,
+        event: &Event,
+        accepted_at: Timestamp,
+    ) -> Result<Self, Failure> {
+        let own = self.changed.as_ref().map_or(event, |(event, _)| event);
+        if let Some(formed) = notification.and_then(|it| it.form(own, accepted_at)) {
+            let stored = edit::stored(&formed)?;
+            self.changed = Some((formed, stored));
+        }
+        Ok(self)
+    }
+
+    /// Bytes of the changed form; 0 for the event as it came.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.changed.as_ref().map_or(0, |(_, stored)| stored.len())
+    }
+}
+
+/// Checks all of an output that does not depend on a subscription. Returns the event and its stored
+/// form, unless the output is the event as it came. `place` and `id` are as for [`Prepared::new`].
+pub(crate) fn changed(
+    event: &Event,
+    output: Output,
+    (place, id): (usize, Option<String>),
+) -> Result<Option<(Event, Bytes)>, Failure> {
+    check_delay(output.delay_ms)?;
+    if place == 1 && edit::is_untouched(&output) {
+        return Ok(None);
+    }
+    let event = edit::edited(event, output, id)?;
+    let stored = edit::stored(&event)?;
+    Ok(Some((event, stored)))
+}
+
+/// Fails if a queue would drop a message before the delay or the time that a plugin has set. For a
+/// stored event the time is checked later, since it counts from the moment of sending.
+pub(crate) fn check_due(
+    targets: &[&Target],
+    (delay_ms, due): (Option<u64>, Option<Due>),
+    request: &PlanRequest,
+) -> Result<(), Failure> {
+    let due = due.filter(|_| matches!(request.scope, Scope::Topic));
+    let until_due = due
+        .and_then(|due| due.0)
+        .map(|due| due.since(request.accepted_at));
+    let late = delay_ms.or(until_due);
+    let Some(queue) = late.and_then(|ms| queue_that_drops(targets, &request.catalog, ms)) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "the plugin's delay outlasts the retention of queue {}: shorten it, or raise the queue's \
+         `retention_seconds`",
+        queue.name
+    );
+    Err(Failure::new(TOO_LATE, detail))
+}
+
+/// A queue that would drop a message before this delay is over. Behind a topic, only queues that
+/// get every event count.
+fn queue_that_drops<'c>(
+    targets: &[&Target],
+    catalog: &'c Catalog,
+    delay_ms: u64,
+) -> Option<&'c Queue> {
+    let (mut queues, mut topics, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for target in targets {
+        match target {
+            Target::Queue { id, .. } => queues.extend(catalog.queue(*id)),
+            Target::Topic(_, name) => topics.extend(catalog.topics.get(name)),
+            Target::Closed(_) | Target::Gone(_) | Target::Missing(_) => {}
+        }
+    }
+    while let Some(route) = topics.pop() {
+        let configs = route.subscriptions.values().map(|it| &it.settings.config);
+        let takes_all = |it: &&SubscriptionConfig| {
+            let has_plugin = it.all_plugins().next().is_some();
+            it.filter.is_none() && !(has_plugin || it.unmatched || it.paused || it.is_pending())
+        };
+        for to in configs
+            .filter(takes_all)
+            .flat_map(SubscriptionConfig::all_destinations)
+        {
+            match to {
+                DestinationRef::Queue(name) => queues.extend(catalog.queues.get(name)),
+                DestinationRef::Topic(name) if seen.insert(name) => {
+                    topics.extend(catalog.topics.get(name));
+                }
+                DestinationRef::Topic(_) => {}
+            }
+        }
+    }
+    queues
+        .into_iter()
+        .map(|it| &**it)
+        .find(|queue| queue.drops_before(delay_ms))
+}
+
+/// Refuses a delay that no queue can have.
+pub(crate) fn check_delay(delay_ms: Option<u64>) -> Result<(), Failure> {
+    if delay_ms.is_some_and(|ms| ms > DURATION_SECONDS_MAX * 1000) {
+        let detail = "the plugin delayed an event by more than 100 years";
+        return Err(Failure::contract(detail));
+    }
+    Ok(())
+}
+
+/// Finds out what a subscription would send for a decision, without planning it. Guards and
+/// backtests need this for both versions.
+pub(crate) struct OutputCheck {
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) topic: Name,
+    pub(crate) subscription: Arc<Subscription>,
+    pub(crate) targets: BothTargets,
+    pub(crate) accepted_at: Timestamp,
+}
+
+impl OutputCheck {
+    /// The outputs of a decision; `None` if it cannot be carried out.
+    pub(crate) fn outputs(
+        &self,
+        event: &Event,
+        decision: &Decision,
+        is_canary: bool,
+    ) -> Option<Vec<output::Output>> {
+        let to = self.targets.of(|| is_canary);
+        match decision {
+            Decision::Keep(true) => self.checked(to, event, &[Output::same(Vec::new())]),
+            Decision::To(names) if !names.is_empty() => {
+                self.checked(to, event, &[Output::same(names.clone())])
+            }
+            Decision::Outputs(outputs) | Decision::Handled(outputs, _) => {
+                self.checked(to, event, outputs)
+            }
+            Decision::Keep(false) | Decision::To(_) | Decision::Refuse(_) | Decision::NoRoom => {
+                Some(Vec::new())
+            }
+        }
+    }
+
+    fn checked(
+        &self,
+        to: &Targets,
+        event: &Event,
+        outputs: &[Output],
+    ) -> Option<Vec<output::Output>> {
+        let hashes = Hashes {
+            content: true,
+            bytes: true,
+        };
+        let names = (&self.topic, &self.subscription.name);
+        let notification = self.subscription.settings.config.notification.as_deref();
+        let (mut bytes, mut all) = (0, Vec::new());
+        let passes = (1..).zip(outputs).all(|(place, output)| {
+            let id = (outputs.len() > 1).then(|| piece_id(event, names, place));
+            let prepared = Prepared::new(to, event, output.clone(), (place, id));
+            let prepared = prepared.and_then(|it| {
+                it.hashed(hashes)
+                    .notified(notification, event, self.accepted_at)
+            });
+            prepared.is_ok_and(|prepared| {
+                bytes += prepared.stored_bytes();
+                all.extend(prepared.outputs());
+                let due = prepared.due.map_or_else(|| event.deliver_at(), |due| due.0);
+                let until_due = due.map(|due| due.since(self.accepted_at));
+                let delay_ms = prepared.delay_ms.or(until_due);
+                let late =
+                    delay_ms.and_then(|ms| queue_that_drops(&prepared.targets, &self.catalog, ms));
+                let is_late = late.is_some();
+                bytes <= EVENT_FORMS_BYTES_MAX && all.len() <= EVENT_DELIVERIES_MAX && !is_late
+            })
+        });
+        passes.then_some(all)
+    }
+}

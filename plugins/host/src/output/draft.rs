@@ -1,0 +1,367 @@
+//! [`Draft`]: the plan of one event in the making.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::base::id::Revision;
+use millrace_model::event::Event;
+use millrace_model::limit::{
+    DECISIONS_KEPT_MAX, EVENT_DECISIONS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX,
+};
+use millrace_model::log::command::{Delivery, Park};
+use millrace_model::messaging::decision::Decision;
+use millrace_model::messaging::state::Write;
+use millrace_model::router::{Explained, Plan, PlanError, Rejection};
+use millrace_model::time::Timestamp;
+
+use crate::call::plan_budget::Room;
+use crate::runtime::instance::writes_bytes;
+
+/// The `deliverat` that a plugin gave an event; `None` if it removed the attribute.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Due(pub(crate) Option<Timestamp>);
+
+/// An event on its way: as published, or as a plugin changed it.
+#[derive(Clone, Debug)]
+pub(crate) struct Traveller {
+    /// Which event of the request.
+    pub(crate) index: usize,
+    /// The changed form, if it was changed.
+    pub(crate) changed: Option<Arc<Event>>,
+    /// Which payload of the plan it is.
+    pub(crate) payload: u32,
+    /// Delay of its deliveries, in milliseconds.
+    pub(crate) delay_ms: Option<u64>,
+    /// Set if a plugin changed its delivery time. `delay_ms` takes precedence.
+    pub(crate) due: Option<Due>,
+}
+
+impl Traveller {
+    /// An event of the request as it was published.
+    pub(crate) fn published(index: usize) -> Self {
+        Self {
+            index,
+            changed: None,
+            payload: 0,
+            delay_ms: None,
+            due: None,
+        }
+    }
+
+    /// The event in its present form.
+    pub(crate) fn event<'e>(&'e self, events: &'e [Event]) -> &'e Event {
+        self.changed.as_deref().unwrap_or(&events[self.index])
+    }
+
+    /// Its payload and delay.
+    pub(crate) fn form(&self) -> (u32, Option<u64>) {
+        (self.payload, self.delay_ms)
+    }
+
+    /// About how much memory it takes while it goes on to a topic.
+    pub(crate) fn bytes(&self) -> usize {
+        let changed = self.changed.as_ref();
+        size_of::<Self>() + changed.map_or(0, |event| size_of::<Event>() + event.data.bytes().len())
+    }
+}
+
+/// The plan of one event in the making.
+///
+/// Invariant: its memory is charged to the `Room` of its request.
+#[derive(Debug, Default)]
+pub(crate) struct Draft {
+    plan: Plan,
+    /// Deliveries, parks, and times that it goes on to a topic.
+    steps: usize,
+    /// Decisions of subscriptions about it.
+    decisions: usize,
+    /// Steps that filters have taken for it.
+    pub(crate) filter_steps: u64,
+    /// Bytes of its changed forms.
+    forms_bytes: usize,
+    /// Bytes that it holds of the request's room.
+    bytes: usize,
+    /// It passed a limit: nothing more is planned for it.
+    is_over: bool,
+}
+
+impl Draft {
+    /// Whether the event passed a limit, so that nothing more is planned for it.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    /// Counts the subscriptions of a topic that the event comes to: each of them decides about it.
+    /// `false` when the event has passed a limit.
+    pub(crate) fn is_decided(&mut self, room: &Room<'_>, subscriptions: usize) -> bool {
+        self.decisions += subscriptions;
+        if self.decisions > EVENT_DECISIONS_MAX {
+            self.end(room, Rejection::TooManyDeliveries);
+        }
+        !self.is_over
+    }
+
+    /// Whether there is room for one more delivery, park or hop of `bytes` bytes. If not, the event
+    /// is refused.
+    ///
+    /// # Errors
+    /// [`PlanError`] when the node has no room.
+    pub(crate) fn steps(&mut self, room: &Room<'_>, bytes: usize) -> Result<bool, PlanError> {
+        if self.is_over {
+            return Ok(false);
+        }
+        if self.steps >= EVENT_DELIVERIES_MAX {
+            self.end(room, Rejection::TooManyDeliveries);
+            return Ok(false);
+        }
+        self.steps += 1;
+        self.hold(room, bytes)
+    }
+
+    /// Whether the request has room for `bytes` more of this event. If not, the event is refused.
+    ///
+    /// # Errors
+    /// [`PlanError`] when the node has no room.
+    pub(crate) fn hold(&mut self, room: &Room<'_>, bytes: usize) -> Result<bool, PlanError> {
+        if self.is_over {
+            return Ok(false);
+        }
+        if room.take(bytes)? {
+            self.bytes += bytes;
+            return Ok(true);
+        }
+        self.end(room, Rejection::PlansTooLarge);
+        Ok(false)
+    }
+
+    /// Records the state writes that a plugin made for the event.
+    ///
+    /// # Errors
+    /// As [`Draft::hold`].
+    pub(crate) fn remember(
+        &mut self,
+        room: &Room<'_>,
+        writes: Vec<Write>,
+    ) -> Result<(), PlanError> {
+        if self.hold(room, writes_bytes(&writes))? {
+            self.plan.writes = writes;
+        }
+        Ok(())
+    }
+
+    /// Notes that a plugin failed on the event: its state writes for the event are discarded.
+    pub(crate) fn note_failure(&mut self) {
+        self.plan.has_failed = true;
+        self.plan.writes.clear();
+    }
+
+    /// Rejects the event, and frees the plan's room for other events.
+    pub(crate) fn end(&mut self, room: &Room<'_>, rejection: Rejection) {
+        if self.is_over {
+            return;
+        }
+        self.is_over = true;
+        room.give_back(std::mem::take(&mut self.bytes));
+        self.plan = Plan {
+            rejection: Some(rejection),
+            ..Plan::default()
+        };
+    }
+
+    /// Whether `bytes` more of changed forms are within the limit of one event; they count if so.
+    pub(crate) fn takes_form(&mut self, bytes: usize) -> bool {
+        let sum = self.forms_bytes.saturating_add(bytes);
+        let fits = sum <= EVENT_FORMS_BYTES_MAX;
+        if fits {
+            self.forms_bytes = sum;
+        }
+        fits
+    }
+
+    /// Adds a changed form of the event; the result is its number.
+    pub(crate) fn body(&mut self, stored: Bytes) -> u32 {
+        self.plan.bodies.push(stored);
+        u32::try_from(self.plan.bodies.len()).expect("the forms of an event are bounded in bytes")
+    }
+
+    /// Adds a delivery, for which [`Draft::steps`] found room.
+    pub(crate) fn deliver(&mut self, delivery: Delivery) {
+        self.plan.deliveries.push(delivery);
+    }
+
+    /// Gives the last delivery a time other than that of the published event.
+    pub(crate) fn reschedule(&mut self, due: Due) {
+        let last = self.plan.deliveries.len() - 1;
+        self.plan.rescheduled.push((last, due.0));
+    }
+
+    /// Parks the event, for which [`Draft::steps`] found room.
+    pub(crate) fn park(&mut self, park: Park) {
+        self.plan.parked.push(park);
+    }
+
+    /// Refuses the event as a whole; the first refusal is the one that is told.
+    pub(crate) fn reject(&mut self, rejection: Rejection) {
+        self.plan.rejection.get_or_insert(rejection);
+    }
+
+    /// The event comes to a topic whose subscriptions were last changed at `since`.
+    pub(crate) fn comes_to(&mut self, since: Revision) {
+        self.plan.since = self.plan.since.max(since);
+    }
+
+    /// Whether the topic keeps one more decision about the event.
+    pub(crate) fn keeps_more(&self) -> bool {
+        self.plan.decisions.len() < DECISIONS_KEPT_MAX
+    }
+
+    /// Adds a decision for the topic to keep, for which [`Draft::hold`] found room.
+    pub(crate) fn decide(&mut self, decision: Decision) {
+        self.plan.decisions.push(decision);
+    }
+
+    /// Notes the hash of the bytes of the next deliveries, for a redo.
+    pub(crate) fn hash_next(&mut self, byte_hash: u64, deliveries: usize) {
+        let Plan {
+            byte_hashes,
+            deliveries: made,
+            ..
+        } = &mut self.plan;
+        byte_hashes.resize(made.len(), 0);
+        byte_hashes.resize(made.len() + deliveries, byte_hash);
+    }
+
+    /// Notes what a subscription did, for which [`Draft::hold`] found room.
+    pub(crate) fn explain(&mut self, explained: Explained) {
+        self.plan.explained.push(explained);
+    }
+
+    /// The plan for inspection only. Unlike `finish`, this keeps unused bodies, since the
+    /// explanation refers to them.
+    pub(crate) fn told(self) -> Plan {
+        self.plan
+    }
+
+    /// The final plan. A refused event keeps only its refusal and explanation. Bodies that no
+    /// delivery or park uses are dropped.
+    pub(crate) fn finish(self) -> Plan {
+        let Self { mut plan, .. } = self;
+        if plan.rejection.is_some() {
+            return Plan {
+                rejection: plan.rejection,
+                explained: plan.explained,
+                ..Plan::default()
+            };
+        }
+        if !plan.bodies.is_empty() {
+            drop_unused(&mut plan);
+        }
+        plan
+    }
+}
+
+/// Bodies made for a topic whose subscriptions then took nothing are not stored.
+fn drop_unused(plan: &mut Plan) {
+    let mut used = vec![false; plan.bodies.len() + 1];
+    let numbers = plan
+        .deliveries
+        .iter()
+        .map(|one| one.payload)
+        .chain(plan.parked.iter().map(|one| one.payload));
+    numbers.for_each(|number| used[number as usize] = true);
+    used[0] = true;
+    let mut next = 0;
+    let renumbered: Vec<u32> = used
+        .iter()
+        .map(|used| {
+            let number = next;
+            next += u32::from(*used);
+            number
+        })
+        .collect();
+    plan.deliveries
+        .iter_mut()
+        .for_each(|one| one.payload = renumbered[one.payload as usize]);
+    plan.parked
+        .iter_mut()
+        .for_each(|one| one.payload = renumbered[one.payload as usize]);
+    let mut number = 0;
+    plan.bodies.retain(|_| {
+        number += 1;
+        used[number]
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_model::QueueId;
+
+    use super::*;
+    use crate::call::plan_budget::NodeRoom;
+
+    fn delivery(payload: u32) -> Delivery {
+        Delivery {
+            queue: QueueId(1),
+            payload,
+            delay_ms: None,
+            marks: millrace_model::Marks::default(),
+            partition: None,
+        }
+    }
+
+    #[test]
+    fn unused_bodies_go_and_the_others_are_numbered_anew() {
+        let mut draft = Draft::default();
+        for body in ["one", "two", "three"] {
+            draft.body(body.into());
+        }
+        draft.deliver(delivery(3));
+        draft.deliver(delivery(0));
+        draft.deliver(delivery(1));
+        let plan = draft.finish();
+        assert_eq!(plan.bodies, [Bytes::from("one"), Bytes::from("three")]);
+        assert_eq!(plan.deliveries, [delivery(2), delivery(0), delivery(1)]);
+    }
+
+    #[test]
+    fn a_refused_event_has_nothing_but_the_refusal() {
+        let mut draft = Draft::default();
+        let body = draft.body("changed".into());
+        draft.deliver(delivery(body));
+        let rejection = |code: &str| Rejection::ByPlugin {
+            subscription: "s".into(),
+            code: code.into(),
+            detail: String::new(),
+            may_succeed: false,
+        };
+        draft.reject(rejection("first"));
+        draft.reject(rejection("second"));
+        assert_eq!(
+            draft.finish(),
+            Plan {
+                rejection: Some(rejection("first")),
+                ..Plan::default()
+            }
+        );
+    }
+
+    #[test]
+    fn an_event_past_a_limit_gives_back_its_room_and_takes_none() -> Result<(), PlanError> {
+        let node = NodeRoom::new(0);
+        let room = Room::new(&node, 100);
+        let (mut large, mut small) = (Draft::default(), Draft::default());
+        assert!(large.steps(&room, 60)? && !large.steps(&room, 60)?);
+        assert!(large.is_over() && !large.hold(&room, 1)?);
+        assert!(small.steps(&room, 100)?, "the other event has the room now");
+        let refused = large.finish().rejection;
+        assert_eq!(refused, Some(Rejection::PlansTooLarge));
+        for _ in 1..EVENT_DELIVERIES_MAX {
+            assert!(small.steps(&room, 0)?);
+        }
+        assert!(!small.steps(&room, 0)?);
+        let refused = small.finish().rejection;
+        assert_eq!(refused, Some(Rejection::TooManyDeliveries));
+        assert_eq!(room.taken(), 0);
+        Ok(())
+    }
+}

@@ -1,0 +1,227 @@
+//! [`Targets`]: the destinations of a subscription, resolved to ids.
+
+use millrace_model::base::id::{QueueId, TopicId};
+use millrace_model::base::name::Name;
+use millrace_model::catalog::{Catalog, Queue};
+use millrace_model::config::subscription::{DESTINATION_DEFAULT, DestinationRef, Destinations};
+use millrace_model::{QueueKind, SubscriptionConfig, limit};
+
+use crate::runtime::failure::{Failure, QUEUE_GONE};
+
+/// Where a delivery goes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// Into a queue.
+    Queue {
+        /// Its id.
+        id: QueueId,
+        /// Its name.
+        name: Name,
+        /// Its kind, which says what lane an event has there.
+        kind: QueueKind,
+    },
+    /// On to a topic.
+    Topic(TopicId, Name),
+    /// A destination whose policy refuses the topic, or a missing queue of another account.
+    Closed(Name),
+    /// A queue that the subscription does not keep, and that is not there.
+    Gone(Name),
+    /// Nowhere: the catalog has no such queue or topic. It refuses to delete one that is in use, so
+    /// this is not expected.
+    Missing(Name),
+}
+
+/// The destinations of one subscription, in the order of their names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Targets(Vec<(String, Target)>);
+
+/// The destinations of the stored version, and of the canary if it has its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BothTargets {
+    stored: Targets,
+    canary: Option<Targets>,
+}
+
+impl BothTargets {
+    /// Those of one version. `is_canary` is called only if the versions differ.
+    pub(crate) fn of(&self, is_canary: impl FnOnce() -> bool) -> &Targets {
+        self.canary
+            .as_ref()
+            .filter(|_| is_canary())
+            .unwrap_or(&self.stored)
+    }
+}
+
+impl Targets {
+    /// Resolves the destinations of both versions of a subscription of `topic` in `catalog`.
+    pub(crate) fn of(config: &SubscriptionConfig, topic: &Name, catalog: &Catalog) -> BothTargets {
+        let resolve = |to| Self::new((config, to), topic, catalog);
+        let canary = config.canary.as_ref().and_then(|it| it.to.as_ref());
+        BothTargets {
+            stored: resolve(&config.to),
+            canary: canary.map(resolve),
+        }
+    }
+
+    fn new(
+        (config, to): (&SubscriptionConfig, &Destinations),
+        topic: &Name,
+        catalog: &Catalog,
+    ) -> Self {
+        let instead = config.dead_letter();
+        let instead = instead.and_then(|name| catalog.queues.get(name));
+        let instead = instead.filter(|queue| queue.takes_from(topic));
+        let resolve = |destination| match destination {
+            DestinationRef::Topic(name) => match catalog.topics.get(name) {
+                Some(route) if route.topic.takes_from(topic) => {
+                    Target::Topic(route.topic.id, name.clone())
+                }
+                Some(_) => Target::Closed(name.clone()),
+                None => Target::Missing(name.clone()),
+            },
+            DestinationRef::Queue(name) => match catalog.queues.get(name) {
+                Some(queue) if queue.takes_from(topic) => Target::of(queue),
+                None if config.is_loose() => {
+                    instead.map_or_else(|| Target::Gone(name.clone()), |queue| Target::of(queue))
+                }
+                None if name.account() == topic.account() => Target::Missing(name.clone()),
+                _ => Target::Closed(name.clone()),
+            },
+        };
+        let named = to.iter().map(|(name, destination)| {
+            (
+                name.map_or_else(|| DESTINATION_DEFAULT.to_owned(), ToString::to_string),
+                resolve(destination),
+            )
+        });
+        let mut named: Vec<_> = named.collect();
+        named.sort_by(|(one, _), (other, _)| one.cmp(other));
+        Self(named)
+    }
+
+    /// The names that a plugin may use.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.0.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The destinations that a plugin named, each once; all of them if it named none.
+    ///
+    /// # Errors
+    /// A [`Failure`]: `unknown_destination` when the subscription does not declare one of them,
+    /// `destination_denied` when one of them does not accept the topic, or [`QUEUE_GONE`].
+    pub(crate) fn chosen(&self, names: &[String]) -> Result<Vec<&Target>, Failure> {
+        let chosen = match names {
+            [] => self.0.iter().map(|(_, target)| target).collect(),
+            names => self.named(names)?,
+        };
+        let failure = chosen.iter().find_map(|target| match target {
+            Target::Closed(name) => Some(denied(name)),
+            Target::Gone(name) => Some(gone(name)),
+            _ => None,
+        });
+        failure.map_or(Ok(chosen), Err)
+    }
+
+    fn named(&self, names: &[String]) -> Result<Vec<&Target>, Failure> {
+        let mut found: Vec<&Target> = Vec::new();
+        // A plugin may name one destination as often as its output has room for.
+        let mut is_found = vec![false; self.0.len()];
+        for name in names {
+            let at = self.0.binary_search_by(|(known, _)| known.cmp(name));
+            let at = at.map_err(|_| unknown(name))?;
+            if !std::mem::replace(&mut is_found[at], true) {
+                found.push(&self.0[at].1);
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn denied(queue: &Name) -> Failure {
+    let detail = format!(
+        "queue {queue} does not exist or denies access to the topic: its account can grant \
+         access with `millrace queue policy set`"
+    );
+    Failure::new("destination_denied", detail)
+}
+
+fn gone(queue: &Name) -> Failure {
+    Failure::new(QUEUE_GONE, format!("queue {queue} does not exist"))
+}
+
+/// The failure of an output that names an undeclared destination.
+pub(crate) fn unknown(name: &str) -> Failure {
+    let name: String = name.chars().take(limit::NAME_BYTES_MAX).collect();
+    let detail = format!("the subscription declares no destination {name:?}");
+    Failure::new("unknown_destination", detail)
+}
+
+impl Target {
+    fn of(queue: &Queue) -> Self {
+        Self::Queue {
+            id: queue.id,
+            name: queue.name.clone(),
+            kind: queue.settings.config.kind,
+        }
+    }
+
+    /// The name of the queue or topic.
+    pub(crate) fn name(&self) -> &Name {
+        match self {
+            Self::Queue { name, .. }
+            | Self::Topic(_, name)
+            | Self::Closed(name)
+            | Self::Gone(name)
+            | Self::Missing(name) => name,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn of(config: serde_json::Value) -> Targets {
+        let config: SubscriptionConfig = serde_json::from_value(config).unwrap();
+        let topic = Name::new("t").unwrap();
+        Targets::new((&config, &config.to), &topic, &Catalog::default())
+    }
+
+    fn targets() -> Targets {
+        of(serde_json::json!({"to": {"destinations": {
+            "b": {"topic": "tb"}, "a": {"topic": "ta"}, "c": {"topic": "tc"}}}}))
+    }
+
+    fn found(names: &[&str]) -> Result<Vec<String>, Failure> {
+        let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
+        let targets = targets();
+        let found = targets.named(&names)?;
+        Ok(found.iter().map(|one| one.name().to_string()).collect())
+    }
+
+    #[test]
+    fn destinations_come_in_the_order_in_which_they_are_named_first() {
+        assert_eq!(found(&["c", "a", "c", "a"]).unwrap(), ["tc", "ta"]);
+        assert_eq!(found(&["a", "x"]).unwrap_err().code, "unknown_destination");
+    }
+
+    #[test]
+    fn a_queue_that_may_be_missing_is_no_surprise() {
+        let arn = "arn:aws:sns:us-east-1:000000000000:t";
+        let loose = serde_json::json!({"to": {"queue": "q"},
+            "notification": {"topic_arn": arn, "loose": true, "dead_letter": "d"}});
+        assert_eq!(of(loose).chosen(&[]).unwrap_err().code, QUEUE_GONE);
+        let kept = of(serde_json::json!({"to": {"queue": "q"}}));
+        let missing = Target::Missing(Name::new("q").unwrap());
+        assert_eq!(kept.chosen(&[]).unwrap(), [&missing]);
+    }
+
+    #[test]
+    fn a_destination_that_is_named_a_million_times_is_found_once() {
+        // Searching the earlier names for each "a" would never end.
+        let names = [vec!["b"; 500_000], vec!["a"; 500_000]].concat();
+        assert_eq!(found(&names).unwrap(), ["tb", "ta"]);
+    }
+}

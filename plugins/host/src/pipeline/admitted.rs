@@ -1,0 +1,100 @@
+//! The result of an admission plugin for one event, and how those of two versions compare.
+
+use std::sync::Arc;
+
+use millrace_model::messaging::output::content;
+use millrace_model::rollout::score::Score;
+use millrace_model::router::{Admitted, Rejection, TopicRules};
+use millrace_model::{Event, Timestamp};
+
+use crate::call::binding::Verdict;
+use crate::output::edit;
+use crate::runtime::failure::Failure;
+use crate::runtime::instance::Decision;
+
+/// Applies the plugin's answer to an event. Everything but a clear yes refuses the event.
+pub(crate) fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted {
+    let changed = match said {
+        Ok(Decision::Keep(true)) => return Ok(None),
+        Ok(Decision::Refuse(why)) => return Err(Rejection::ByAdmission(why)),
+        Ok(Decision::NoRoom) => return Err(Rejection::PlansTooLarge),
+        Ok(Decision::Outputs(outputs)) => match <[_; 1]>::try_from(outputs) {
+            Ok([output]) if edit::is_untouched(&output) => return Ok(None),
+            Ok([output]) => edit::edited(event, output, None),
+            Err(_) => Err(Failure::contract(
+                "an admission plugin must return exactly one event",
+            )),
+        },
+        Ok(Decision::Keep(false) | Decision::To(_) | Decision::Handled(..)) => {
+            Err(Failure::contract("the plugin is not an admission plugin"))
+        }
+        Err(failure) => Err(failure),
+    };
+    changed.map(Some).map_err(|failure| {
+        let Failure { code, detail, .. } = failure;
+        Rejection::AdmissionFailed { code, detail }
+    })
+}
+
+/// Finds out what a topic would do with the decision of an admission plugin.
+#[derive(Clone)]
+pub(crate) struct AdmissionCheck {
+    pub(crate) rules: Arc<dyn TopicRules>,
+    pub(crate) accepted_at: Timestamp,
+}
+
+impl AdmissionCheck {
+    /// As [`follow`], but an event that the topic's rules then refuse counts as refused.
+    pub(crate) async fn result(&self, event: &Event, verdict: &Verdict) -> Admitted {
+        let changed = follow(event, verdict.said.clone())?;
+        let form = changed.as_ref().unwrap_or(event).clone();
+        match self.rules.refusal(form).await {
+            Some(problem) => Err(Rejection::ByAdmission(problem)),
+            None => Ok(changed),
+        }
+    }
+
+    /// Adds one event to a score. Refusing is a plugin's job, so a refusal is a failure only if the
+    /// present version accepts the event. Otherwise a version could offset the good events that it
+    /// refuses by accepting bad ones.
+    pub(crate) async fn compare(
+        &self,
+        score: &mut Score,
+        event: &Event,
+        (present, new): (&Verdict, &Verdict),
+    ) {
+        // An answer that did not fit into memory says nothing about its version.
+        if [present, new]
+            .iter()
+            .any(|it| matches!(it.said, Ok(Decision::NoRoom)))
+        {
+            score.skipped += 1;
+            return;
+        }
+        let from = self.result(event, present).await;
+        let to = self.result(event, new).await;
+        let has_failed = |it: &Admitted| matches!(it, Err(Rejection::AdmissionFailed { .. }));
+        let is_refused = |it: &Admitted| matches!(it, Err(Rejection::ByAdmission(_)));
+        let drifts = match (&from, &to) {
+            (Ok(from), Ok(to)) => !is_same_form(event, from.as_ref(), to.as_ref()),
+            _ => is_refused(&from) && to.is_ok(),
+        };
+        score.events += 1;
+        score.drifted += u64::from(drifts);
+        score.from.failed += u64::from(has_failed(&from));
+        let fails = has_failed(&to) || (from.is_ok() && is_refused(&to));
+        score.to.failed += u64::from(fails);
+        score.newly_failed += u64::from(fails && !has_failed(&from));
+        for (tally, fuel) in [(&mut score.from, present.fuel), (&mut score.to, new.fuel)] {
+            if fuel > 0 {
+                tally.fuel.count(fuel);
+            }
+        }
+    }
+}
+
+/// Whether two versions accept an event in the same form. `None` is the event as it came.
+pub(crate) fn is_same_form(event: &Event, one: Option<&Event>, other: Option<&Event>) -> bool {
+    (one.is_none() && other.is_none())
+        || content(one.unwrap_or(event)) == content(other.unwrap_or(event))
+}

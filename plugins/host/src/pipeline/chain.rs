@@ -1,0 +1,239 @@
+//! [`Chain`]: the plugins of one version, bound. It runs like a single plugin, with one verdict for
+//! each event.
+
+mod cost;
+mod flow;
+mod piece;
+
+use std::sync::Arc;
+
+use millrace_model::config::pipeline::{PluginBinding, label};
+use millrace_model::event::Event;
+use millrace_model::messaging::decision::Verdict as Word;
+use millrace_model::messaging::memory::Memory;
+use millrace_model::router::PlanError;
+use millrace_model::{Account, Catalog, Timestamp};
+
+use self::flow::Flow;
+pub(crate) use self::piece::Site;
+use crate::call::binding::{Binding, Verdict};
+use crate::call::plan_budget::Room;
+use crate::call::shared::Shared;
+use crate::observe::owner::Owner;
+use crate::runtime::failure::{Failure, QUEUE_GONE};
+use crate::runtime::instance::Decision;
+
+/// Zero or more stages. Without stages, every event goes on unchanged.
+pub(crate) struct Chain {
+    pub(crate) shared: Arc<Shared>,
+    stages: Vec<Arc<Binding>>,
+    /// The version in words ([`label`]).
+    pub(crate) label: String,
+    site: Site,
+}
+
+/// How the stages are run.
+#[derive(Clone, Copy)]
+pub(crate) struct Run<'r> {
+    pub(crate) accepted_at: Timestamp,
+    /// The state for a stateful stage.
+    pub(crate) memory: Option<&'r Arc<dyn Memory>>,
+    /// Whether stateless stages are audited now and then.
+    pub(crate) audits: bool,
+}
+
+impl Chain {
+    /// Binds the stages. Without an owner they count in no metric.
+    ///
+    /// # Errors
+    /// [`PlanError::Unavailable`] when a plugin is not in the catalog.
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        catalog: &Catalog,
+        stages: &[PluginBinding],
+        site: Site,
+        owner: Option<&Owner>,
+    ) -> Result<Self, PlanError> {
+        let bound = stages.iter().enumerate().map(|(index, stage)| {
+            let missing = || PlanError::Unavailable(format!("{stage} is not in the catalog"));
+            let version = catalog.plugin(&stage.name, &stage.version);
+            let version = Arc::clone(version.ok_or_else(missing)?);
+            let (config, destinations) = (stage.config.0.to_string(), site.destinations.clone());
+            let mut binding = Binding::new(shared, version, config, destinations, owner.cloned());
+            binding.waits_for_fuel = index == 0;
+            Ok(Arc::new(binding))
+        });
+        Ok(Self {
+            shared: Arc::clone(shared),
+            stages: bound.collect::<Result<_, PlanError>>()?,
+            label: label(stages),
+            site,
+        })
+    }
+
+    /// Runs a version without a stateful stage, as [`Binding::run`] does.
+    ///
+    /// # Errors
+    /// As [`Binding::run`].
+    pub(crate) async fn run(
+        &self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let run = Run {
+            accepted_at,
+            memory: None,
+            audits: false,
+        };
+        self.decide(events, run, room).await
+    }
+
+    /// Runs any version. One with a stateful stage answers as [`Binding::handle`] does.
+    ///
+    /// # Errors
+    /// As [`Binding::handle`].
+    pub(crate) async fn handle(
+        &self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        memory: &Arc<dyn Memory>,
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let run = Run {
+            accepted_at,
+            memory: Some(memory),
+            audits: false,
+        };
+        self.decide(events, run, room).await
+    }
+
+    /// Returns one verdict for each event.
+    ///
+    /// # Errors
+    /// As [`Binding::handle`].
+    pub(crate) async fn decide(
+        &self,
+        events: &[&Event],
+        run: Run<'_>,
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        match &self.stages[..] {
+            [] => Ok(vec![Verdict::of(Ok(Decision::Keep(true))); events.len()]),
+            [only] => run.stage(only, events, room).await,
+            // Boxed: a single plugin pays nothing for it.
+            _ => Box::pin(self.pipe(events, run, room)).await,
+        }
+    }
+
+    /// Runs each stage once, on the outputs of the stage before it for all events.
+    async fn pipe(
+        &self,
+        events: &[&Event],
+        run: Run<'_>,
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let is_stateful = run.memory.is_some() && self.is_stateful();
+        let mut flow = Flow::new(events, &self.site, self.stages.len(), is_stateful);
+        // The outputs between two stages have a budget of their own, which is then released.
+        let mut held = self.shared.room();
+        for (index, stage) in self.stages.iter().enumerate() {
+            let answers = self.shared.room();
+            let inputs = flow.inputs();
+            if inputs.is_empty() {
+                break;
+            }
+            let costs = Vec::from_iter(flow.costs());
+            let verdicts = cost::run_within(run, stage, (&inputs, &costs), &answers).await?;
+            let next = self.shared.room();
+            flow.advance((index, stage), verdicts, &next).await?;
+            drop(std::mem::replace(&mut held, next));
+        }
+        flow.finish(room)
+    }
+
+    /// The stateful stage.
+    pub(crate) fn stateful(&self) -> Option<&Arc<Binding>> {
+        self.stages.iter().find(|stage| stage.is_stateful())
+    }
+
+    /// Whether a stage is stateful.
+    pub(crate) fn is_stateful(&self) -> bool {
+        self.stateful().is_some()
+    }
+
+    /// Whether the version has no plugin.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.stages.is_empty()
+    }
+
+    /// The stage at `index`, as in [`Verdict::stage`]; `None` for no plugin.
+    pub(crate) fn stage(&self, index: usize) -> Option<&Binding> {
+        self.stages.get(index).map(|stage| &**stage)
+    }
+
+    /// Whether a stage was seen to remember something between events.
+    pub(crate) fn remembers(&self) -> bool {
+        self.stages.iter().any(|stage| stage.remembers())
+    }
+
+    /// The same version, which counts in no metric, writes no log, and has instances of its own.
+    pub(crate) fn for_audit(&self) -> Self {
+        let stages = self.stages.iter().map(|stage| Arc::new(stage.for_audit()));
+        Self {
+            shared: Arc::clone(&self.shared),
+            stages: stages.collect(),
+            label: self.label.clone(),
+            site: self.site.clone(),
+        }
+    }
+
+    /// Counts the outcome of an event for its last stage. The stages before passed it on.
+    pub(crate) fn count(&self, last: usize, outcome: Word) {
+        for (index, stage) in self.stages.iter().enumerate().take(last + 1) {
+            let own = if index == last {
+                outcome
+            } else {
+                Word::Delivered
+            };
+            stage.stats().decided(own);
+        }
+    }
+
+    /// `stage 2 (redact@1)`; `None` unless there are several stages.
+    pub(crate) fn stage_name(&self, index: usize) -> Option<String> {
+        let stage = self.stage(index).filter(|_| self.stages.len() > 1)?;
+        let (_, plugin) = Account::split(&stage.plugin);
+        Some(format!("stage {} ({plugin})", index + 1))
+    }
+
+    /// Names the stage in a failure, unless a destination is at fault.
+    pub(crate) fn blame(&self, index: usize, failure: Failure) -> Failure {
+        let is_plugins = ![QUEUE_GONE, "destination_denied"].contains(&&*failure.code);
+        match self.stage_name(index).filter(|_| is_plugins) {
+            Some(stage) => Failure {
+                detail: Failure::new("", format!("{stage}: {}", failure.detail)).detail,
+                ..failure
+            },
+            None => failure,
+        }
+    }
+}
+
+impl Run<'_> {
+    async fn stage(
+        self,
+        stage: &Arc<Binding>,
+        events: &[&Event],
+        room: &Room<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        if let Some(memory) = self.memory.filter(|_| stage.is_stateful()) {
+            return stage.handle(events, self.accepted_at, memory, room).await;
+        }
+        let verdicts = stage.run(events, self.accepted_at, room).await?;
+        if self.audits {
+            stage.audit(events, self.accepted_at, &verdicts);
+        }
+        Ok(verdicts)
+    }
+}

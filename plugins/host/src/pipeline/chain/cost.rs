@@ -1,0 +1,99 @@
+//! The budget of one event over all stages of a pipeline. Without it, the limits of stages, outputs
+//! and calls would multiply to minutes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::event::Event;
+use millrace_model::limit::{self, PIPELINE_FUEL_MAX, PIPELINE_MS_MAX};
+use millrace_model::router::PlanError;
+
+use super::Run;
+use crate::call::binding::{Binding, Verdict};
+use crate::call::plan_budget::Room;
+use crate::runtime::failure::Failure;
+
+/// The budget is checked after so many inputs of a stage.
+const SLICE_INPUTS: usize = 16;
+
+#[derive(Clone, Copy)]
+pub(super) struct Cost {
+    fuel: u64,
+    ran: Duration,
+    fuel_max: u64,
+    ms_max: u64,
+}
+
+impl Cost {
+    pub(super) fn of(original: &Event, verdict: &Verdict) -> Self {
+        let Verdict { fuel, ran, .. } = *verdict;
+        let two_calls = 2 * u64::from(limit::plugin_call_units(original.data.bytes().len()));
+        Self {
+            fuel,
+            ran,
+            fuel_max: PIPELINE_FUEL_MAX.max(two_calls * limit::PLUGIN_CALL_FUEL_MAX),
+            ms_max: PIPELINE_MS_MAX.max(two_calls * limit::PLUGIN_CALL_MS_MAX),
+        }
+    }
+
+    fn add(&mut self, verdict: &Verdict) {
+        self.fuel += verdict.fuel;
+        self.ran += verdict.ran;
+    }
+
+    fn is_spent(self) -> bool {
+        self.fuel > self.fuel_max || self.ran > Duration::from_millis(self.ms_max)
+    }
+}
+
+/// Runs a stage on `inputs`, of which each event of `costs` has the next so many. An event that
+/// has failed or spent its budget gets a failure for its remaining inputs.
+pub(super) async fn run_within(
+    run: Run<'_>,
+    stage: &Arc<Binding>,
+    (inputs, costs): (&[&Event], &[(Cost, usize)]),
+    room: &Room<'_>,
+) -> Result<Vec<Verdict>, PlanError> {
+    let is_cheap = |(cost, count): &(Cost, usize)| *count <= SLICE_INPUTS && !cost.is_spent();
+    let is_stateful = stage.is_stateful() && run.memory.is_some();
+    let (mut verdicts, mut rest) = (Vec::with_capacity(inputs.len()), inputs);
+    for events in costs.chunk_by(|one, next| is_cheap(one) && is_cheap(next)) {
+        let own;
+        (own, rest) = rest.split_at(events.iter().map(|(_, count)| count).sum());
+        let (end, mut cost) = (verdicts.len() + own.len(), events[0].0);
+        let slice = match is_cheap(&events[0]) {
+            true => own.len().max(1),
+            false => SLICE_INPUTS,
+        };
+        let mut has_failed = false;
+        for inputs in own.chunks(slice) {
+            if cost.is_spent() || has_failed {
+                has_failed = true;
+                break;
+            }
+            let results = run.stage(stage, inputs, room).await?;
+            results.iter().for_each(|it| cost.add(it));
+            has_failed = results.iter().any(|it| it.said.is_err());
+            verdicts.extend(results);
+        }
+        verdicts.resize_with(end, || Verdict::of(Err(spent(cost))));
+        // The state of later events must not depend on writes that are dropped.
+        if is_stateful && has_failed {
+            verdicts.resize_with(inputs.len(), Verdict::no_room);
+            break;
+        }
+    }
+    Ok(verdicts)
+}
+
+fn spent(
+    Cost {
+        fuel_max, ms_max, ..
+    }: Cost,
+) -> Failure {
+    let detail = format!(
+        "the event has used the pipeline's budget of {ms_max} ms or {fuel_max} \
+         instructions over all stages"
+    );
+    Failure::new("plugin_timeout", detail)
+}

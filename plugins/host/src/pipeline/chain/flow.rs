@@ -1,0 +1,247 @@
+//! [`Flow`]: the events of one run on their way through the stages of a pipeline.
+
+use std::time::Duration;
+
+use millrace_model::event::Event;
+use millrace_model::limit::{EVENT_FORMS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
+use millrace_model::messaging::state::Write;
+use millrace_model::router::PlanError;
+
+use super::cost::Cost;
+use super::piece::{Piece, Site};
+use crate::call::binding::{Binding, Verdict, kept};
+use crate::call::plan_budget::Room;
+use crate::output::edit;
+use crate::runtime::contract::Output;
+use crate::runtime::failure::Failure;
+use crate::runtime::instance::{Decision, output_bytes, writes_bytes};
+
+/// The events of a run.
+pub(super) struct Flow<'e> {
+    passages: Vec<Passage<'e>>,
+    site: &'e Site,
+    stages: usize,
+    /// Whether the run ends at the first failure. Its state writes are dropped, so later events
+    /// must not depend on them.
+    is_stateful: bool,
+}
+
+/// One event.
+struct Passage<'e> {
+    original: &'e Event,
+    /// The inputs of the next stage; none once the event is decided.
+    pieces: Vec<Piece<'e>>,
+    writes: Vec<Write>,
+    /// The costs so far, and the decision once there are no pieces.
+    verdict: Verdict,
+}
+
+/// Why an event goes no further.
+enum Halt {
+    /// The plugin has reported the failure.
+    Failed(Failure),
+    /// The plugin's outputs cannot be used.
+    Invalid(Failure),
+    /// The event has to come again.
+    NoRoom,
+}
+
+impl<'e> Flow<'e> {
+    pub(super) fn new(
+        events: &[&'e Event],
+        site: &'e Site,
+        stages: usize,
+        is_stateful: bool,
+    ) -> Self {
+        let passages = events.iter().map(|original| Passage {
+            original,
+            pieces: vec![Piece::of(original)],
+            writes: Vec::new(),
+            verdict: Verdict::of(Ok(Decision::Outputs(Vec::new()))),
+        });
+        Self {
+            passages: passages.collect(),
+            site,
+            stages,
+            is_stateful,
+        }
+    }
+
+    /// The inputs of the next stage, in order.
+    pub(super) fn inputs(&self) -> Vec<&Event> {
+        let pieces = self.passages.iter().flat_map(|passage| &passage.pieces);
+        pieces.map(|piece| &*piece.event).collect()
+    }
+
+    /// What each event has cost so far, and how many of [`Self::inputs`] are its own.
+    pub(super) fn costs(&self) -> impl Iterator<Item = (Cost, usize)> {
+        let passages = self.passages.iter();
+        passages.map(|it| (Cost::of(it.original, &it.verdict), it.pieces.len()))
+    }
+
+    /// Applies the verdicts of a stage for [`Self::inputs`]. The results count in `room`.
+    ///
+    /// # Errors
+    /// [`PlanError::Overloaded`] when the node has no memory for them.
+    pub(super) async fn advance(
+        &mut self,
+        (index, stage): (usize, &Binding),
+        verdicts: Vec<Verdict>,
+        room: &Room<'_>,
+    ) -> Result<(), PlanError> {
+        let mut verdicts = verdicts.into_iter();
+        let mut has_ended = false;
+        for (place, passage) in self.passages.iter_mut().enumerate() {
+            let pieces = std::mem::take(&mut passage.pieces);
+            let own: Vec<_> = verdicts.by_ref().take(pieces.len()).collect();
+            if has_ended {
+                passage.verdict = Verdict::no_room();
+                continue;
+            }
+            if pieces.is_empty() {
+                continue;
+            }
+            passage.verdict.stage = index;
+            passage.verdict.fuel += own.iter().map(|it| it.fuel).sum::<u64>();
+            passage.verdict.time += own.iter().map(|it| it.time).sum::<Duration>();
+            passage.verdict.ran += own.iter().map(|it| it.ran).sum::<Duration>();
+            let results = pieces.iter().zip(own);
+            let passed = match index + 1 == self.stages {
+                true => passage.conclude(results),
+                false => passage.pass_on(results, self.site),
+            };
+            let halt = match passed {
+                Ok(bytes) if room.take(bytes)? => None,
+                Ok(_) => Some(Halt::NoRoom),
+                Err(halt) => Some(halt),
+            };
+            if let Some(halt) = halt {
+                passage.halt(halt, stage, place == 0);
+                has_ended = self.is_stateful;
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    /// One verdict for each event.
+    ///
+    /// # Errors
+    /// [`PlanError::Overloaded`] when the node has no memory for them.
+    pub(super) fn finish(self, room: &Room<'_>) -> Result<Vec<Verdict>, PlanError> {
+        let mut has_ended = false;
+        let verdicts = self.passages.into_iter().map(|passage| {
+            let mut verdict = passage.verdict;
+            if has_ended {
+                return Ok(Verdict::no_room());
+            }
+            verdict.said = verdict.said.map(|decision| match decision {
+                Decision::Outputs(outputs) if self.is_stateful => {
+                    Decision::Handled(outputs, passage.writes)
+                }
+                other => other,
+            });
+            let verdict = kept(room, verdict)?;
+            has_ended = self.is_stateful && !matches!(verdict.said, Ok(Decision::Handled(..)));
+            Ok(verdict)
+        });
+        verdicts.collect()
+    }
+}
+
+impl<'e> Passage<'e> {
+    /// Makes the inputs of the next stage, and returns the memory that they take.
+    fn pass_on<'p>(
+        &mut self,
+        results: impl Iterator<Item = (&'p Piece<'e>, Verdict)>,
+        site: &Site,
+    ) -> Result<usize, Halt>
+    where
+        'e: 'p,
+    {
+        let mut bytes = 0;
+        for (piece, verdict) in results {
+            let outputs = self.outputs(verdict)?;
+            if self.pieces.len() + outputs.len() > PIPELINE_OUTPUTS_MAX {
+                let detail = format!(
+                    "a stage can pass at most {PIPELINE_OUTPUTS_MAX} outputs of one event to the \
+                     next stage"
+                );
+                let code = "plugin_output_too_large";
+                return Err(Halt::Invalid(Failure::new(code, detail)));
+            }
+            for output in outputs {
+                let next = piece.apply(output, site).map_err(Halt::Invalid)?;
+                bytes += next.bytes();
+                check_bytes(bytes)?;
+                self.pieces.push(next);
+            }
+        }
+        let count = self.pieces.len();
+        for (place, piece) in (1..).zip(&mut self.pieces) {
+            piece.number(self.original, site, place, count);
+        }
+        Ok(self.pieces.iter().map(Piece::own_bytes).sum())
+    }
+
+    /// Makes the decision from the results of the last stage, and returns the memory that it takes.
+    fn conclude<'p>(
+        &mut self,
+        results: impl Iterator<Item = (&'p Piece<'e>, Verdict)>,
+    ) -> Result<usize, Halt>
+    where
+        'e: 'p,
+    {
+        let (mut all, mut bytes) = (Vec::new(), 0);
+        for (piece, verdict) in results {
+            for output in self.outputs(verdict)? {
+                let output = piece.compose(self.original, output);
+                bytes += output_bytes(&output);
+                check_bytes(bytes)?;
+                all.push(output);
+            }
+        }
+        self.verdict.said = Ok(Decision::Outputs(all));
+        Ok(bytes)
+    }
+
+    /// The decision of a stage of any world, as outputs. Keeps its state writes.
+    fn outputs(&mut self, verdict: Verdict) -> Result<Vec<Output>, Halt> {
+        Ok(match verdict.said.map_err(Halt::Failed)? {
+            Decision::Keep(true) => vec![Output::same(Vec::new())],
+            Decision::To(names) if !names.is_empty() => vec![Output::same(names)],
+            Decision::Keep(false) | Decision::To(_) | Decision::Refuse(_) => Vec::new(),
+            Decision::Outputs(outputs) => outputs,
+            Decision::Handled(outputs, writes) => {
+                self.writes.extend(writes);
+                check_bytes(writes_bytes(&self.writes))?;
+                outputs
+            }
+            Decision::NoRoom => return Err(Halt::NoRoom),
+        })
+    }
+
+    fn halt(&mut self, halt: Halt, stage: &Binding, is_first: bool) {
+        self.pieces.clear();
+        self.verdict.said = match halt {
+            // The batch that failed began with this event's own pieces, so it would fail alone too.
+            Halt::Failed(failure) if is_first && self.verdict.stage > 0 => Err(Failure {
+                is_shared: false,
+                ..failure
+            }),
+            Halt::Failed(failure) => Err(failure),
+            Halt::Invalid(failure) => {
+                stage.stats().failed(&failure.code);
+                Err(failure)
+            }
+            Halt::NoRoom => Ok(Decision::NoRoom),
+        };
+    }
+}
+
+fn check_bytes(bytes: usize) -> Result<(), Halt> {
+    match bytes > EVENT_FORMS_BYTES_MAX {
+        true => Err(Halt::Invalid(edit::forms_too_large())),
+        false => Ok(()),
+    }
+}

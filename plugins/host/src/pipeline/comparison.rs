@@ -1,0 +1,225 @@
+//! [`Comparison`]: runs the other version of a deployment on the same events in the background, and
+//! keeps score.
+//!
+//! Fuel is comparable only for equal batches, since each call has a fixed cost. So the other
+//! version gets the events of one run together.
+
+use std::sync::Arc;
+
+use millrace_lane::Tenant;
+use millrace_model::config::guard::Guard;
+use millrace_model::messaging::output::{Original, Output};
+use millrace_model::rollout::score::{DeploymentId, Score, Tally};
+use millrace_model::{Event, Timestamp};
+
+use crate::call::binding::Verdict;
+use crate::call::side_lane::Backlog;
+use crate::observe::score::{Counted, Pending};
+use crate::output::check::OutputCheck;
+use crate::pipeline::admitted::AdmissionCheck;
+use crate::pipeline::chain::Chain;
+use crate::runtime::instance::Decision;
+
+/// Most events that are compared in one step, so that the failures of a slow version show early.
+/// A multiple of the events of a call, which keeps the batches of both versions equal.
+const STEP_EVENTS: usize = 128;
+
+/// The two versions of a deployment. Dropping it ends the work in the background.
+pub(crate) struct Comparison {
+    judge: Arc<Judge>,
+    backlog: Backlog,
+}
+
+/// The part of a [`Comparison`] that its background tasks share.
+struct Judge {
+    /// The version that runs second, only for comparison.
+    other: Arc<Chain>,
+    /// Whether `other` is the new version, which is then a shadow and decides no events.
+    is_shadow: bool,
+    score: Counted,
+}
+
+/// A run of the version that decided.
+struct Decided {
+    events: Vec<Event>,
+    verdicts: Vec<Verdict>,
+    check: Arc<Check>,
+}
+
+/// Finds out what would become of a decision.
+pub(crate) enum Check {
+    Subscription(OutputCheck),
+    Admission(AdmissionCheck),
+}
+
+impl Check {
+    fn accepted_at(&self) -> Timestamp {
+        match self {
+            Self::Subscription(check) => check.accepted_at,
+            Self::Admission(check) => check.accepted_at,
+        }
+    }
+}
+
+impl Comparison {
+    /// Compares `present` with `new`, which handles no events as a shadow.
+    pub(crate) fn new(
+        deployment: DeploymentId,
+        (present, new): (&Arc<Chain>, &Arc<Chain>),
+        is_shadow: bool,
+        guard: &Guard,
+    ) -> Self {
+        let shared = &new.shared;
+        let stage = new.stage(0).or_else(|| present.stage(0));
+        let tenant = Tenant {
+            key: deployment.subscription.0.into(),
+            ..stage.map(|stage| stage.tenant).unwrap_or_default()
+        };
+        let judge = Judge {
+            score: shared.scores.of(deployment, guard),
+            other: match is_shadow {
+                true => Arc::clone(new),
+                // The log and metrics of the present version cover only the events that it decides.
+                false => Arc::new(present.for_audit()),
+            },
+            is_shadow,
+        };
+        Self {
+            judge: Arc::new(judge),
+            backlog: shared.side_lane.backlog(tenant),
+        }
+    }
+
+    /// Whether the present version decides about the events that are compared.
+    pub(crate) fn is_shadow(&self) -> bool {
+        self.judge.is_shadow
+    }
+
+    /// The version that runs only for comparison.
+    pub(crate) fn other(&self) -> &Chain {
+        &self.judge.other
+    }
+
+    /// Runs the other version in the background, on as many of these events as the backlog takes.
+    /// `decider` is the version that has decided.
+    pub(crate) fn add(
+        &self,
+        decider: &Arc<Chain>,
+        events: &[&Event],
+        verdicts: &[Verdict],
+        check: Check,
+    ) {
+        let (check, score) = (Arc::new(check), &self.judge.score);
+        for (events, verdicts) in events.chunks(STEP_EVENTS).zip(verdicts.chunks(STEP_EVENTS)) {
+            let reservation = self.backlog.reserve(events);
+            let taken = reservation.as_ref().map_or(0, |it| it.events);
+            score.count(|score| score.skipped += (events.len() - taken) as u64);
+            let Some(reservation) = reservation else {
+                continue;
+            };
+            let decided = Decided {
+                events: events[..taken].iter().copied().cloned().collect(),
+                verdicts: verdicts[..taken].to_vec(),
+                check: Arc::clone(&check),
+            };
+            let failed = decided.verdicts.iter().filter(|it| it.said.is_err());
+            let failures = if self.is_shadow() { 0 } else { failed.count() };
+            let pending = score.pending(taken as u64, failures as u64);
+            // Whether both versions fail decides how the failures that wait are counted.
+            let is_urgent = pending.has_first_failure;
+            let run = Arc::clone(&self.judge).run(Arc::clone(decider), decided, pending);
+            self.backlog.spawn(reservation, is_urgent, run);
+        }
+    }
+
+    /// Counts an event that the caller gave to both versions. `other` is `None` if that version
+    /// could not run.
+    pub(crate) fn count_both(
+        &self,
+        event: &Event,
+        (decided, other): (&Verdict, Option<&Verdict>),
+        check: &OutputCheck,
+    ) {
+        let (mut run, judge) = (Score::default(), &self.judge);
+        match other {
+            Some(new) if judge.is_shadow => judge.compare(&mut run, event, (decided, new), check),
+            Some(present) => judge.compare(&mut run, event, (present, decided), check),
+            None => run.skipped = 1,
+        }
+        judge.score.count(|score| score.add(&run));
+    }
+}
+
+impl Judge {
+    async fn run(self: Arc<Self>, decider: Arc<Chain>, decided: Decided, pending: Pending) {
+        let events: Vec<&Event> = decided.events.iter().collect();
+        let room = self.other.shared.room();
+        let run = self.other.run(&events, decided.check.accepted_at(), &room);
+        if let Ok(verdicts) = run.await {
+            pending.end(&self.judge(&decider, &decided, &verdicts).await);
+        }
+    }
+
+    async fn judge(&self, decider: &Chain, decided: &Decided, others: &[Verdict]) -> Score {
+        let mut run = Score::default();
+        for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
+            let both = if self.is_shadow {
+                (own, other)
+            } else {
+                (other, own)
+            };
+            // Without a decision the event is refused, or planned again.
+            if !matches!(own.said, Ok(Decision::NoRoom)) {
+                match &*decided.check {
+                    Check::Subscription(check) => self.compare(&mut run, event, both, check),
+                    Check::Admission(check) => check.compare(&mut run, event, both).await,
+                }
+            }
+            // Checking may copy megabytes for each event.
+            tokio::task::yield_now().await;
+        }
+        let new = if self.is_shadow {
+            &*self.other
+        } else {
+            decider
+        };
+        run.is_impure = new.remembers();
+        run
+    }
+
+    /// Adds one event to a score. A decision that cannot be carried out counts as a failure, and
+    /// failures are no drift.
+    fn compare(
+        &self,
+        score: &mut Score,
+        event: &Event,
+        (present, new): (&Verdict, &Verdict),
+        check: &OutputCheck,
+    ) {
+        let from = tally(&mut score.from, event, (present, false), check);
+        let to = tally(&mut score.to, event, (new, true), check);
+        score.newly_failed += u64::from(from.is_some() && to.is_none());
+        let has_room = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
+        let both = from.zip(to).filter(|_| has_room(present) && has_room(new));
+        let drifts = both.is_some_and(|(from, to)| !Original::new(event).is_same(&from, &to));
+        score.events += 1;
+        score.drifted += u64::from(drifts);
+    }
+}
+
+/// Counts the verdict of one version. Returns its outputs, unless the version failed.
+fn tally(
+    tally: &mut Tally,
+    event: &Event,
+    (verdict, is_new): (&Verdict, bool),
+    check: &OutputCheck,
+) -> Option<Vec<Output>> {
+    let decision = verdict.said.as_ref().ok();
+    let outputs = decision.and_then(|decision| check.outputs(event, decision, is_new));
+    tally.failed += u64::from(outputs.is_none());
+    // No plugin uses no fuel, which the smallest bucket would overstate.
+    if verdict.fuel > 0 {
+        tally.fuel.count(verdict.fuel);
+    }
+    outputs
+}

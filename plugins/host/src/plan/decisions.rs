@@ -1,0 +1,426 @@
+//! Turns the decisions of subscriptions into deliveries, hops, parks and refusals.
+
+mod note;
+
+use std::sync::Arc;
+
+use millrace_model::config::subscription::OnFailure;
+use millrace_model::event::Event;
+use millrace_model::limit::ROW_BYTES;
+use millrace_model::log::command::{Delivery, Park};
+use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::router::{PlanError, Rejection, Scope};
+use millrace_model::{Feature, Name, config::digest};
+
+use self::note::{Note, bytes};
+use crate::call::binding::{Binding, Verdict};
+use crate::output::check::{Hashes, Prepared, TOO_LATE, check_due};
+use crate::output::draft::Traveller;
+use crate::output::edit;
+use crate::output::targets::Target;
+use crate::piece_id::piece_id;
+use crate::pipeline::chain::Chain;
+use crate::plan::matches::Sight;
+use crate::plan::planner::{Here, Planner};
+use crate::runtime::contract::Output;
+use crate::runtime::failure::{Failure, QUEUE_GONE};
+use crate::runtime::instance::Decision;
+
+impl Planner<'_> {
+    /// A subscription without a plugin, or one that is paused.
+    pub(crate) fn forward(&mut self, here: Here<'_>, sight: &Sight<'_>) -> Result<(), PlanError> {
+        if !sight.is_taken_by(here.ready) {
+            self.filtered(here, sight)
+        } else if here.ready.subscription.settings.config.paused {
+            let paused = Failure::new("paused", "the subscription is paused");
+            self.park(here, paused)
+        } else {
+            self.send(here, Vec::new())
+        }
+    }
+
+    /// A subscription whose filter does not take the event.
+    pub(crate) fn filtered(&mut self, here: Here<'_>, sight: &Sight<'_>) -> Result<(), PlanError> {
+        if !self.request.explain {
+            return Ok(());
+        }
+        self.note(here, Note::of(Word::Filtered, sight.reason(here.ready)))
+    }
+
+    /// A subscription whose plugin ran.
+    pub(crate) fn follow(&mut self, here: Here<'_>, verdict: Verdict) -> Result<(), PlanError> {
+        let (fuel, stage) = (verdict.fuel, verdict.stage);
+        let here = Here {
+            fuel,
+            stage,
+            ..here
+        };
+        match verdict.said {
+            Ok(Decision::Keep(true)) => self.send(here, Vec::new()),
+            Ok(Decision::To(names)) if !names.is_empty() => self.send(here, names),
+            Ok(Decision::Outputs(outputs)) if !outputs.is_empty() => {
+                self.send_outputs(here, outputs)
+            }
+            Ok(Decision::Handled(outputs, writes)) => {
+                self.drafts[here.traveller.index].remember(&self.room, writes)?;
+                let said = Ok(Decision::Outputs(outputs));
+                self.follow(here, Verdict { said, ..verdict })
+            }
+            Ok(Decision::NoRoom) => {
+                self.drafts[here.traveller.index].end(&self.room, Rejection::PlansTooLarge);
+                Ok(())
+            }
+            Ok(_) => {
+                let chain = here.chain(&self.request.events);
+                let stage = chain.and_then(|chain| chain.stage_name(stage));
+                let reason = stage.map(|stage| format!("{stage} dropped it"));
+                self.note(here, Note::of(Word::Dropped, reason.as_deref()))
+            }
+            Err(failure) => self.fail(here, failure),
+        }
+    }
+
+    /// Delivers the event to the targets with these names, or to all if there are no names.
+    fn send(&mut self, here: Here<'_>, names: Vec<String>) -> Result<(), PlanError> {
+        let event = here.traveller.event(&self.request.events);
+        if here
+            .ready
+            .notification()
+            .is_some_and(|it| it.changes(event))
+        {
+            return self.send_outputs(here, vec![Output::same(names)]);
+        }
+        // A plugin of an earlier topic can have delayed the event.
+        let delay = (here.traveller.delay_ms, here.traveller.due);
+        let targets = here.ready.targets_for(event).chosen(&names);
+        let targets = match targets.and_then(|it| check_due(&it, delay, self.request).map(|()| it))
+        {
+            Ok(targets) => targets,
+            Err(failure) => return self.fail_output(here, failure),
+        };
+        for target in &targets {
+            self.hand_over(here.traveller, target, &here.ready.subscription.name)?;
+        }
+        let delivered = Note::of(Word::Delivered, None);
+        self.note(
+            here,
+            Note {
+                to: &targets,
+                ..delivered
+            },
+        )
+    }
+
+    /// All outputs of one event, or none of them.
+    fn send_outputs(&mut self, here: Here<'_>, outputs: Vec<Output>) -> Result<(), PlanError> {
+        let prepared = match self.prepare(here, outputs)? {
+            Ok(prepared) => prepared,
+            Err(failure) => return self.fail_output(here, failure),
+        };
+        let edited_bytes = prepared.iter().map(Prepared::stored_bytes).sum();
+        let (mut all, mut forms, mut kept) = (Vec::new(), Vec::new(), Vec::new());
+        let (hashes, mut details) = (self.hashes(), Vec::new());
+        for output in prepared {
+            let is_queue = |target: &&&Target| matches!(target, Target::Queue { .. });
+            let queues = output.targets.iter().filter(is_queue).count();
+            let detail = Detail {
+                delay_ms: output.delay_ms,
+                piece: output.piece,
+                ..Detail::default()
+            };
+            if hashes.content && detail != Detail::default() {
+                details.resize(kept.len(), Detail::default());
+                details.resize(kept.len() + queues, detail);
+            }
+            if hashes.content && hashes.bytes {
+                self.drafts[here.traveller.index].hash_next(output.byte_hash, queues);
+            }
+            let form = if hashes.content {
+                output.content
+            } else {
+                output.byte_hash
+            };
+            kept.extend(std::iter::repeat_n(form, queues));
+            let mut traveller = self.change(here.traveller, output.changed, output.delay_ms);
+            traveller.due = output.due.or(traveller.due);
+            if self.request.explain {
+                forms.extend(output.targets.iter().map(|_| traveller.form()));
+            }
+            for target in &output.targets {
+                self.hand_over(&traveller, target, &here.ready.subscription.name)?;
+            }
+            all.extend(output.targets);
+        }
+        let delivered = Note {
+            to: &all,
+            forms: &forms,
+            kept: &kept,
+            details: &details,
+            edited_bytes,
+            ..Note::of(Word::Delivered, None)
+        };
+        self.note(here, delivered)
+    }
+
+    /// The hashes that the topic records. A redo also compares with records of format 1.
+    fn hashes(&self) -> Hashes {
+        let has_record = self.request.catalog.has(Feature::DeliveryRecord);
+        let is_redrive = matches!(self.request.scope, Scope::Redrive(_));
+        Hashes {
+            content: self.keeps && has_record,
+            bytes: self.keeps && (is_redrive || !has_record),
+        }
+    }
+
+    /// Checks and prepares the outputs of one event. Returns no outputs when the event passed a
+    /// limit. The limit on a plugin's output does not bound the result, since each output may copy
+    /// the event's data.
+    fn prepare<'h>(
+        &mut self,
+        here: Here<'h>,
+        outputs: Vec<Output>,
+    ) -> Result<Result<Vec<Prepared<'h>>, Failure>, PlanError> {
+        let request = self.request;
+        let event = here.traveller.event(&request.events);
+        let (hashes, draft) = (self.hashes(), &mut self.drafts[here.traveller.index]);
+        let (is_split, targets) = (outputs.len() > 1, here.ready.targets_for(event));
+        let mut all = Vec::new();
+        for (place, output) in (1..).zip(outputs) {
+            let id = is_split.then(|| piece_id(event, here.names(), place));
+            let prepared = Prepared::new(targets, event, output, (place, id));
+            let notification = here.ready.notification();
+            let prepared = prepared.and_then(|it| {
+                let delay = (
+                    it.delay_ms.or(here.traveller.delay_ms),
+                    it.due.or(here.traveller.due),
+                );
+                check_due(&it.targets, delay, request).map(|()| it)
+            });
+            let prepared = prepared.map(|it| it.hashed(hashes));
+            let notified = |it: Prepared<'h>| it.notified(notification, event, request.accepted_at);
+            let prepared = match prepared.and_then(notified) {
+                Ok(prepared) => prepared,
+                Err(failure) => return Ok(Err(failure)),
+            };
+            let bytes = prepared.stored_bytes();
+            if !draft.takes_form(bytes) {
+                return Ok(Err(edit::forms_too_large()));
+            }
+            if !draft.hold(&self.room, size_of::<Prepared<'_>>() + bytes)? {
+                return Ok(Ok(Vec::new()));
+            }
+            all.push(prepared);
+        }
+        Ok(Ok(all))
+    }
+
+    /// The traveller in its new form, if it has one.
+    fn change(
+        &mut self,
+        traveller: &Traveller,
+        changed: Option<(Event, bytes::Bytes)>,
+        delay_ms: Option<u64>,
+    ) -> Traveller {
+        let mut traveller = Traveller {
+            delay_ms: delay_ms.or(traveller.delay_ms),
+            ..traveller.clone()
+        };
+        if let Some((event, stored)) = changed {
+            traveller.payload = self.drafts[traveller.index].body(stored);
+            traveller.changed = Some(Arc::new(event));
+        }
+        traveller
+    }
+
+    /// Delivers to a queue, or lets the event go on to a topic; nothing of it when the event is
+    /// past its limits.
+    fn hand_over(
+        &mut self,
+        traveller: &Traveller,
+        target: &Target,
+        subscription: &Name,
+    ) -> Result<(), PlanError> {
+        let draft = &mut self.drafts[traveller.index];
+        match target {
+            Target::Queue { id, kind, .. } => {
+                if draft.steps(&self.room, size_of::<Delivery>() + ROW_BYTES)? {
+                    let event = traveller.event(&self.request.events);
+                    draft.deliver(Delivery {
+                        queue: *id,
+                        payload: traveller.payload,
+                        delay_ms: traveller.delay_ms,
+                        marks: kind.marks(event, subscription.as_str()),
+                        partition: None,
+                    });
+                    if let Some(due) = traveller.due {
+                        draft.reschedule(due);
+                    }
+                }
+            }
+            Target::Topic(_, topic) => {
+                if draft.steps(&self.room, traveller.bytes())? {
+                    let onward = self.onward.entry(topic.clone()).or_default();
+                    onward.push(traveller.clone());
+                }
+            }
+            Target::Closed(name) | Target::Gone(name) | Target::Missing(name) => {
+                let why = format!("{name} is not in the catalog");
+                return Err(PlanError::Unavailable(why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles a decision that cannot be carried out. If a plugin made it, it is a failure of that
+    /// plugin, which its binding has not seen.
+    fn fail_output(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        let is_delayed = here.traveller.delay_ms.is_some() || here.traveller.due.is_some();
+        if is_delayed && failure.code == TOO_LATE {
+            // An earlier plugin is at fault, so this `on_failure` must not drop or refuse the event.
+            return self.park(here, failure);
+        }
+        let counts = failure.code != QUEUE_GONE && !self.is_repeat();
+        if let Some(binding) = here.binding(&self.request.events).filter(|_| counts) {
+            binding.stats().failed(&failure.code);
+        }
+        self.fail(here, failure)
+    }
+
+    /// Handles an event that a plugin failed on, as the subscription wants it.
+    fn fail(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        let failure = match here.chain(&self.request.events) {
+            Some(chain) => chain.blame(here.stage, failure),
+            None => failure,
+        };
+        // A failure at a later topic does not undo the state writes of the first plugin.
+        let is_first = match &self.request.scope {
+            Scope::Follow(own) | Scope::Repeat(own) | Scope::Redrive(own) => {
+                own.id == here.ready.subscription.id
+            }
+            Scope::Topic => true,
+        };
+        if failure.is_shared && is_first && !matches!(self.request.scope, Scope::Topic) {
+            // The event is stored, so it can come first in the next request and be tried alone.
+            self.drafts[here.traveller.index].end(&self.room, Rejection::PlansTooLarge);
+            return Ok(());
+        }
+        if is_first {
+            self.drafts[here.traveller.index].note_failure();
+        }
+        let on_failure = match failure.code == QUEUE_GONE {
+            // As SNS does: there is nothing to redrive the event to.
+            true => OnFailure::Skip,
+            false => here.ready.subscription.settings.config.on_failure,
+        };
+        match on_failure {
+            // An event that may be good is not dropped.
+            OnFailure::Skip if failure.is_shared => self.park(here, failure),
+            OnFailure::Skip => {
+                let reason = format!("{}: {}", failure.code, failure.detail);
+                self.note(here, Note::of(Word::Dropped, Some(&reason)))
+            }
+            // Only a publish can be refused. In a redrive the event stays parked.
+            OnFailure::Reject if matches!(self.request.scope, Scope::Topic) => {
+                self.reject(here, failure)
+            }
+            // The cursor of a `from_events` subscription learns from the park that the plugin
+            // failed.
+            OnFailure::Park | OnFailure::Reject | OnFailure::Retry | OnFailure::Stop => {
+                self.park(here, failure)
+            }
+        }
+    }
+
+    fn reject(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        self.note(here, Note::of(Word::Rejected, Some(&failure.detail)))?;
+        self.drafts[here.traveller.index].reject(Rejection::ByPlugin {
+            subscription: here.ready.subscription.name.to_string(),
+            code: failure.code,
+            detail: failure.detail,
+            may_succeed: failure.may_succeed || failure.is_shared,
+        });
+        Ok(())
+    }
+
+    fn park(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+        let reason = format!("{}: {}", failure.code, failure.detail);
+        self.note(here, Note::of(Word::Parked, Some(&reason)))?;
+        let mut park = Park::new(
+            here.ready.subscription.id,
+            here.traveller.payload,
+            failure.code,
+            failure.detail,
+            here.binding(&self.request.events)
+                .map(|it| it.plugin.clone()),
+        );
+        park.fuel = here.fuel;
+        let texts =
+            park.code.len() + park.detail.len() + park.plugin.as_ref().map_or(0, String::len);
+        let draft = &mut self.drafts[here.traveller.index];
+        if draft.steps(&self.room, size_of::<Park>() + texts + ROW_BYTES)? {
+            draft.park(park);
+        }
+        Ok(())
+    }
+
+    /// Notes what the subscription did: for the topic, if it keeps events, and for the publisher,
+    /// if the request asks for an explanation.
+    fn note(&mut self, here: Here<'_>, note: Note<'_>) -> Result<(), PlanError> {
+        if !self.is_repeat() {
+            here.count(&self.request.events, note.outcome);
+        }
+        self.is_taken |= note.outcome != Word::Filtered;
+        if self.counts() {
+            here.ready.tally.decided(note.outcome);
+        }
+        let keeps = self.keeps && self.drafts[here.traveller.index].keeps_more();
+        if keeps && note.outcome != Word::Filtered {
+            let decision = note.decision(here, self.hashes().content);
+            let texts = decision.reason.as_ref().map_or(0, String::len);
+            let draft = &mut self.drafts[here.traveller.index];
+            if draft.hold(&self.room, size_of::<decision::Decision>() + texts)? {
+                draft.decide(decision);
+            }
+        }
+        if self.request.explain {
+            let plugin = here.chain(&self.request.events).map(|it| it.label.clone());
+            let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
+            let config = &here.ready.subscription.settings.config;
+            let ran = config.stages_for(here.traveller.event(&self.request.events));
+            explained.config_digest = explained.plugin.as_ref().and_then(|_| digest::of(ran));
+            let draft = &mut self.drafts[here.traveller.index];
+            if draft.hold(&self.room, bytes(&explained))? {
+                draft.explain(explained);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'h> Here<'h> {
+    /// The topic and the subscription.
+    fn names(self) -> (&'h Name, &'h Name) {
+        (self.route.topic(), &self.ready.subscription.name)
+    }
+
+    /// The version that handles the event, unless it has no plugin.
+    fn chain(self, events: &[Event]) -> Option<&'h Chain> {
+        let chain = self.ready.chain_for(self.traveller.event(events));
+        chain.map(|chain| &**chain).filter(|it| !it.is_empty())
+    }
+
+    /// The last stage that got the event.
+    fn binding(self, events: &[Event]) -> Option<&'h Binding> {
+        self.chain(events)?.stage(self.stage)
+    }
+
+    /// Counts what became of an event that a plugin decided.
+    fn count(self, events: &[Event], outcome: Word) {
+        if outcome == Word::Filtered || !self.ready.runs_plugin() {
+            return;
+        }
+        if let Some(chain) = self.chain(events) {
+            chain.count(self.stage, outcome);
+        }
+    }
+}

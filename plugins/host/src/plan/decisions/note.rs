@@ -1,0 +1,102 @@
+//! [`Note`]: what a subscription did with an event, for the topic's record and for explanations.
+
+use millrace_model::Name;
+use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::router::Explained;
+
+use crate::output::targets::Target;
+use crate::plan::planner::Here;
+
+/// What a subscription did with an event.
+#[derive(Clone, Copy)]
+pub(super) struct Note<'n> {
+    pub(super) outcome: Word,
+    pub(super) to: &'n [&'n Target],
+    /// Payload and delay for each of them. Empty when all get the event as it came.
+    pub(super) forms: &'n [(u32, Option<u64>)],
+    /// The form of each delivery into a queue, as the topic keeps it. Empty in the same case.
+    pub(super) kept: &'n [u64],
+    /// As [`decision::Edited::details`].
+    pub(super) details: &'n [Detail],
+    pub(super) reason: Option<&'n str>,
+    /// Bytes of the changed forms.
+    pub(super) edited_bytes: usize,
+}
+
+impl<'n> Note<'n> {
+    pub(super) fn of(outcome: Word, reason: Option<&'n str>) -> Self {
+        Self {
+            outcome,
+            to: &[],
+            forms: &[],
+            kept: &[],
+            details: &[],
+            reason,
+            edited_bytes: 0,
+        }
+    }
+
+    /// The note as a decision for the topic to keep.
+    pub(super) fn decision(self, here: Here<'_>, has_details: bool) -> decision::Decision {
+        let topic = |target: &&Target| match target {
+            Target::Topic(id, _) => Some(*id),
+            _ => None,
+        };
+        let topics: Vec<_> = self.to.iter().filter_map(topic).collect();
+        let number = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+        let is_edited = self.edited_bytes > 0 || self.kept.iter().any(|form| *form > 0);
+        // Empty details show that a plugin asked for no delay.
+        let is_detailed = has_details && here.fuel > 0 && !self.to.is_empty();
+        let is_edited = is_edited || is_detailed || !self.details.is_empty();
+        decision::Decision {
+            subscription: here.ready.subscription.id,
+            outcome: self.outcome,
+            deliveries: number((self.to.len() - topics.len()) as u64),
+            topics,
+            fuel: number(here.fuel.div_ceil(decision::Decision::FUEL_UNIT)),
+            edited: is_edited.then(|| decision::Edited {
+                bytes: number(self.edited_bytes as u64),
+                forms: self.kept.to_vec(),
+                details: has_details.then(|| self.details.to_vec()),
+            }),
+            reason: self.reason.map(decision::Decision::reason),
+        }
+    }
+
+    /// The note as an explanation for the publisher to the topic `asked`.
+    pub(super) fn explained(
+        self,
+        here: Here<'_>,
+        asked: &Name,
+        plugin: Option<String>,
+    ) -> Explained {
+        let topic = here.route.topic();
+        Explained {
+            topic: (topic != asked).then(|| topic.to_string()),
+            name: here.ready.subscription.name.to_string(),
+            outcome: self.outcome,
+            to: self
+                .to
+                .iter()
+                .map(|target| target.name().to_string())
+                .collect(),
+            forms: match self.forms {
+                [] => vec![here.traveller.form(); self.to.len()],
+                forms => forms.to_vec(),
+            },
+            fuel: here.fuel,
+            plugin: plugin.filter(|_| self.outcome != Word::Filtered),
+            config_digest: None,
+            reason: self.reason.or(self.outcome.reason()).map(str::to_owned),
+        }
+    }
+}
+
+/// About how much memory a note takes.
+pub(super) fn bytes(explained: &Explained) -> usize {
+    let texts = [&explained.topic, &explained.plugin, &explained.reason];
+    let texts = texts.into_iter().flatten().chain(&explained.to);
+    let texts: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+    let forms = size_of_val(&explained.forms[..]);
+    size_of::<Explained>() + explained.name.len() + texts + forms
+}

@@ -1,0 +1,172 @@
+//! [`Matches`]: which subscriptions of a topic take an event, found within a budget.
+
+use std::cell::OnceCell;
+use std::sync::{Arc, LazyLock};
+
+use millrace_lane::Lane;
+use millrace_model::Account;
+use millrace_model::event::Event;
+use millrace_model::filter::{Budget, Exhausted, Values};
+use millrace_model::limit::{EVENT_FILTER_STEPS_MAX, REQUEST_FILTER_STEPS_MAX};
+use millrace_model::router::{PlanError, Rejection};
+
+use crate::plan::ready_route::{Ready, ReadyRoute};
+use crate::plan::yielding::Pace;
+
+/// Most filter steps for one event on a serving thread. An event that needs more starts over in
+/// [`LANE`].
+const INLINE_STEPS_MAX: u64 = 200_000;
+
+static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
+
+/// The subscriptions of a topic whose filters let an event through.
+#[derive(Default)]
+pub(crate) struct Matches {
+    /// One bit for each of the first 64 subscriptions, so that most topics need no allocation.
+    first: u64,
+    rest: Vec<u64>,
+    /// Whether any subscription without the setting `unmatched` takes the event.
+    is_matched: bool,
+    /// Why the data could not be read, if a filter tried to.
+    unread: Option<&'static str>,
+}
+
+/// An event as the filter of one subscription sees it.
+pub(crate) struct Sight<'m> {
+    matches: &'m Matches,
+    passes: bool,
+}
+
+/// Runs the filters for the events of one request.
+#[derive(Default)]
+pub(crate) struct Matcher {
+    /// Steps that the request has taken in [`LANE`].
+    lane_steps: u64,
+    pace: Pace,
+}
+
+impl Matcher {
+    /// Runs the filters of `route` on an event, and adds their steps to those that the event has
+    /// `spent` at other topics. The inner error refuses the event: it is over a budget.
+    ///
+    /// # Errors
+    /// [`PlanError::Unavailable`] when the node stops.
+    pub(crate) async fn run(
+        &mut self,
+        route: &Arc<ReadyRoute>,
+        event: &Event,
+        spent: &mut u64,
+    ) -> Result<Result<Matches, Rejection>, PlanError> {
+        let left = EVENT_FILTER_STEPS_MAX.saturating_sub(*spent);
+        let mut budget = Budget::new(left.min(INLINE_STEPS_MAX));
+        let found = Matches::find(route, event, &mut budget);
+        self.pace.filtered(budget.spent()).await;
+        if let Ok(matches) = found {
+            *spent += budget.spent();
+            return Ok(Ok(matches));
+        }
+        if self.lane_steps >= REQUEST_FILTER_STEPS_MAX {
+            return Ok(Err(Rejection::PlansTooLarge));
+        }
+        let account = Account::split(route.topic().as_str()).0.unwrap_or_default();
+        let (route, event) = (Arc::clone(route), Box::new(event.clone()));
+        let job = move || {
+            let mut budget = Budget::new(left);
+            (Matches::find(&route, &event, &mut budget), budget.spent())
+        };
+        // Boxed: cheap events pay nothing for it.
+        let done = Box::pin(LANE.run(account, job)).await;
+        let aborted = |_| PlanError::Unavailable("the filters did not finish".to_owned());
+        let (found, steps) = done.map_err(aborted)?;
+        *spent += steps;
+        self.lane_steps += steps;
+        Ok(found.map_err(|Exhausted| Rejection::FiltersTooExpensive))
+    }
+}
+
+impl Matches {
+    fn find(route: &ReadyRoute, event: &Event, budget: &mut Budget) -> Result<Self, Exhausted> {
+        budget.spend(route.places.read_steps(event))?;
+        // The data is parsed when the first filter needs it.
+        let read = OnceCell::new();
+        let values = || read.get_or_init(|| route.places.read(event));
+        let mut matches = Self::default();
+        for at in route
+            .index
+            .candidates(event, values, budget)?
+            .iter()
+            .copied()
+        {
+            let ready = &route.subscriptions[at];
+            let passes = match &ready.filter {
+                _ if ready.is_pending() => false,
+                Some(filter) => filter.takes_with(event, values, budget)?,
+                None => true,
+            };
+            if passes {
+                matches.insert(at);
+                matches.is_matched |= !ready.is_for_unmatched();
+            }
+        }
+        matches.unread = read.get().and_then(Values::unread);
+        Ok(matches)
+    }
+
+    fn insert(&mut self, at: usize) {
+        let word = match (at / 64).checked_sub(1) {
+            None => &mut self.first,
+            Some(index) => {
+                self.rest.resize(self.rest.len().max(index + 1), 0);
+                &mut self.rest[index]
+            }
+        };
+        *word |= 1 << (at % 64);
+    }
+
+    fn word(&self, index: usize) -> Option<u64> {
+        match index.checked_sub(1) {
+            None => Some(self.first),
+            Some(index) => self.rest.get(index).copied(),
+        }
+    }
+
+    /// The index of the first subscription from `from` on whose filter lets the event through.
+    pub(crate) fn next(&self, mut from: usize) -> Option<usize> {
+        loop {
+            let bits = self.word(from / 64)? >> (from % 64);
+            if bits != 0 {
+                return Some(from + bits.trailing_zeros() as usize);
+            }
+            from = (from / 64 + 1) * 64;
+        }
+    }
+
+    /// The result for the subscription with this index.
+    pub(crate) fn sight(&self, at: usize) -> Sight<'_> {
+        let word = self.word(at / 64).unwrap_or(0);
+        Sight {
+            matches: self,
+            passes: (word >> (at % 64)) & 1 == 1,
+        }
+    }
+}
+
+impl Sight<'_> {
+    /// Whether the subscription takes the event.
+    pub(crate) fn is_taken_by(&self, ready: &Ready) -> bool {
+        self.passes && !(ready.is_for_unmatched() && self.matches.is_matched)
+    }
+
+    /// Why the subscription does not take the event, unless the reason is simply that its filter
+    /// does not match.
+    pub(crate) fn reason(&self, ready: &Ready) -> Option<&'static str> {
+        if self.passes {
+            return Some("another subscription takes the event");
+        }
+        if ready.is_pending() {
+            return Some("the consumer has not confirmed the subscription yet");
+        }
+        let filter = ready.filter.as_ref()?;
+        self.matches.unread.filter(|_| filter.needs_data())
+    }
+}

@@ -1,0 +1,464 @@
+//! [`Planner`]: the plans of one request in the making.
+
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::vec;
+
+use crate::call::binding::Verdict;
+use crate::call::plan_budget::Room;
+use crate::call::shared::Shared;
+use crate::output::check::OutputCheck;
+use crate::output::draft::{Draft, Traveller};
+use crate::pipeline::chain::{Chain, Run};
+use crate::pipeline::comparison::Check;
+use crate::plan::matches::{Matcher, Matches};
+use crate::plan::ready_route::{Ready, ReadyRoute, Routes};
+use crate::plan::side_by_side::SideBySide;
+use crate::plan::throttle::Throttle;
+use crate::plan::yielding::Pace;
+use futures::future::{try_join, try_join_all};
+use millrace_model::event::Event;
+use millrace_model::limit::TOPIC_HOPS_MAX;
+use millrace_model::messaging::memory::Memory;
+use millrace_model::observe::trace::SPANS;
+use millrace_model::router::{Plan, PlanError, PlanRequest, Rejection, Scope};
+use millrace_model::{Name, Timestamp};
+use tracing::field::Empty;
+use tracing::{Instrument as _, Span, info_span};
+
+/// Plans all events of a request, topic by topic: those that go on to another topic are planned
+/// there with the next hop.
+pub(crate) struct Planner<'p> {
+    shared: &'p Arc<Shared>,
+    routes: &'p Routes,
+    pub(crate) request: &'p PlanRequest,
+    /// One draft for each event.
+    pub(crate) drafts: Vec<Draft>,
+    /// The memory budget of the drafts.
+    pub(crate) room: Room<'p>,
+    /// The events that go on to each topic with the next hop. Ordered, so that equal requests give
+    /// equal plans.
+    pub(crate) onward: BTreeMap<Name, Vec<Traveller>>,
+    /// Whether the topic keeps events, and so what is decided about them.
+    pub(crate) keeps: bool,
+    /// Whether a subscription took the event that is decided about.
+    pub(crate) is_taken: bool,
+    pace: Pace,
+    throttle: Throttle,
+    matcher: Matcher,
+}
+
+/// Bytes needed for each event that is passed to a plugin: its index, and a pointer to it.
+const TAKEN_BYTES: usize = size_of::<usize>() + size_of::<&Event>();
+
+/// An event at a subscription.
+#[derive(Clone, Copy)]
+pub(crate) struct Here<'h> {
+    pub(crate) route: &'h ReadyRoute,
+    pub(crate) ready: &'h Ready,
+    pub(crate) traveller: &'h Traveller,
+    /// Instructions that the subscription's plugin used for the event.
+    pub(crate) fuel: u64,
+    /// The last stage that got the event ([`Verdict::stage`]).
+    pub(crate) stage: usize,
+}
+
+/// The verdicts of the plugins at one topic, by index of the subscription. Each has the index of
+/// its event, in ascending order.
+type Verdicts = BTreeMap<usize, Peekable<vec::IntoIter<(usize, Verdict)>>>;
+
+impl<'p> Planner<'p> {
+    pub(crate) fn new(
+        shared: &'p Arc<Shared>,
+        routes: &'p Routes,
+        request: &'p PlanRequest,
+    ) -> Self {
+        let drafts = std::iter::repeat_with(Draft::default)
+            .take(request.events.len())
+            .collect();
+        Self {
+            shared,
+            routes,
+            request,
+            drafts,
+            room: shared.room(),
+            onward: BTreeMap::new(),
+            keeps: request.route.topic.settings.config.retention_bytes > 0,
+            is_taken: false,
+            pace: Pace::default(),
+            throttle: Throttle::default(),
+            matcher: Matcher::default(),
+        }
+    }
+
+    /// Whether the events come for the first time, rather than again or out of a parked list.
+    pub(crate) fn counts(&self) -> bool {
+        matches!(self.request.scope, Scope::Topic | Scope::Follow(_)) && !self.request.is_repeat
+    }
+
+    /// Whether the events were planned, and counted, before.
+    pub(crate) fn is_repeat(&self) -> bool {
+        matches!(self.request.scope, Scope::Repeat(_)) || self.request.is_repeat
+    }
+
+    /// Plans all events.
+    ///
+    /// # Errors
+    /// [`PlanError`] when no plan can be made for one of them now.
+    pub(crate) async fn plan(mut self) -> Result<Vec<Plan>, PlanError> {
+        let published = (0..self.request.events.len()).map(Traveller::published);
+        self.first_stop(published.collect()).await?;
+        for hop in 1.. {
+            let onward = std::mem::take(&mut self.onward);
+            if onward.is_empty() {
+                break;
+            }
+            for (topic, travellers) in onward {
+                self.next_stop(hop, &topic, &travellers).await?;
+            }
+        }
+        Ok(self.drafts.into_iter().map(Draft::finish).collect())
+    }
+
+    /// What the only subscription of `route` would do with an event, given this verdict. An event
+    /// that goes on to a topic is planned no further.
+    ///
+    /// # Errors
+    /// As [`Planner::plan`].
+    pub(crate) fn rehearse(
+        &mut self,
+        route: &ReadyRoute,
+        index: usize,
+        verdict: Verdict,
+    ) -> Result<Plan, PlanError> {
+        let here = Here {
+            route,
+            ready: &route.subscriptions[0],
+            traveller: &Traveller::published(index),
+            fuel: 0,
+            stage: 0,
+        };
+        self.follow(here, verdict)?;
+        self.onward.clear();
+        Ok(std::mem::take(&mut self.drafts[index]).told())
+    }
+
+    async fn first_stop(&mut self, travellers: Vec<Traveller>) -> Result<(), PlanError> {
+        let request = self.request;
+        let (shared, catalog) = (self.shared, &request.catalog);
+        let route = self.routes.get(shared, &request.route, catalog).await?;
+        match &request.scope {
+            Scope::Topic => self.stop(&route, &travellers).await,
+            Scope::Redrive(only) | Scope::Repeat(only) => {
+                let route = route.with_only(shared, only, catalog)?;
+                self.stop(&Arc::new(route), &travellers).await
+            }
+            Scope::Follow(only) => {
+                let route = route.with_follower(shared, only, catalog)?;
+                self.stop(&Arc::new(route), &travellers).await
+            }
+        }
+    }
+
+    async fn next_stop(
+        &mut self,
+        hop: usize,
+        topic: &Name,
+        travellers: &[Traveller],
+    ) -> Result<(), PlanError> {
+        if hop > TOPIC_HOPS_MAX {
+            // The catalog refuses longer chains and cycles, so the topics changed in between: plan
+            // again.
+            return Err(PlanError::Unavailable(format!(
+                "a chain of topics is longer than {TOPIC_HOPS_MAX}"
+            )));
+        }
+        let Some(route) = self.request.catalog.topics.get(topic) else {
+            return Err(PlanError::Unavailable(format!(
+                "the topic {topic} is not in the catalog"
+            )));
+        };
+        let route = self
+            .routes
+            .get(self.shared, route, &self.request.catalog)
+            .await?;
+        self.stop(&route, travellers).await
+    }
+
+    /// All events that are at one topic: first the filters, then the plugins, at the same time,
+    /// then the decisions in order.
+    async fn stop(
+        &mut self,
+        route: &Arc<ReadyRoute>,
+        travellers: &[Traveller],
+    ) -> Result<(), PlanError> {
+        let matches = self.filter(route, travellers).await?;
+        let answers = self.shared.room();
+        let mut verdicts = Verdicts::new();
+        if route.has_plugins {
+            // Boxed: events that meet no plugin pay nothing for it.
+            verdicts = Box::pin(self.run_all(route, travellers, &matches, &answers)).await?;
+        }
+        // Only now, since events whose plugins could not run come again.
+        if self.counts() {
+            let came = travellers.len() as u64;
+            route.seen.fetch_add(came, Ordering::Relaxed);
+        }
+        let mut unmatched = 0;
+        let explain = self.request.explain;
+        for (place, (traveller, matches)) in travellers.iter().zip(&matches).enumerate() {
+            self.is_taken = false;
+            // An explanation names every subscription.
+            let next = |from: usize| {
+                if explain {
+                    route.all.get(from).copied()
+                } else {
+                    matches.next(from)
+                }
+            };
+            let mut from = 0;
+            while let Some(at) = next(from) {
+                from = at + 1;
+                self.pace.step().await;
+                if self.drafts[traveller.index].is_over() {
+                    break;
+                }
+                let sight = matches.sight(at);
+                let here = Here {
+                    route,
+                    ready: &route.subscriptions[at],
+                    traveller,
+                    fuel: 0,
+                    stage: 0,
+                };
+                if !here.ready.runs_plugin() {
+                    self.forward(here, &sight)?;
+                    continue;
+                }
+                let said = verdicts.get_mut(&at);
+                match said.and_then(|said| verdict_at(said, place)) {
+                    Some(verdict) => self.follow(here, verdict)?,
+                    None => self.filtered(here, &sight)?,
+                }
+            }
+            let is_over = self.drafts[traveller.index].is_over();
+            let is_left = !self.is_taken && !is_over && route.followers.is_empty();
+            unmatched += u64::from(is_left);
+        }
+        if self.counts() {
+            route.arrivals.unmatched(unmatched);
+        }
+        Ok(())
+    }
+
+    /// Runs the filters of a topic on each event. An event that passes a limit is refused, and
+    /// matches nothing.
+    async fn filter(
+        &mut self,
+        route: &Arc<ReadyRoute>,
+        travellers: &[Traveller],
+    ) -> Result<Vec<Matches>, PlanError> {
+        let mut all = Vec::with_capacity(travellers.len());
+        for traveller in travellers {
+            let draft = &mut self.drafts[traveller.index];
+            draft.comes_to(route.since());
+            let mut matches = Matches::default();
+            if draft.is_decided(&self.room, route.subscriptions.len()) {
+                let event = traveller.event(&self.request.events);
+                match self
+                    .matcher
+                    .run(route, event, &mut draft.filter_steps)
+                    .await?
+                {
+                    Ok(found) => matches = found,
+                    Err(rejection) => draft.end(&self.room, rejection),
+                }
+            }
+            all.push(matches);
+        }
+        Ok(all)
+    }
+
+    /// Runs the plugins of all subscriptions that have one, at the same time. `answers` is room for
+    /// what they say.
+    async fn run_all(
+        &mut self,
+        route: &ReadyRoute,
+        travellers: &[Traveller],
+        matches: &[Matches],
+        answers: &Room<'_>,
+    ) -> Result<Verdicts, PlanError> {
+        let taken = self
+            .taken_by_plugins(route, travellers, matches, answers)
+            .await?;
+        let request = self.request;
+        let wait_max = self.shared.sandbox.limits.binding_wait_max;
+        for at in taken.keys() {
+            let ready = &route.subscriptions[*at];
+            self.throttle.pass(ready, &request.scope, wait_max).await?;
+        }
+        let event = |place: &usize| travellers[*place].event(&request.events);
+        let is_scored = !self.is_repeat();
+        let runs = taken.into_iter().map(async |(at, places)| {
+            let ready = &route.subscriptions[at];
+            let check = || is_scored.then(|| output_check(request, route, ready));
+            if let Some(both) = SideBySide::of(ready, request.memory.as_ref(), check) {
+                let events: Vec<&Event> = places.iter().map(event).collect();
+                let verdicts = decide_both(&both, &events, request.accepted_at, answers).await?;
+                let said: Vec<_> = places.into_iter().zip(verdicts).collect();
+                return Ok((at, said.into_iter().peekable()));
+            }
+            let (canary, own) = match &ready.canary {
+                None => (Vec::new(), places),
+                Some(_) => places
+                    .into_iter()
+                    .partition(|place| ready.is_for_canary(event(place))),
+            };
+            let run = async |chain: &Option<Arc<Chain>>, places: Vec<usize>, is_shadowed| {
+                if places.is_empty() {
+                    return Ok(Vec::new());
+                }
+                let chain = chain.as_ref().expect("only who has a plugin is asked");
+                let events: Vec<&Event> = places.iter().map(event).collect();
+                let with = (request.accepted_at, request.memory.as_ref());
+                let verdicts = decide(chain, &events, with, answers).await?;
+                let comparison = ready.comparison.as_ref();
+                if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
+                    && let Some(check) = check()
+                {
+                    it.add(chain, &events, &verdicts, Check::Subscription(check));
+                }
+                Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
+            };
+            let present = run(&ready.chain, own, true);
+            let (mut said, others) = try_join(present, run(&ready.canary, canary, false)).await?;
+            if !others.is_empty() {
+                said.extend(others);
+                said.sort_by_key(|(place, _)| *place);
+            }
+            Ok::<_, PlanError>((at, said.into_iter().peekable()))
+        });
+        Ok(try_join_all(runs).await?.into_iter().collect())
+    }
+
+    /// Which events, by place, the filter of each subscription with a plugin takes. Subscriptions
+    /// that take none are left out.
+    async fn taken_by_plugins(
+        &mut self,
+        route: &ReadyRoute,
+        travellers: &[Traveller],
+        matches: &[Matches],
+        answers: &Room<'_>,
+    ) -> Result<BTreeMap<usize, Vec<usize>>, PlanError> {
+        let mut taken = BTreeMap::<_, Vec<usize>>::new();
+        for (place, (traveller, matches)) in travellers.iter().zip(matches).enumerate() {
+            self.pace.step().await;
+            let draft = &mut self.drafts[traveller.index];
+            if draft.is_over() {
+                continue;
+            }
+            let mut from = 0;
+            while let Some(at) = matches.next(from) {
+                from = at + 1;
+                self.pace.step().await;
+                let ready = &route.subscriptions[at];
+                if !ready.runs_plugin() || !matches.sight(at).is_taken_by(ready) {
+                    continue;
+                }
+                if !answers.take(TAKEN_BYTES)? {
+                    draft.end(&self.room, Rejection::PlansTooLarge);
+                    break;
+                }
+                taken.entry(at).or_default().push(place);
+            }
+        }
+        Ok(taken)
+    }
+}
+
+/// Runs a version in a span of its own, and repeats the run now and then in the background as an
+/// audit, unless the plugin is stateful.
+pub(crate) async fn decide(
+    chain: &Chain,
+    events: &[&Event],
+    (accepted_at, memory): (Timestamp, Option<&Arc<dyn Memory>>),
+    answers: &Room<'_>,
+) -> Result<Vec<Verdict>, PlanError> {
+    let span = begin(chain, events.len());
+    let run = Run {
+        accepted_at,
+        memory,
+        audits: true,
+    };
+    let run = chain.decide(events, run, answers);
+    let verdicts = run.instrument(span.clone()).await?;
+    end(&span, &verdicts);
+    Ok(verdicts)
+}
+
+/// What the decisions of a subscription's plugins are checked against for its score.
+pub(crate) fn output_check(
+    request: &PlanRequest,
+    route: &ReadyRoute,
+    ready: &Ready,
+) -> OutputCheck {
+    OutputCheck {
+        catalog: Arc::clone(&request.catalog),
+        topic: route.topic().clone(),
+        subscription: Arc::clone(&ready.subscription),
+        targets: ready.targets.clone(),
+        accepted_at: request.accepted_at,
+    }
+}
+
+/// Runs both versions of a stateful trial in one span.
+async fn decide_both(
+    both: &SideBySide<'_>,
+    events: &[&Event],
+    accepted_at: Timestamp,
+    answers: &Room<'_>,
+) -> Result<Vec<Verdict>, PlanError> {
+    let span = begin(both.present, events.len());
+    let run = both.handle(events, accepted_at, answers);
+    let verdicts = run.instrument(span.clone()).await?;
+    end(&span, &verdicts);
+    Ok(verdicts)
+}
+
+/// The span of a plugin that runs: see [`SPANS`].
+fn begin(chain: &Chain, events: usize) -> Span {
+    info_span!(
+        target: SPANS,
+        "run",
+        "otel.name" = format!("run {}", chain.label),
+        "messaging.batch.message_count" = events,
+        "millrace.plugin.fuel" = Empty,
+        "error.type" = Empty,
+    )
+}
+
+/// Records the fuel and the code of the first failure in the span.
+fn end(span: &Span, verdicts: &[Verdict]) {
+    if span.is_disabled() {
+        return;
+    }
+    let fuel: u64 = verdicts.iter().map(|verdict| verdict.fuel).sum();
+    span.record("millrace.plugin.fuel", fuel);
+    let mut failures = verdicts.iter().filter_map(|it| it.said.as_ref().err());
+    if let Some(failure) = failures.next() {
+        span.record("error.type", &*failure.code);
+    }
+}
+
+/// The verdict for the event at `place`; nothing when the filter did not take it.
+fn verdict_at(
+    said: &mut Peekable<vec::IntoIter<(usize, Verdict)>>,
+    place: usize,
+) -> Option<Verdict> {
+    // Skips the verdicts of events that passed a limit meanwhile.
+    while said.next_if(|(at, _)| *at < place).is_some() {}
+    said.next_if(|(at, _)| *at == place)
+        .map(|(_, verdict)| verdict)
+}

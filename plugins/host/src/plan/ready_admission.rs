@@ -1,0 +1,104 @@
+//! [`ReadyAdmission`]: the admission plugin of a topic and the version on trial, bound.
+
+use std::sync::Arc;
+
+use millrace_model::Event;
+use millrace_model::catalog::{Catalog, Topic};
+use millrace_model::config::subscription::PluginBinding;
+use millrace_model::rollout::deployment::Deployment;
+use millrace_model::router::PlanError;
+
+use crate::call::shared::Shared;
+use crate::observe::fuel_account::Account;
+use crate::observe::owner::Owner;
+use crate::pipeline::chain::{Chain, Site};
+use crate::pipeline::comparison::Comparison;
+
+/// Stands for the subscription in metrics and logs of a plugin that admits events to a topic. No
+/// subscription can have this name.
+const ADMISSION: &str = "(admission)";
+
+/// The versions that admit events to a topic.
+pub(crate) struct ReadyAdmission {
+    /// The topic from which it was made.
+    topic: Arc<Topic>,
+    /// The current version, which may have no plugin.
+    pub(crate) present: Arc<Chain>,
+    /// The version on trial, and its comparison with the current one.
+    pub(crate) trial: Option<(Arc<Chain>, Comparison)>,
+}
+
+impl ReadyAdmission {
+    /// The admission of a topic, if it has one. That is `before` unless it has changed, so other
+    /// changes of the topic keep the instances and the score.
+    ///
+    /// # Errors
+    /// [`PlanError::Unavailable`] when a plugin is not in the catalog.
+    pub(crate) fn of(
+        shared: &Arc<Shared>,
+        topic: &Arc<Topic>,
+        catalog: &Catalog,
+        before: Option<&Arc<Self>>,
+    ) -> Result<Option<Arc<Self>>, PlanError> {
+        let config = &topic.settings.config;
+        if !config.has_admission() {
+            return Ok(None);
+        }
+        let on_trial =
+            |topic: &Topic| Deployment::on_trial(topic.admission_id(), &topic.deployments);
+        if let Some(before) = before
+            && before.topic.settings.config.admission == config.admission
+            && on_trial(&before.topic) == on_trial(topic)
+        {
+            return Ok(Some(Arc::clone(before)));
+        }
+        let owner = Owner {
+            topic: topic.name.to_string(),
+            subscription: ADMISSION.to_owned(),
+            account: Arc::new(Account::new(None)),
+        };
+        let bind = |stages| bind(shared, topic, catalog, stages, Some(&owner)).map(Arc::new);
+        let present = bind(config.stages())?;
+        let mut trial = None;
+        if let Some((canary, deployment)) = config.admission_canary.as_ref().zip(on_trial(topic)) {
+            let new = bind(canary.stages())?;
+            let comparison = Comparison::new(
+                deployment,
+                (&present, &new),
+                canary.is_shadow(),
+                &canary.guard,
+            );
+            trial = Some((new, comparison));
+        }
+        Ok(Some(Arc::new(Self {
+            topic: Arc::clone(topic),
+            present,
+            trial,
+        })))
+    }
+
+    /// Whether the version on trial decides about an event.
+    pub(crate) fn is_for_canary(&self, event: &Event) -> bool {
+        let canary = self.topic.settings.config.admission_canary.as_ref();
+        canary.is_some_and(|canary| canary.takes(event))
+    }
+}
+
+/// Binds a version of a topic's admission. Without an owner it counts in no metric.
+///
+/// # Errors
+/// As [`Chain::new`].
+pub(crate) fn bind(
+    shared: &Arc<Shared>,
+    topic: &Topic,
+    catalog: &Catalog,
+    stages: &[PluginBinding],
+    owner: Option<&Owner>,
+) -> Result<Chain, PlanError> {
+    let site = Site {
+        topic: topic.name.clone(),
+        subscription: topic.name.clone(),
+        destinations: Vec::new(),
+    };
+    Chain::new(shared, catalog, stages, site, owner)
+}

@@ -1,0 +1,256 @@
+//! Backtests: a subscription with its own plugin and with another one, on the same events. Nothing
+//! is carried out.
+//!
+//! Both versions agree on most events. Such events are neither planned nor reported: comparing two
+//! decisions costs far less than planning them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::output::{Original, Output};
+use millrace_model::rollout::score::Both;
+use millrace_model::router::{BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope};
+use millrace_model::{Event, Timestamp};
+
+use crate::call::binding::Verdict;
+use crate::call::plan_budget::Room;
+use crate::call::shared::Shared;
+use crate::output::check::OutputCheck;
+use crate::plan::matches::Matcher;
+use crate::plan::planner::{Planner, output_check};
+use crate::plan::ready_route::{ReadyRoute, Routes};
+use crate::runtime::instance::{Decision, writes_bytes};
+
+/// A call on stateful versions ends after writes of this many bytes, so that the caller can bound
+/// their states.
+const WRITTEN_BYTES_MAX: usize = 4 << 20;
+
+/// The subscription under each version, and the planner of the events on which they disagree.
+struct Versions<'v> {
+    shared: &'v Shared,
+    routes: [&'v ReadyRoute; 2],
+    /// The acceptance time of each event.
+    times: &'v [Timestamp],
+    checks: [OutputCheck; 2],
+    planner: Planner<'v>,
+}
+
+/// Runs both versions on the events that the filter takes.
+///
+/// # Errors
+/// [`PlanError`] when there is no instance or no component now.
+pub(crate) async fn run(
+    shared: &Arc<Shared>,
+    routes: &Routes,
+    asked: BacktestRequest,
+) -> Result<Vec<Compared>, PlanError> {
+    let [own, other] = &asked.versions;
+    let ready = |one| ReadyRoute::in_backtest(shared, &asked.route, one, &asked.catalog);
+    let (own, other) = (Arc::new(ready(own)?), ready(other)?);
+    let request = rehearsal(&asked);
+    let mut planner = Planner::new(shared, routes, &request);
+    planner.keeps = false;
+    let mut versions = Versions {
+        shared,
+        routes: [&own, &other],
+        times: &asked.accepted_at,
+        checks: [&*own, &other].map(|it| output_check(&request, it, &it.subscriptions[0])),
+        planner,
+    };
+    let taken = taken(&own, &asked.events).await?;
+    if let Some(scratch) = &asked.scratch {
+        return versions.run_in_order(&taken, scratch).await;
+    }
+    let mut all = vec![Compared::default(); asked.events.len()];
+    // The events of one call share a clock.
+    let simultaneous =
+        taken.chunk_by(|one, next| asked.accepted_at[*one] == asked.accepted_at[*next]);
+    for places in simultaneous.flat_map(|all| all.chunks(shared.sandbox.limits.batch_events_max)) {
+        let accepted_at = asked.accepted_at[places[0]];
+        let events: Vec<&Event> = places.iter().map(|at| &asked.events[*at]).collect();
+        let answers = shared.room();
+        let said = said(&own, &events, accepted_at, &answers).await?;
+        let others = self::said(&other, &events, accepted_at, &answers).await?;
+        for ((at, one), two) in places.iter().zip(said).zip(others) {
+            all[*at] = versions.compare(*at, [one, two])?;
+        }
+        // Lets waiting publishes run.
+        tokio::task::yield_now().await;
+    }
+    Ok(all)
+}
+
+impl Versions<'_> {
+    /// Compares the verdicts of both versions for the event at index `at`.
+    fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
+        let mut compared = costs(&one, &two);
+        let event = &self.planner.request.events[at];
+        for check in &mut self.checks {
+            check.accepted_at = self.times[at];
+        }
+        compared.outputs = outputs(&self.checks[1], event, &two);
+        if !is_alike(
+            (&self.checks, event),
+            &one,
+            (&two, compared.outputs.as_deref()),
+        ) {
+            let plans = [(self.routes[0], one), (self.routes[1], two)];
+            let [one, two] = plans.map(|(route, said)| self.planner.rehearse(route, at, said));
+            compared.plans = Some(Box::new([one?, two?]));
+        }
+        Ok(compared)
+    }
+
+    /// Runs both versions on one event after the other, each on its own state. Stops before an
+    /// event that cannot be compared now, and fails only if that is the first one.
+    async fn run_in_order(
+        &mut self,
+        taken: &[usize],
+        scratch: &[Arc<dyn Memory>; 2],
+    ) -> Result<Vec<Compared>, PlanError> {
+        let mut all = vec![Compared::default(); self.times.len()];
+        let mut written = 0;
+        for &at in taken {
+            if written >= WRITTEN_BYTES_MAX {
+                all.truncate(at);
+                break;
+            }
+            scratch.iter().for_each(|state| state.save());
+            match self.compare_with_state(at, scratch, &mut written).await {
+                // The next call has more memory for plans, unless this event is the first.
+                Ok(compared) if at == 0 || !is_too_large(&compared) => all[at] = compared,
+                unfinished => {
+                    scratch.iter().for_each(|state| state.undo());
+                    if at == 0 {
+                        unfinished?;
+                    }
+                    all.truncate(at);
+                    break;
+                }
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(all)
+    }
+
+    async fn compare_with_state(
+        &mut self,
+        at: usize,
+        scratch: &[Arc<dyn Memory>; 2],
+        written: &mut usize,
+    ) -> Result<Compared, PlanError> {
+        let (request, room) = (self.planner.request, self.shared.room());
+        let (event, accepted_at) = (&request.events[at], self.times[at]);
+        let mut verdicts = [(); 2].map(|()| Verdict::of(Ok(Decision::Keep(true))));
+        for (side, verdict) in verdicts.iter_mut().enumerate() {
+            let (route, state) = (self.routes[side], &scratch[side]);
+            let ready = &route.subscriptions[0];
+            let Some(chain) = &ready.chain else { continue };
+            let handled = chain.handle(&[event], accepted_at, state, &room).await?;
+            *verdict = handled.into_iter().next().expect("one for each event");
+            let mut check = output_check(request, route, ready);
+            check.accepted_at = accepted_at;
+            match &verdict.said {
+                Ok(said @ Decision::Handled(_, writes))
+                    if check.outputs(event, said, false).is_some() =>
+                {
+                    *written += writes_bytes(writes);
+                }
+                // As in a deployment, an event that fails at any stage changes nothing.
+                _ => state.undo(),
+            }
+        }
+        self.compare(at, verdicts)
+    }
+}
+
+/// Whether the plans of the call have run out of memory.
+fn is_too_large(compared: &Compared) -> bool {
+    let mut plans = compared.plans.as_deref().into_iter().flatten();
+    plans.any(|plan| matches!(plan.rejection, Some(Rejection::PlansTooLarge)))
+}
+
+/// The request that plans the events on which the versions disagree.
+fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
+    PlanRequest {
+        catalog: Arc::clone(&asked.catalog),
+        route: Arc::clone(&asked.route),
+        scope: Scope::Redrive(Arc::clone(&asked.versions[0])),
+        events: Arc::clone(&asked.events),
+        accepted_at: asked.accepted_at.first().copied().unwrap_or_default(),
+        explain: true,
+        is_repeat: false,
+        memory: None,
+    }
+}
+
+/// Indexes of the events that the filter of the subscription takes. As in a publish, an event over
+/// the filter budget reaches no plugin.
+async fn taken(route: &Arc<ReadyRoute>, events: &[Event]) -> Result<Vec<usize>, PlanError> {
+    let ready = &route.subscriptions[0];
+    let mut taken = Vec::new();
+    for (at, event) in events.iter().enumerate() {
+        let matches = Matcher::default().run(route, event, &mut 0).await?;
+        if matches.is_ok_and(|matches| matches.sight(0).is_taken_by(ready)) {
+            taken.push(at);
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(taken)
+}
+
+/// What the plugin of a subscription says of events. Without a plugin all of them go on.
+async fn said(
+    route: &ReadyRoute,
+    events: &[&Event],
+    accepted_at: Timestamp,
+    room: &Room<'_>,
+) -> Result<Vec<Verdict>, PlanError> {
+    if let Some(chain) = &route.subscriptions[0].chain {
+        return chain.run(events, accepted_at, room).await;
+    }
+    let goes_on = |_| Verdict::of(Ok(Decision::Keep(true)));
+    Ok(events.iter().map(goes_on).collect())
+}
+
+/// The outputs of a version; `None` if it failed.
+fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
+    check.outputs(event, verdict.said.as_ref().ok()?, false)
+}
+
+/// Whether two versions do the same with an event, given the outputs of the second one. Two
+/// failures count as the same.
+fn is_alike(
+    ([check, other_check], event): (&[OutputCheck; 2], &Event),
+    one: &Verdict,
+    (other, others): (&Verdict, Option<&[Output]>),
+) -> bool {
+    match (&one.said, &other.said) {
+        // An answer that was too large to keep is known only after the event is planned again in a
+        // smaller batch.
+        (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
+        (Ok(one), Ok(other)) if one == other && check.targets == other_check.targets => true,
+        _ => match (outputs(check, event, one), others) {
+            (Some(one), Some(other)) => Original::new(event).is_same(&one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        },
+    }
+}
+
+/// An event that both versions ran on, with what it cost them.
+pub(crate) fn costs(one: &Verdict, other: &Verdict) -> Compared {
+    let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+    Compared {
+        is_taken: true,
+        fuel: Both {
+            from: one.fuel,
+            to: other.fuel,
+        },
+        time_ns: Both {
+            from: nanoseconds(one.time),
+            to: nanoseconds(other.time),
+        },
+        ..Compared::default()
+    }
+}

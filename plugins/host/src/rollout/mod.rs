@@ -1,0 +1,7 @@
+//! Runs a version without delivering anything: trials, backtests and state migrations.
+//!
+//! It may use every other folder.
+
+pub(crate) mod backtest;
+pub(crate) mod migration;
+pub(crate) mod trial;

@@ -1,0 +1,162 @@
+//! Trials: a plugin runs on events, and its answers are reported but not carried out.
+
+use std::sync::Arc;
+
+use millrace_model::Event;
+use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
+use millrace_model::messaging::memory::Memory;
+use millrace_model::rollout::trial::{
+    OutputData, PluginAnswer, PluginOutput, PluginReason, TrialRequest, Tried,
+};
+use millrace_model::router::PlanError;
+
+use crate::call::binding::{Binding, Verdict};
+use crate::call::shared::Shared;
+use crate::runtime::contract::{Output, Payload};
+use crate::runtime::failure::Failure;
+use crate::runtime::instance::Decision;
+use crate::{output::check, output::edit};
+
+/// Runs a plugin on all events at once, and again on each alone. The second time the last event
+/// comes first: a plugin that remembers the events before would else answer the same.
+///
+/// # Errors
+/// [`PlanError`] when there is no instance or no component now.
+pub(crate) async fn run(
+    shared: &Arc<Shared>,
+    request: &TrialRequest,
+) -> Result<Vec<Tried>, PlanError> {
+    let (together, single) = (binding(shared, request), binding(shared, request));
+    let room = shared.room();
+    let events: Vec<&Event> = request.events.iter().collect();
+    if let Some(memory) = &request.memory {
+        if let Some(failure) = migrate(&together, request, memory).await? {
+            let tried = Tried {
+                answer: failed(failure),
+                alone: None,
+                fuel: 0,
+            };
+            return Ok(vec![tried; events.len()]);
+        }
+        let verdicts = together.handle(&events, request.accepted_at, memory, &room);
+        let verdicts = verdicts.await?.into_iter().zip(&events);
+        let tried = verdicts.map(|(verdict, event)| Tried {
+            fuel: verdict.fuel,
+            answer: answer(event, verdict, &request.destinations),
+            alone: None,
+        });
+        return Ok(tried.collect());
+    }
+    let verdicts = together.run(&events, request.accepted_at, &room).await?;
+    let mut tried = Vec::with_capacity(verdicts.len());
+    for (event, verdict) in events.chunks(1).zip(verdicts).rev() {
+        let fuel = verdict.fuel;
+        let answer = answer(event[0], verdict, &request.destinations);
+        let mut verdicts = single.run(event, request.accepted_at, &room).await?;
+        let alone = verdicts.pop().expect("one verdict for each event");
+        let alone = self::answer(event[0], alone, &request.destinations);
+        tried.push(Tried {
+            alone: Some(alone).filter(|alone| *alone != answer),
+            answer,
+            fuel,
+        });
+    }
+    tried.reverse();
+    Ok(tried)
+}
+
+/// Lets the plugin migrate the state of another version. Returns the failure, if there is one.
+async fn migrate(
+    binding: &Binding,
+    request: &TrialRequest,
+    memory: &Arc<dyn Memory>,
+) -> Result<Option<Failure>, PlanError> {
+    let mut old = &request.old_state[..];
+    while !old.is_empty() {
+        match binding.migrate(old, (request.accepted_at, memory)).await? {
+            Ok(migrated) => old = &old[migrated.keys..],
+            Err(failure) => return Ok(Some(failure)),
+        }
+    }
+    Ok(None)
+}
+
+fn binding(shared: &Arc<Shared>, request: &TrialRequest) -> Binding {
+    Binding::new(
+        shared,
+        Arc::clone(&request.version),
+        request.config.0.to_string(),
+        request.destinations.clone(),
+        None,
+    )
+}
+
+fn answer(event: &Event, verdict: Verdict, destinations: &[String]) -> PluginAnswer {
+    let answer = match verdict.said {
+        Ok(Decision::Keep(keeps)) => PluginAnswer::Keep(keeps),
+        Ok(Decision::To(names)) => PluginAnswer::To(names),
+        Ok(Decision::Outputs(outputs) | Decision::Handled(outputs, _)) => {
+            match check(event, &outputs) {
+                Ok(()) => PluginAnswer::Outputs(outputs.into_iter().map(output).collect()),
+                Err(failure) => failed(failure),
+            }
+        }
+        Ok(Decision::Refuse(why)) => PluginAnswer::Reject(PluginReason {
+            code: why.code,
+            detail: why.detail,
+            pointer: Some(why.pointer).filter(|pointer| !pointer.is_empty()),
+        }),
+        Ok(Decision::NoRoom) => failed(Failure::new(
+            "plans_too_large",
+            "the plugin's results exceed the memory limit: use fewer events",
+        )),
+        Err(failure) => failed(failure),
+    };
+    let named = match &answer {
+        PluginAnswer::To(names) => names.iter().collect(),
+        PluginAnswer::Outputs(outputs) => outputs.iter().flat_map(|one| &one.to).collect(),
+        PluginAnswer::Keep(_) | PluginAnswer::Reject(_) => Vec::new(),
+    };
+    let is_known = |name: &&&String| destinations.is_empty() || destinations.contains(name);
+    match named.iter().find(|name| !is_known(name)) {
+        None => answer,
+        Some(name) => {
+            let detail = format!("{name} is none of the destinations");
+            failed(Failure::new("unknown_destination", detail))
+        }
+    }
+}
+
+/// Makes the checks that a subscription makes, as far as they do not depend on its destinations.
+fn check(event: &Event, all: &[Output]) -> Result<(), Failure> {
+    let mut bytes = 0;
+    for (place, output) in (1..).zip(all) {
+        let changed = check::changed(event, output.clone(), (place, None))?;
+        bytes += changed.map_or(0, |(_, stored)| stored.len());
+        if bytes > EVENT_FORMS_BYTES_MAX {
+            return Err(edit::forms_too_large());
+        }
+    }
+    Ok(())
+}
+
+fn failed(failure: Failure) -> PluginAnswer {
+    PluginAnswer::Reject(PluginReason {
+        code: failure.code,
+        detail: failure.detail,
+        pointer: None,
+    })
+}
+
+fn output(output: Output) -> PluginOutput {
+    let edits = output.attributes.into_iter();
+    PluginOutput {
+        to: output.to,
+        attributes: edits.map(|edit| (edit.name, edit.value)).collect(),
+        data: match output.payload {
+            Payload::Same => None,
+            Payload::Replaced(bytes) => Some(OutputData::new(&bytes)),
+        },
+        delay_ms: output.delay_ms,
+    }
+}

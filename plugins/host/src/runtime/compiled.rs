@@ -1,0 +1,42 @@
+//! [`Compiled`]: a component that was checked and compiled, ready to be instantiated.
+
+use millrace_model::config::plugin::World;
+use sha2::{Digest as _, Sha256};
+use wasmtime::component::{Component, InstancePre};
+
+use crate::runtime::contract;
+use crate::runtime::guest::Guest;
+use crate::runtime::sandbox::Sandbox;
+use crate::runtime::wasi;
+
+/// A component with its world.
+pub(crate) struct Compiled {
+    /// The kind of plugin.
+    pub(crate) world: World,
+    /// Types checked, imports resolved.
+    pub(crate) pre: InstancePre<Guest>,
+}
+
+/// `sha256:` and the hex digest of `bytes`.
+pub(crate) fn digest(bytes: &[u8]) -> String {
+    let digest = Sha256::digest(bytes);
+    digest.iter().fold(String::from("sha256:"), |text, byte| {
+        text + &format!("{byte:02x}")
+    })
+}
+
+impl Compiled {
+    /// Fits a compiled component into the sandbox.
+    ///
+    /// # Errors
+    /// A sentence that says why it is no plugin.
+    pub(crate) fn new(sandbox: &Sandbox, component: &Component) -> Result<Self, String> {
+        let kind = component.component_type();
+        let exports = |name: &str| kind.get_export(&sandbox.engine, name).is_some();
+        let world = contract::world(exports)?;
+        let pre = wasi::linker(&sandbox.linker, component)
+            .and_then(|linker| linker.instantiate_pre(component))
+            .map_err(|error| format!("incompatible import: {error:#}"))?;
+        Ok(Self { world, pre })
+    }
+}

@@ -1,0 +1,201 @@
+//! [`Configured`]: an instance with its configuration, ready for batches.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_model::config::plugin::Wishes;
+use millrace_model::event::{Data, Event};
+use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::state::{Entry, Value};
+use millrace_model::time::Timestamp;
+
+use crate::runtime::contract;
+use crate::runtime::failure::{CallError, Failure};
+use crate::runtime::instance::{Decision, Instance};
+use crate::runtime::memory_budget::Claim;
+use crate::runtime::slow_lane::Permit;
+
+/// Attributes that an instance may ask for.
+const WISHES_MAX: usize = 64;
+
+/// An instance that said yes to its configuration, with the parts of each event that it asked for.
+pub(crate) struct Configured {
+    instance: Instance,
+    wishes: contract::Wishes,
+}
+
+impl Configured {
+    /// Hands over the configuration. The inner error is the plugin's "no".
+    ///
+    /// # Errors
+    /// [`CallError`] when the plugin fails, or asks for more than it may.
+    pub(crate) async fn new(
+        mut instance: Instance,
+        setup: contract::Setup<'_>,
+    ) -> Result<Result<Self, Vec<contract::Problem>>, CallError> {
+        let wishes = match instance.configure(setup).await? {
+            Ok(wishes) => wishes,
+            Err(problems) => return Ok(Err(problems)),
+        };
+        let known = wishes.attributes.iter().all(|name| is_attribute(name));
+        if wishes.attributes.len() > WISHES_MAX || !known {
+            let detail = format!(
+                "wishes may list at most {WISHES_MAX} attributes, with names of lower-case \
+                 letters and digits"
+            );
+            return Err(CallError::Failed(Failure::contract(detail)));
+        }
+        Ok(Ok(Self { instance, wishes }))
+    }
+
+    /// What the plugin reads of each event.
+    pub(crate) fn wishes(&self) -> Wishes {
+        Wishes {
+            attributes: self.wishes.attributes.clone(),
+            data: self.wishes.body,
+        }
+    }
+
+    /// Whether the plugin reads the data.
+    pub(crate) fn wants_body(&self) -> bool {
+        self.wishes.body
+    }
+
+    /// Whether it has not run a batch yet.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.instance.is_fresh()
+    }
+
+    /// How long the last call ran, waiting left out.
+    pub(crate) fn ran(&self) -> Duration {
+        self.instance.ran()
+    }
+
+    /// Instructions that the last call used.
+    pub(crate) fn fuel(&self) -> u64 {
+        self.instance.fuel()
+    }
+
+    /// How many times the last call got the limits of time and instructions.
+    pub(crate) fn units(&self) -> u32 {
+        self.instance.units()
+    }
+
+    /// Gives the plugin access to its state; `None` takes the access away.
+    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
+        self.instance.lend(memory);
+    }
+
+    /// Lets the next call run on a place of the slow lane from the start.
+    pub(crate) fn begin_slowly(&mut self, place: Permit) {
+        self.instance.begin_slowly(place);
+    }
+
+    /// Bytes of linear memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.instance.memory_bytes()
+    }
+
+    /// Counts its memory as idle.
+    pub(crate) fn suspend(&mut self) {
+        self.instance.suspend();
+    }
+
+    /// The idle instance, ready to run. It is dropped if the budget does not allow that.
+    pub(crate) fn resume(mut self, claim: Claim) -> Option<Self> {
+        self.instance.resume(claim).then_some(self)
+    }
+
+    /// Whether it may be kept for later batches.
+    pub(crate) fn keeps(&self) -> bool {
+        self.instance.keeps()
+    }
+
+    /// Whether the plugin may have seeded a generator with the random numbers of an event.
+    pub(crate) fn retains_random(&self) -> bool {
+        self.instance.retains_random()
+    }
+
+    /// Whether the plugin drew random numbers in the last call that no event had seeded.
+    pub(crate) fn drew_unseeded(&self) -> bool {
+        self.instance.drew_unseeded()
+    }
+
+    /// Passes the state of another version, as of `at`, to the plugin. The inner error is the
+    /// plugin's "no".
+    ///
+    /// # Errors
+    /// [`CallError`] when the call fails.
+    pub(crate) async fn migrate(
+        &mut self,
+        old: &[Entry],
+        at: Timestamp,
+    ) -> Result<Result<(), Failure>, CallError> {
+        let handed = old.iter().map(|(key, value)| contract::OldEntry {
+            key,
+            value: &value.bytes,
+            ttl_ms: ttl_ms(value, at),
+        });
+        let handed: Vec<_> = handed.collect();
+        self.instance.prepare(at, None);
+        let answer = self.instance.migrate(&handed).await;
+        self.instance.write_lines(&[]);
+        answer
+    }
+
+    /// Runs the plugin on the parts of each event that it asked for, with three allocations a
+    /// batch. If the plugin `draws`, an event that is alone has random numbers of its own.
+    ///
+    /// # Errors
+    /// [`CallError`] when the call fails as a whole.
+    pub(crate) async fn run(
+        &mut self,
+        events: &[&Event],
+        accepted_at: Timestamp,
+        draws: bool,
+    ) -> Result<Vec<Result<Decision, Failure>>, CallError> {
+        let names = &self.wishes.attributes;
+        let values: Vec<Option<Cow<'_, str>>> = events
+            .iter()
+            .flat_map(|event| names.iter().map(|name| event.attribute(name)))
+            .collect();
+        let values: Vec<Option<&str>> = values.iter().map(Option::as_deref).collect();
+        let bodies: Vec<Option<Bytes>> = if self.wishes.body {
+            events.iter().map(|event| body(event)).collect()
+        } else {
+            Vec::new()
+        };
+        let handed = (0..events.len()).map(|at| contract::Event {
+            attributes: &values[at * names.len()..(at + 1) * names.len()],
+            accepted_at_ms: accepted_at.0,
+            body: bodies.get(at).and_then(Option::as_deref),
+        });
+        let batch: Vec<contract::Event<'_>> = handed.collect();
+        let only = events.first().filter(|_| draws && events.len() == 1);
+        self.instance.prepare(accepted_at, only.copied());
+        let answer = self.instance.run(&batch).await;
+        self.instance.write_lines(events);
+        answer
+    }
+}
+
+/// Milliseconds until a value expires.
+fn ttl_ms(value: &Value, at: Timestamp) -> Option<u64> {
+    value.expires_at.map(|expires_at| expires_at.since(at))
+}
+
+fn body(event: &Event) -> Option<Bytes> {
+    match &event.data {
+        Data::None => None,
+        data => Some(data.bytes()),
+    }
+}
+
+fn is_attribute(name: &str) -> bool {
+    (1..=64).contains(&name.len())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+}

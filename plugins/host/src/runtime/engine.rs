@@ -1,0 +1,106 @@
+//! The wasmtime engine with the limits of the pool, and the linker with the one host interface.
+
+use std::num::NonZeroUsize;
+
+use serde::{Deserialize, Serialize};
+use wasmtime::component::Linker;
+use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+
+use crate::limits::Limits;
+use crate::runtime::contract::{LOG, STATE};
+use crate::runtime::guest::Guest;
+use crate::runtime::state;
+
+/// Bytes of address space that each memory takes without a pool: no more than it may use, so that a
+/// host with little address space (`ulimit -v`) can still run plugins.
+const GUARD_BYTES: u64 = 64 << 10;
+
+/// Most stack frames in the report of a trap.
+const FRAMES_MAX: usize = 20;
+
+/// What the code of compiled components depends on, beside the machine: engines of the same form
+/// run the same code.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Form {
+    /// Bytes of address space for each memory, where there is not enough of it for a pool.
+    reservation: Option<u64>,
+}
+
+/// An engine with a pool; without one where the address space for it cannot be had.
+pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
+    if limits.instances_max > 0 {
+        let form = Form { reservation: None };
+        let mut config = base(&form);
+        config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(limits)));
+        match Engine::new(&config) {
+            Ok(engine) => return Ok((engine, form)),
+            Err(error) => {
+                tracing::warn!(%error,
+                    "not enough address space for the instance pool; allocating instances on \
+                     demand");
+            }
+        }
+    }
+    let form = Form {
+        reservation: Some(limits.memory_bytes_max as u64),
+    };
+    Ok((compiling(&form)?, form))
+}
+
+/// An engine without a pool, which compiles for all engines of this form.
+pub(crate) fn compiling(form: &Form) -> wasmtime::Result<Engine> {
+    Engine::new(&base(form))
+}
+
+/// What a plugin can use of the host: its log, and what it remembers.
+pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Guest>> {
+    let mut linker = Linker::new(engine);
+    linker.instance(LOG)?.func_wrap("write", Guest::log)?;
+    state::link(&mut linker.instance(STATE)?)?;
+    Ok(linker)
+}
+
+fn base(form: &Form) -> Config {
+    let mut config = Config::new();
+    config
+        .epoch_interruption(true)
+        .consume_fuel(true)
+        .concurrency_support(false);
+    // The same batch gives the same answer on every machine.
+    config
+        .cranelift_nan_canonicalization(true)
+        .relaxed_simd_deterministic(true);
+    // A trap is reported with function names, if the guest has them. Offsets within the functions
+    // would need a map as large as the code.
+    config
+        .wasm_backtrace_max_frames(NonZeroUsize::new(FRAMES_MAX))
+        .generate_address_map(false);
+    if let Some(bytes) = form.reservation {
+        config
+            .memory_reservation(bytes)
+            .memory_reservation_for_growth(0)
+            .memory_guard_size(GUARD_BYTES)
+            .guard_before_linear_memory(false);
+    }
+    config
+}
+
+/// Configures the pool. Core instances are only counted, and reserve nothing. A table takes address
+/// space, and memory once it is used.
+fn pool(limits: &Limits) -> PoolingAllocationConfig {
+    let each = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let mut pool = PoolingAllocationConfig::new();
+    pool.total_component_instances(limits.instances_max)
+        .total_stacks(limits.instances_max)
+        .total_memories(limits.instances_max)
+        .total_core_instances(limits.instances_max.saturating_mul(16))
+        .total_tables(limits.instances_max.saturating_mul(16))
+        .max_memory_size(limits.memory_bytes_max)
+        .table_elements(limits.table_elements_max)
+        .max_core_instances_per_component(each(limits.core_instances_max))
+        .max_memories_per_component(each(limits.memories_max))
+        .max_tables_per_component(each(limits.tables_max))
+        .max_unused_warm_slots(16)
+        .pagemap_scan(Enabled::Auto);
+    pool
+}

@@ -1,0 +1,210 @@
+//! [`Failure`]: why a plugin failed on an event.
+
+use millrace_model::Problem;
+use wasmtime::{Error, FrameInfo, PoolConcurrencyLimitError, Trap, WasmBacktrace};
+
+use crate::runtime::contract;
+use crate::runtime::guest::{TimedOut, cut};
+use crate::runtime::state::has_moved;
+
+/// Longest code of a failure, in bytes.
+const CODE_BYTES_MAX: usize = 64;
+
+/// Longest detail of a failure, in bytes.
+pub(crate) const DETAIL_BYTES_MAX: usize = 1024;
+
+/// The code of a [`Failure`]: a queue that may be missing is missing.
+pub(crate) const QUEUE_GONE: &str = "queue_gone";
+
+/// Why a plugin failed, with a stable code. The codes of the host begin with `plugin_`; a plugin
+/// may use its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    /// Stable, in `snake_case`.
+    pub(crate) code: String,
+    /// For people.
+    pub(crate) detail: String,
+    /// Whether the plugin said itself that the event may succeed another time.
+    pub(crate) may_succeed: bool,
+    /// Whether a call for several events failed, so that this event may not be at fault.
+    pub(crate) is_shared: bool,
+}
+
+/// Why a call gave nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum CallError {
+    /// The plugin is at fault. Its instance cannot be used again.
+    Failed(Failure),
+    /// Every instance of the pool is in use, or the state of the plugin has changed meanwhile.
+    Busy,
+    /// The node's budget did not let the memory grow to this many bytes. The instance is spent.
+    Starved(usize),
+}
+
+impl Failure {
+    /// A failure of the host's own codes. The detail may hold what a plugin said, which is cut: it
+    /// is stored with each event that is parked.
+    pub(crate) fn new(code: &str, detail: impl Into<String>) -> Self {
+        let mut detail = detail.into();
+        detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
+        Self {
+            code: code.to_owned(),
+            detail,
+            may_succeed: false,
+            is_shared: false,
+        }
+    }
+
+    /// The failure of a call for several events, as each of them gets it.
+    pub(crate) fn shared(&self) -> Self {
+        let detail = format!(
+            "not retried individually after too many consecutive failures; its batch failed: {}",
+            self.detail
+        );
+        Self {
+            is_shared: true,
+            ..Self::new(&self.code, detail)
+        }
+    }
+
+    /// How much memory it takes beside its own size.
+    pub(crate) fn bytes(&self) -> usize {
+        self.code.len() + self.detail.len()
+    }
+
+    /// A plugin broke the contract: wrong number of results, bad edits, bad names.
+    pub(crate) fn contract(detail: impl Into<String>) -> Self {
+        Self::new("plugin_contract", detail)
+    }
+
+    /// A failure that the plugin itself reported for an event. An invalid code becomes `rejected`.
+    pub(crate) fn of_plugin(failure: contract::Failure) -> Self {
+        let (reason, may_succeed) = match failure {
+            contract::Failure::Reject(reason) => (reason, false),
+            contract::Failure::Retry(reason) => (reason, true),
+        };
+        Self {
+            code: code(&reason.code).to_owned(),
+            detail: cut(&reason.detail, DETAIL_BYTES_MAX).to_owned(),
+            may_succeed,
+            is_shared: false,
+        }
+    }
+}
+
+/// A problem in the words of a plugin, which are cut, since they go into an answer. An invalid JSON
+/// Pointer would mislead, and is left out.
+pub(crate) fn problem(pointer: String, own: &str, detail: &str) -> Problem {
+    let is_pointer = pointer.starts_with('/') && pointer.len() <= DETAIL_BYTES_MAX;
+    let pointer = if is_pointer { pointer } else { String::new() };
+    Problem::new(pointer, code(own), cut(detail, DETAIL_BYTES_MAX))
+}
+
+/// The code that a plugin gives; `rejected` if the code is invalid. [`QUEUE_GONE`] is invalid too,
+/// because the host drops an event with this code, whatever `on_failure` says.
+fn code(text: &str) -> &str {
+    let is_code = text.len() <= CODE_BYTES_MAX
+        && text != QUEUE_GONE
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
+    if is_code { text } else { "rejected" }
+}
+
+/// The name of the missing function that a plugin called, if wasmtime reports one.
+fn missing_function(text: &str) -> Option<&str> {
+    let (_, name) = text.split_once("unknown import: `")?;
+    name.split('`').next()
+}
+
+/// In which functions the error happened, the innermost first, if the plugin has their names.
+fn functions(error: &Error) -> String {
+    let frames = error.downcast_ref::<WasmBacktrace>();
+    let frames = frames.map(WasmBacktrace::frames).unwrap_or_default();
+    let names = frames.iter().filter_map(FrameInfo::func_name);
+    let names: Vec<_> = names
+        .map(|name| format!("{:#}", rustc_demangle::demangle(name)))
+        .collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!(", in {}", names.join(", called by ")),
+    }
+}
+
+impl CallError {
+    /// Adds what the plugin printed before it failed.
+    pub(crate) fn after(self, said: Option<String>) -> Self {
+        match (self, said) {
+            (Self::Failed(mut failure), Some(said)) => {
+                let detail = format!("{}; it printed: {said}", failure.detail);
+                cut(&detail, DETAIL_BYTES_MAX).clone_into(&mut failure.detail);
+                Self::Failed(failure)
+            }
+            (same, _) => same,
+        }
+    }
+
+    /// Classifies an error of wasmtime. `memory_refused` tells an allocation that failed from other
+    /// traps.
+    pub(crate) fn sort(error: &Error, memory_refused: bool) -> Self {
+        if error.is::<PoolConcurrencyLimitError>() || has_moved(error) {
+            return Self::Busy;
+        }
+        let failed = |code, detail: String| Self::Failed(Failure::new(code, detail));
+        if error.is::<TimedOut>() {
+            return failed("plugin_timeout", TimedOut.to_string());
+        }
+        let trap = error.downcast_ref::<Trap>();
+        if trap == Some(&Trap::OutOfFuel) {
+            return failed(
+                "plugin_timeout",
+                "the plugin exceeded its instruction limit".into(),
+            );
+        }
+        if memory_refused {
+            return failed(
+                "plugin_out_of_memory",
+                "the plugin exceeded its memory limit".into(),
+            );
+        }
+        if let Some(trap) = trap {
+            let detail = format!("the plugin trapped: {trap}{}", functions(error));
+            return failed("plugin_trap", detail);
+        }
+        // The type of this error is private to wasmtime.
+        let text = format!("{error:#}");
+        if text.contains("fuel allocated for hostcalls has been exhausted") {
+            return failed(
+                "plugin_output_too_large",
+                "the plugin exceeded the limit on bytes passed to the host".into(),
+            );
+        }
+        match missing_function(&text) {
+            Some(name) if name.starts_with("wasi:cli/exit@") => {
+                failed("plugin_exit", "the plugin exited".into())
+            }
+            Some(name) => {
+                let detail =
+                    format!("the plugin called {name}, but has no access outside its sandbox");
+                failed("plugin_denied", detail)
+            }
+            None => failed("plugin_contract", text),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plugin_cannot_give_the_code_that_drops_an_event() {
+        let reason = contract::Reason {
+            code: QUEUE_GONE.to_owned(),
+            detail: String::new(),
+        };
+        let failure = Failure::of_plugin(contract::Failure::Reject(reason));
+        assert_eq!(failure.code, "rejected");
+    }
+}

@@ -1,0 +1,376 @@
+//! [`Instance`]: one instance of a component, called within its limits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::config::plugin::World;
+use millrace_model::limit::plugin_call_units;
+use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::state::Write;
+use millrace_model::{Event as CloudEvent, Timestamp};
+use wasmtime::Store;
+use wasmtime::component::{self, ComponentNamedList, Func, Lift, Lower};
+
+use crate::observe::log_writer::LogWriter;
+use crate::runtime::clock::FIRST_SLICE_TICKS;
+use crate::runtime::compiled::Compiled;
+use crate::runtime::contract::{
+    self, Change, Description, Event, MIGRATE, OldEntry, Output, Payload, Problem, Refusal, Setup,
+    Wishes, entry,
+};
+use crate::runtime::failure::{CallError, Failure, problem};
+use crate::runtime::guest::Guest;
+use crate::runtime::memory_budget::{Claim, Lease};
+use crate::runtime::sandbox::Sandbox;
+use crate::runtime::slow_lane::Permit;
+
+/// What a plugin decided for one event.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Decision {
+    /// A filter's yes or no.
+    Keep(bool),
+    /// A router's destinations.
+    To(Vec<String>),
+    /// A transform's outputs; one if an admission changes the event.
+    Outputs(Vec<Output>),
+    /// An admission's no, with its reason.
+    Refuse(millrace_model::Problem),
+    /// The outputs of a stateful plugin, with its state writes for the event.
+    Handled(Vec<Output>, Vec<Write>),
+    /// No decision is kept: it was too large, or a stateful plugin stopped before this event.
+    NoRoom,
+}
+
+impl Decision {
+    /// About how much memory it takes beside its own size.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Keep(_) | Self::NoRoom => 0,
+            Self::To(names) => texts(names),
+            Self::Outputs(outputs) => outputs.iter().map(output_bytes).sum(),
+            Self::Handled(outputs, writes) => {
+                outputs.iter().map(output_bytes).sum::<usize>() + writes_bytes(writes)
+            }
+            Self::Refuse(why) => why.pointer.len() + why.code.len() + why.detail.len(),
+        }
+    }
+
+    /// Converts the answer of an admission plugin. `Ok(None)` leaves the event as it is.
+    fn admission(said: Result<Option<Change>, Refusal>) -> Self {
+        match said {
+            Ok(None) => Self::Keep(true),
+            Ok(Some(change)) => Self::Outputs(vec![Output {
+                payload: change.payload,
+                attributes: change.attributes,
+                ..Output::same(Vec::new())
+            }]),
+            Err(why) => Self::Refuse(problem(why.pointer, &why.code, &why.detail)),
+        }
+    }
+}
+
+/// About how much memory changes of a state take.
+pub(crate) fn writes_bytes(writes: &[Write]) -> usize {
+    let bytes = writes.iter().map(|write| {
+        let value = write.value.as_ref().map_or(0, |value| value.bytes.len());
+        size_of::<Write>() + write.key.len() + value
+    });
+    bytes.sum()
+}
+
+/// About how much memory an output takes.
+pub(crate) fn output_bytes(output: &Output) -> usize {
+    let edits = output.attributes.iter();
+    let edits = edits.map(|edit| edit.name.len() + edit.value.as_ref().map_or(0, String::len));
+    let data = match &output.payload {
+        Payload::Same => 0,
+        Payload::Replaced(data) => data.len(),
+    };
+    let edits = size_of_val(&*output.attributes) + edits.sum::<usize>();
+    size_of::<Output>() + texts(&output.to) + edits + data
+}
+
+fn texts(texts: &[String]) -> usize {
+    size_of_val(texts) + texts.iter().map(String::len).sum::<usize>()
+}
+
+/// A live instance. After a failed call it must be dropped: it cannot be entered again.
+pub(crate) struct Instance {
+    sandbox: Arc<Sandbox>,
+    store: Store<Guest>,
+    instance: component::Instance,
+    world: World,
+    run: Func,
+    batches: u32,
+    /// How many times the last call got the limits of time and instructions.
+    units: u32,
+}
+
+impl Instance {
+    /// Instantiates `compiled`; its start functions run within the limits, too.
+    ///
+    /// # Errors
+    /// [`CallError`] when it fails or no instance is free.
+    pub(crate) async fn start(
+        sandbox: &Arc<Sandbox>,
+        compiled: &Compiled,
+        log: Arc<LogWriter>,
+        lease: Lease,
+    ) -> Result<Self, CallError> {
+        let mut store = sandbox.store(log, lease);
+        let started = {
+            let _running = sandbox.clock.run();
+            allow(
+                &mut store,
+                sandbox.limits.start_time_max,
+                sandbox.limits.fuel_max,
+            )?;
+            compiled.pre.instantiate_async(&mut store).await
+        };
+        store.data_mut().end();
+        store.data_mut().write_lines(&[]);
+        let instance = started.map_err(|error| failed(&error, store.data()))?;
+        let run = function(&mut store, instance, entry(compiled.world))?;
+        Ok(Self {
+            sandbox: Arc::clone(sandbox),
+            store,
+            instance,
+            world: compiled.world,
+            run,
+            batches: 0,
+            units: 1,
+        })
+    }
+
+    /// Asks the plugin what it is.
+    ///
+    /// # Errors
+    /// [`CallError`] when the call fails.
+    pub(crate) async fn describe(&mut self) -> Result<Description, CallError> {
+        let describe = function(&mut self.store, self.instance, "describe")?;
+        let time = self.sandbox.limits.start_time_max;
+        let described = self.call(describe, time, ()).await;
+        self.write_lines(&[]);
+        described.map(|(description,)| description)
+    }
+
+    /// Hands over the configuration. The inner error is the plugin's "no".
+    ///
+    /// # Errors
+    /// [`CallError`] when the call fails.
+    pub(crate) async fn configure(
+        &mut self,
+        setup: Setup<'_>,
+    ) -> Result<Result<Wishes, Vec<Problem>>, CallError> {
+        let configure = function(&mut self.store, self.instance, "configure")?;
+        let time = self.sandbox.limits.start_time_max;
+        let answered = self.call(configure, time, (setup,)).await;
+        self.write_lines(&[]);
+        answered.map(|(answer,)| answer)
+    }
+
+    /// Hands the lines that the last call wrote to the log, with the events that it was about.
+    pub(crate) fn write_lines(&mut self, events: &[&CloudEvent]) {
+        self.store.data_mut().write_lines(events);
+    }
+
+    /// Runs a batch: one result for each event. [`Instance::write_lines`] comes after it.
+    ///
+    /// # Errors
+    /// [`CallError`] when the call fails as a whole.
+    pub(crate) async fn run(
+        &mut self,
+        batch: &[Event<'_>],
+    ) -> Result<Vec<Result<Decision, Failure>>, CallError> {
+        self.batches += 1;
+        let sizes = batch.iter().filter_map(|event| event.body.map(<[u8]>::len));
+        self.units = plugin_call_units(sizes.max().unwrap_or(0));
+        let time = self.sandbox.limits.run_time_max;
+        let results: Vec<Result<Decision, Failure>> = match self.world {
+            World::Filter => decisions(self.call(self.run, time, (batch,)).await?, Decision::Keep),
+            World::Router => decisions(self.call(self.run, time, (batch,)).await?, Decision::To),
+            World::Transform => decisions(
+                self.call(self.run, time, (batch,)).await?,
+                Decision::Outputs,
+            ),
+            World::Admission => {
+                let (said,): (Vec<_>,) = self.call(self.run, time, (batch,)).await?;
+                let said = said.into_iter().map(Decision::admission);
+                said.map(Ok).collect()
+            }
+            World::Stateful => {
+                let [event] = batch else {
+                    let detail = "a stateful plugin handles one event at a time";
+                    return Err(CallError::Failed(Failure::contract(detail)));
+                };
+                let (said,) = self.call(self.run, time, (*event,)).await?;
+                decisions((vec![said],), Decision::Outputs)
+            }
+        };
+        if results.len() != batch.len() {
+            let detail = format!(
+                "the plugin returned {} results for {} events",
+                results.len(),
+                batch.len()
+            );
+            return Err(CallError::Failed(Failure::contract(detail)));
+        }
+        Ok(results)
+    }
+
+    /// Passes the state of another version to the plugin. The inner error is the plugin's "no".
+    /// [`Instance::write_lines`] comes after it.
+    ///
+    /// # Errors
+    /// [`CallError`] when the call fails.
+    pub(crate) async fn migrate(
+        &mut self,
+        old: &[OldEntry<'_>],
+    ) -> Result<Result<(), Failure>, CallError> {
+        self.units = 1;
+        let migrate = function(&mut self.store, self.instance, MIGRATE)?;
+        let time = self.sandbox.limits.run_time_max;
+        let (said,): (Result<(), contract::Failure>,) = self.call(migrate, time, (old,)).await?;
+        Ok(said.map_err(Failure::of_plugin))
+    }
+
+    /// Whether the plugin may have seeded a generator with the random numbers of an event.
+    pub(crate) fn retains_random(&self) -> bool {
+        self.store.data().retains_random()
+    }
+
+    /// Whether the plugin drew random numbers in the last call that no event had seeded.
+    pub(crate) fn drew_unseeded(&self) -> bool {
+        self.store.data().drew_unseeded()
+    }
+
+    /// Gives the guest the time of the events that come next, and, if they are one event, random
+    /// numbers of that event.
+    pub(crate) fn prepare(&mut self, accepted_at: Timestamp, only: Option<&CloudEvent>) {
+        let guest = self.store.data_mut();
+        guest.set_now(accepted_at);
+        if let Some(event) = only {
+            let seed = [event.source.as_bytes(), &[0], event.id.as_bytes()].concat();
+            guest.random().seed(seed);
+        }
+    }
+
+    /// Gives the plugin access to its state; `None` takes the access away.
+    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
+        self.store.data_mut().lend(memory);
+    }
+
+    /// Lets the next call run on a place of the slow lane from the start.
+    pub(crate) fn begin_slowly(&mut self, place: Permit) {
+        self.store.data_mut().begin_slowly(place);
+    }
+
+    /// Whether it has not run a batch yet.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.batches == 0
+    }
+
+    /// Computing time of the last call, without its last slice. Waiting does not count.
+    pub(crate) fn ran(&self) -> Duration {
+        self.store.data().ran()
+    }
+
+    /// Instructions that the last call used, also one that failed.
+    pub(crate) fn fuel(&self) -> u64 {
+        let left = self.store.get_fuel().unwrap_or(0);
+        self.fuel_max().saturating_sub(left)
+    }
+
+    /// How many times the last call got the limits of time and instructions.
+    pub(crate) fn units(&self) -> u32 {
+        self.units
+    }
+
+    fn fuel_max(&self) -> u64 {
+        self.sandbox
+            .limits
+            .fuel_max
+            .saturating_mul(self.units.into())
+    }
+
+    /// Bytes of linear memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.store.data().memory_bytes()
+    }
+
+    /// Counts its memory as idle.
+    pub(crate) fn suspend(&mut self) {
+        let bytes = self.memory_bytes();
+        self.store.data_mut().lease().suspend(bytes);
+    }
+
+    /// Counts its memory as running again, if the budget allows that.
+    pub(crate) fn resume(&mut self, claim: Claim) -> bool {
+        self.store.data_mut().lease().resume(claim)
+    }
+
+    /// Whether it may be kept for later batches: not too old, and not grown large.
+    pub(crate) fn keeps(&self) -> bool {
+        let limits = &self.sandbox.limits;
+        self.batches < limits.instance_batches_max
+            && self.store.data().memory_bytes() <= limits.idle_memory_bytes_max
+    }
+
+    async fn call<P, R>(
+        &mut self,
+        function: Func,
+        time: Duration,
+        params: P,
+    ) -> Result<R, CallError>
+    where
+        P: ComponentNamedList + Lower + Send + Sync,
+        R: ComponentNamedList + Lift + Send + Sync + 'static,
+    {
+        let result = {
+            let _running = self.sandbox.clock.run();
+            let fuel = self.fuel_max();
+            allow(&mut self.store, time * self.units, fuel)?;
+            match function.typed::<P, R>(&self.store) {
+                Ok(function) => function.call_async(&mut self.store, params).await,
+                Err(error) => Err(error),
+            }
+        };
+        self.store.data_mut().end();
+        result.map_err(|error| failed(&error, self.store.data()))
+    }
+}
+
+fn failed(error: &wasmtime::Error, guest: &Guest) -> CallError {
+    if let Some(bytes) = guest.starved_at() {
+        return CallError::Starved(bytes);
+    }
+    CallError::sort(error, guest.memory_refused()).after(guest.said())
+}
+
+/// Grants one call its time and its fuel.
+fn allow(store: &mut Store<Guest>, time: Duration, fuel: u64) -> Result<(), CallError> {
+    store.data_mut().begin(time);
+    store.set_epoch_deadline(FIRST_SLICE_TICKS.into());
+    store
+        .set_fuel(fuel)
+        .map_err(|error| CallError::sort(&error, false))
+}
+
+fn function(
+    store: &mut Store<Guest>,
+    instance: component::Instance,
+    name: &str,
+) -> Result<Func, CallError> {
+    let found = instance.get_func(store, name);
+    found.ok_or_else(|| CallError::Failed(Failure::contract(format!("{name} is not a function"))))
+}
+
+fn decisions<T>(
+    (results,): (Vec<Result<T, contract::Failure>>,),
+    decision: fn(T) -> Decision,
+) -> Vec<Result<Decision, Failure>> {
+    results
+        .into_iter()
+        .map(|result| result.map(decision).map_err(Failure::of_plugin))
+        .collect()
+}

@@ -1,0 +1,21 @@
+//! One instance of a component: the wasmtime engine, the host interfaces, and the limits of a call.
+//!
+//! This folder knows nothing of subscriptions or plans. It may use `observe`.
+
+pub(crate) mod clock;
+pub(crate) mod compiled;
+pub(crate) mod configured;
+pub(crate) mod contract;
+pub(crate) mod engine;
+pub(crate) mod failure;
+pub(crate) mod guest;
+pub(crate) mod idle;
+pub(crate) mod instance;
+pub(crate) mod line_buffer;
+pub(crate) mod memory_budget;
+pub(crate) mod output_tail;
+pub(crate) mod random;
+pub(crate) mod sandbox;
+pub(crate) mod slow_lane;
+pub(crate) mod state;
+pub(crate) mod wasi;

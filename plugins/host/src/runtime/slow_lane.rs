@@ -1,0 +1,77 @@
+//! [`SlowLane`]: what keeps plugins that run long from taking every core.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use millrace_lane::{Tenant, Turn, Turns};
+use rustix::time::{ClockId, clock_gettime};
+
+/// A call that has run for a whole slice goes on only in the slow lane, which is half as wide as
+/// the machine, a slice at a time. Short calls begin there, too, when their subscription has used
+/// much ([`crate::observe::fuel_account::Account`]). Accounts get equal shares of the lane, and so do the
+/// subscriptions of an account. Short calls of light plugins never come here.
+#[derive(Clone)]
+pub(crate) struct SlowLane(Turns);
+
+/// The place of one call in the lane, if it has one.
+#[derive(Clone, Default)]
+pub(crate) struct Place(Arc<Mutex<Option<Taken>>>);
+
+/// The right to a place.
+pub(crate) type Permit = Turn;
+
+/// A place that was taken.
+struct Taken {
+    _permit: Permit,
+    /// Processor time of the call's thread when it took the place.
+    since: Duration,
+}
+
+impl SlowLane {
+    /// A lane for half of the machine's cores, at least one.
+    pub(crate) fn new() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let width = (cores / 2).max(1);
+        Self(Turns::new(width, width))
+    }
+
+    /// Gives the worker thread to others, then waits for a place.
+    pub(crate) async fn take(self, tenant: Tenant, place: Place) {
+        tokio::task::yield_now().await;
+        place.take(self.permit(tenant).await);
+    }
+
+    /// Waits for a place.
+    pub(crate) async fn permit(&self, tenant: Tenant) -> Permit {
+        self.0.take(tenant).await
+    }
+}
+
+impl Place {
+    /// Takes the place, and starts to measure processor time.
+    pub(crate) fn take(&self, permit: Permit) {
+        self.set(Some(Taken {
+            _permit: permit,
+            since: thread_time(),
+        }));
+    }
+
+    /// Leaves the lane. The result is how long the call ran on its place, if it had one: the
+    /// processor time of its thread.
+    pub(crate) fn leave(&self) -> Option<Duration> {
+        let since = self.set(None)?.since;
+        Some(thread_time().saturating_sub(since))
+    }
+
+    fn set(&self, taken: Option<Taken>) -> Option<Taken> {
+        let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *place, taken)
+    }
+}
+
+/// The processor time of this thread so far.
+pub(crate) fn thread_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
+    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
+}

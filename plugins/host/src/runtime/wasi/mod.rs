@@ -1,0 +1,133 @@
+//! WASI 0.2 for plugins: what ordinary toolchains compile into each component, so that such a
+//! component runs, and nothing that reaches outside.
+//!
+//! Text that is printed goes to the plugin's log. Clocks say when the broker accepted the events of
+//! the call, and random numbers are the same each time for the same event: so what a plugin answers
+//! depends on the event, the configuration and the version alone. There is no file, no argument and
+//! no environment. Everything else (sockets, HTTP, the end of the process) can be imported, since
+//! toolchains import it unasked, and fails the event when it is called.
+
+mod clocks;
+mod io;
+mod random;
+
+use wasmtime::component::{Component, Linker, LinkerInstance, Resource};
+use wasmtime::{Result, StoreContextMut};
+
+use crate::runtime::contract::LOG;
+use crate::runtime::guest::Guest;
+
+/// The packages that a component may import, by how their names begin.
+const PACKAGES: [&str; 7] = [
+    "wasi:cli/",
+    "wasi:clocks/",
+    "wasi:filesystem/",
+    "wasi:http/",
+    "wasi:io/",
+    "wasi:random/",
+    "wasi:sockets/",
+];
+
+type Store<'s> = StoreContextMut<'s, Guest>;
+
+/// Any resource: nothing is behind one. All have one type, so that a function that is not linked
+/// fits those that are.
+type Handle = Resource<()>;
+
+/// The host's side of a resource.
+fn handle() -> Handle {
+    Resource::new_own(0)
+}
+
+/// The host's side of the stream of errors, to tell it from other output.
+const ERRORS: u32 = 1;
+
+/// Whether a component may import this interface.
+pub(crate) fn is_offered(name: &str) -> bool {
+    let version = name.split_once('@').map(|(_, version)| version);
+    let is_known = PACKAGES.iter().any(|package| name.starts_with(package));
+    is_known && version.is_some_and(|version| version.starts_with("0.2."))
+}
+
+/// A linker for a component that imports some of WASI, each interface in the version that it names.
+///
+/// # Errors
+/// When a function is not what it is in WASI 0.2.
+pub(crate) fn linker(linker: &Linker<Guest>, component: &Component) -> Result<Linker<Guest>> {
+    let mut linker = linker.clone();
+    let kind = component.component_type();
+    let imports = kind.imports(component.engine()).map(|(name, _)| name);
+    let names: Vec<&str> = imports.collect();
+    if !names.iter().any(|name| is_offered(name)) {
+        return Ok(linker);
+    }
+    for name in names {
+        if is_offered(name) {
+            link(&mut linker.instance(name)?, name)?;
+        } else if name.starts_with("millrace:plugin/log@") && name != LOG {
+            // Below, every import that is not linked under its exact name becomes a trap.
+            linker.instance(name)?.func_wrap("write", Guest::log)?;
+        }
+    }
+    linker.define_unknown_imports_as_traps(component)?;
+    Ok(linker)
+}
+
+/// Links the functions of an interface that do something. The others trap.
+fn link(interface: &mut LinkerInstance<'_, Guest>, name: &str) -> Result<()> {
+    let (name, _version) = name.split_once('@').unwrap_or((name, ""));
+    match name.trim_start_matches("wasi:") {
+        "cli/environment" => environment(interface),
+        "cli/stdin" => interface.func_wrap("get-stdin", |_: Store<'_>, ()| Ok((handle(),))),
+        "cli/stdout" => interface.func_wrap("get-stdout", |_: Store<'_>, ()| Ok((handle(),))),
+        "cli/stderr" => interface.func_wrap("get-stderr", |_: Store<'_>, ()| {
+            Ok((Handle::new_own(ERRORS),))
+        }),
+        "cli/terminal-stdin" | "cli/terminal-stdout" | "cli/terminal-stderr" => {
+            let output = name.trim_start_matches("wasi:cli/");
+            let none = |_: Store<'_>, ()| Ok((None::<Handle>,));
+            interface.func_wrap(&format!("get-{output}"), none)
+        }
+        "clocks/monotonic-clock" => clocks::monotonic(interface),
+        "clocks/wall-clock" => clocks::wall(interface),
+        "filesystem/preopens" => interface.func_wrap("get-directories", |_: Store<'_>, ()| {
+            Ok((Vec::<(Handle, String)>::new(),))
+        }),
+        "io/poll" => io::poll(interface),
+        "io/streams" => io::streams(interface),
+        "random/insecure" => random::insecure(interface),
+        "random/insecure-seed" => random::seed(interface),
+        "random/random" => random::secure(interface),
+        _ => Ok(()),
+    }
+}
+
+fn environment(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
+    interface.func_wrap("get-environment", |_: Store<'_>, ()| {
+        Ok((Vec::<(String, String)>::new(),))
+    })?;
+    interface.func_wrap("get-arguments", |_: Store<'_>, ()| {
+        Ok((Vec::<String>::new(),))
+    })?;
+    interface.func_wrap("initial-cwd", |_: Store<'_>, ()| Ok((None::<String>,)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_patch_of_the_second_preview_is_offered() {
+        for offered in ["wasi:cli/exit@0.2.0", "wasi:http/types@0.2.12"] {
+            assert!(is_offered(offered), "{offered}");
+        }
+        for refused in [
+            "wasi:cli/exit",
+            "wasi:cli/exit@0.3.0",
+            "wasi:nn/graph@0.2.0",
+            "wasix:cli/exit@0.2.0",
+        ] {
+            assert!(!is_offered(refused), "{refused}");
+        }
+    }
+}

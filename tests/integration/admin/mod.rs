@@ -1,0 +1,10 @@
+//! The process and the cluster: starts, growth, backups, restores, damage and imports.
+
+pub(crate) mod backups;
+pub(crate) mod containers;
+pub(crate) mod damage;
+pub(crate) mod growth;
+pub(crate) mod import;
+pub(crate) mod process;
+pub(crate) mod proxy;
+pub(crate) mod restores;

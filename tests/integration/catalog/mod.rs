@@ -1,0 +1,10 @@
+//! Topics, subscriptions, plugin versions, and configuration files.
+
+pub(crate) mod compiled;
+pub(crate) mod components;
+pub(crate) mod config_file;
+pub(crate) mod configuration;
+pub(crate) mod patterns;
+pub(crate) mod shipped_plugins;
+pub(crate) mod topics;
+pub(crate) mod updates;

@@ -1,0 +1,89 @@
+//! Inputs that nobody would send: those of a corpus, changed at random.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+use millrace_tests::repository;
+
+/// How long each fuzzer runs, unless `FUZZ_SECONDS` says otherwise.
+const SECONDS: u64 = 3;
+
+/// Most changes of one input.
+const CHANGES_MAX: usize = 6;
+
+/// Longest input, in bytes.
+const BYTES_MAX: usize = 64 * 1024;
+
+/// Gives `check` each input of a corpus below `tests/integration/limits/fuzz/corpora`, and then changed ones until the time is
+/// over. `words` are what changes put in.
+///
+/// An input that `check` has something against is written into the corpus, to be kept there when the
+/// fault is mended.
+pub(super) fn fuzz(
+    corpus: &str,
+    more: &[Vec<u8>],
+    words: &[&str],
+    mut check: impl FnMut(&[u8]) -> Result<(), String>,
+) {
+    let folder = repository()
+        .join("tests/integration/limits/fuzz/corpora")
+        .join(corpus);
+    // Git keeps no empty folder.
+    fs::create_dir_all(&folder).expect("a corpus");
+    let files = fs::read_dir(&folder).expect("a corpus");
+    let mut inputs: Vec<_> = files
+        .map(|file| fs::read(file.expect("a file").path()).expect("an input"))
+        .collect();
+    inputs.extend_from_slice(more);
+    let seconds = std::env::var("FUZZ_SECONDS").ok();
+    let seconds = seconds.map_or(SECONDS, |told| told.parse().expect("a number"));
+    let (began, mut random, mut count) = (Instant::now(), Rng::new(), 0);
+    while began.elapsed() < Duration::from_secs(seconds) || count < inputs.len() {
+        let input = match inputs.get(count) {
+            Some(input) => input.clone(),
+            None => changed(&mut random, &inputs, words),
+        };
+        if let Err(why) = check(&input) {
+            let file = keep(&folder, &input);
+            panic!("{why}: the input is kept in {}", file.display());
+        }
+        count += 1;
+    }
+    println!("{corpus}: {count} inputs");
+}
+
+fn keep(folder: &std::path::Path, input: &[u8]) -> PathBuf {
+    let mut hasher = DefaultHasher::new();
+    input.hash(&mut hasher);
+    let file = folder.join(format!("found-{:016x}", hasher.finish()));
+    fs::write(&file, input).expect("written");
+    file
+}
+
+/// One of the inputs with some changes.
+fn changed(random: &mut Rng, inputs: &[Vec<u8>], words: &[&str]) -> Vec<u8> {
+    let mut input = random.choice(inputs).expect("one at least").clone();
+    for _ in 0..random.usize(1..=CHANGES_MAX) {
+        let from = random.usize(0..=input.len());
+        let to = (from + random.usize(0..=16)).min(input.len());
+        let put: Vec<u8> = match random.u8(0..8) {
+            0 => Vec::new(),
+            1 => vec![random.u8(..)],
+            2 => input[from..to].repeat(2),
+            3 => input[from..to].repeat(random.usize(1..=2_000)),
+            4 => {
+                let other = random.choice(inputs).expect("one at least");
+                other[random.usize(0..=other.len())..].to_vec()
+            }
+            _ => random
+                .choice(words)
+                .map_or(Vec::new(), |it| it.as_bytes().to_vec()),
+        };
+        input.splice(from..to, put);
+        input.truncate(BYTES_MAX);
+    }
+    input
+}

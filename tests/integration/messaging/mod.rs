@@ -1,0 +1,19 @@
+//! Publishing, receiving and settling events, and the rules of queues.
+
+pub(crate) mod acking;
+pub(crate) mod batches;
+pub(crate) mod deletions;
+pub(crate) mod events;
+pub(crate) mod fidelity;
+pub(crate) mod filters;
+pub(crate) mod idempotency;
+pub(crate) mod intake;
+pub(crate) mod kinds;
+pub(crate) mod life;
+pub(crate) mod ordering;
+pub(crate) mod queue_edges;
+pub(crate) mod queues;
+pub(crate) mod retention;
+pub(crate) mod retries;
+pub(crate) mod streams;
+pub(crate) mod transactions;

@@ -1,0 +1,52 @@
+//! Retries of publishes and sends with an `Idempotency-Key`, when a limit would refuse them.
+
+use millrace_tests::{Broker, Client};
+use serde_json::json;
+
+use crate::admin::growth::{numbered, post_all, ready};
+use crate::messaging::idempotency::keyed;
+use crate::scene::{queue, subscribe, topic};
+
+fn batch(client: &Client, to: &str) -> serde_json::Value {
+    post_all(client, to, Some("first"), (0..100).map(numbered))
+}
+
+#[test]
+fn a_retry_gets_its_first_result_whatever_limit_has_come_since() {
+    let mut broker = Broker::start();
+    let client = broker.client();
+    let limits = [
+        ("queues", json!({"max_sent_per_second": 1})),
+        ("queues", json!({"max_entries": 1})),
+        ("queues", json!({"max_sent_per_second": 1, "partitions": 2})),
+        ("topics", json!({"max_published_per_second": 1})),
+    ];
+    let mut first = Vec::new();
+    for (at, (kind, limit)) in limits.iter().enumerate() {
+        let (name, to) = (format!("r{at}"), format!("{kind}/r{at}"));
+        queue(&client, &name);
+        if *kind == "topics" {
+            topic(&client, &name);
+            subscribe(&client, &name, "s", &json!({"to": {"queue": name}}));
+        } else if limit["partitions"].is_u64() {
+            let config = json!({"partitions": 2});
+            client.put(&format!("/v1/{to}"), &config).expect(200);
+        }
+        first.push(batch(&client, &to));
+        client.put(&format!("/v1/{to}"), limit).expect(200);
+    }
+    // A node that has not seen the keys looks them up only before it refuses.
+    broker.kill();
+    broker.restart();
+    let client = broker.client();
+    for (at, (kind, limit)) in limits.iter().enumerate() {
+        let to = format!("{kind}/r{at}");
+        let path = format!("/v1/{to}/messages");
+        let other = |it: u64| keyed(&client, &path, &it.to_string(), &json!(it)).status;
+        let accepted = (0..100).position(|it| other(it) == 429).unwrap();
+        for _ in 0..2 {
+            assert_eq!(batch(&client, &to), first[at], "{limit}");
+        }
+        assert_eq!(ready(&client, &format!("r{at}")), 100 + accepted, "{limit}");
+    }
+}

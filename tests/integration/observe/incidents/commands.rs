@@ -1,0 +1,99 @@
+//! Commands that do what was shown, and say what they did.
+
+use millrace_tests::Broker;
+use serde_json::json;
+
+use super::{assert_has, cli};
+use crate::admin::growth::{get, numbered};
+use crate::scene::{counter, publish, queue, subscribe, topic};
+
+#[test]
+fn inputs_are_understood_or_their_effect_is_named() {
+    let broker = Broker::start();
+    let (client, url) = (broker.client(), broker.url());
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        std::fs::write(folder.path().join(name), text).unwrap();
+        folder.path().join(name).to_str().unwrap().to_owned()
+    };
+    queue(&client, "q");
+    topic(&client, "t");
+    cli(url, &["publish", "t", "{}", "--id", "1001"]).unwrap();
+    assert_has(
+        &cli(url, &["explain", "t", "1001"]).unwrap(),
+        "event 1001, number 1",
+    );
+    assert_has(
+        &cli(url, &["topic", "search", "t", "--from-time", "2020-01-31"]).unwrap(),
+        "1001",
+    );
+    assert_has(
+        &cli(url, &["topic", "search", "t", "--to-time", "2020-01-31"]).unwrap(),
+        "no match",
+    );
+
+    publish(&client, "t", &json!(2));
+    for (year, expected) in [(2020, 1), (2999, 0)] {
+        let query = format!("topics/t/events?after=1&from_time={year}-01-01T00:00:00Z");
+        assert_eq!(
+            get(&client, &query)["items"].as_array().unwrap().len(),
+            expected
+        );
+    }
+
+    let events = file("events", &json!([0, 1, 2].map(numbered)).to_string());
+    cli(url, &["send", "q", "--batch-file", &events, "--skip", "2"]).unwrap();
+    assert_eq!(counter(&client, "q", "ready"), 1);
+    let beyond = cli(url, &["send", "q", "--batch-file", &events, "--skip", "4"]);
+    assert_has(&beyond.unwrap_err(), "only 3 events");
+
+    let push = [
+        "--push-url",
+        "https://shop.example/",
+        "--push-paused=true",
+        "--push-secret-file",
+        &file("empty", "\n"),
+    ];
+    let created = cli(url, &[&["queue", "create", "hook"], &push[..]].concat());
+    assert_has(&created.unwrap(), "will not be signed");
+
+    let filter = json!({"scope": "message", "match": {"region": [{"exists": false}]}});
+    subscribe(
+        &client,
+        "t",
+        "s",
+        &json!({"filter": filter, "to": {"queue": "q"}}),
+    );
+    assert_eq!(publish(&client, "t", &json!("bare"))["deliveries"], 0);
+
+    let schema = json!({"properties": {"total": {"$ref": "#n"}}, "$defs": {"a": {"$anchor": "n", "type": "number"}}});
+    client
+        .put("/v1/topics/t", &json!({"schema": schema}))
+        .expect(200);
+    client
+        .post("/v1/topics/t/messages", &json!({"total": 1}))
+        .expect(200);
+    client
+        .post("/v1/topics/t/messages", &json!({"total": "x"}))
+        .expect(422);
+}
+
+#[test]
+fn half_an_emoji_fails_only_its_entry_of_an_sqs_batch() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    let entries = r#"[{"Id": "cut", "MessageBody": "\ud83c"}, {"Id": "ok", "MessageBody": "a"}]"#;
+    let url = format!("{}/000000000000/q", broker.url());
+    let body = format!(r#"{{"QueueUrl": "{url}", "Entries": {entries}}}"#);
+    let headers = [
+        ("x-amz-target", "AmazonSQS.SendMessageBatch"),
+        ("content-type", "application/x-amz-json-1.0"),
+    ];
+    let sent = client
+        .send("POST", "/", &headers, body.as_bytes())
+        .with(200)
+        .json();
+    assert_eq!(sent["Failed"][0]["Code"], "InvalidMessageContents");
+    assert_eq!(sent["Successful"][0]["Id"], "ok");
+}

@@ -1,0 +1,261 @@
+//! The diagnosis of all resources, and lists that cover all of them.
+
+use millrace_tests::{Broker, Client, Cluster, Endpoint, closed_address};
+use serde_json::{Value, json};
+
+use super::{PATIENCE, assert_has, cli};
+use crate::admin::growth::{get, numbered, post_all, three_groups};
+use crate::scene::{eventually, publish, queue, queue_with, send, subscribe, topic};
+
+/// Waits until the first finding is this one, and returns it.
+fn first(client: &Client, name: &str, code: &str) -> Value {
+    let mut found = Value::Null;
+    eventually(&format!("{code} for {name}"), PATIENCE, || {
+        found = get(client, "diagnosis")["findings"][0].clone();
+        found["name"] == name && found["code"] == code
+    });
+    found
+}
+
+/// Runs the command in the advice of a finding.
+fn run_advice(server: &str, fix: &Value) {
+    let command = fix.as_str().unwrap().split('`').nth(1).unwrap();
+    cli(server, &Vec::from_iter(command.split(' ').skip(1))).unwrap();
+}
+
+#[test]
+fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
+    let (broker, remote) = (three_groups(), Broker::start());
+    let (client, endpoint) = (broker.client(), Endpoint::answering(500));
+    let config =
+        |paused| json!({"push": {"url": endpoint.url(), "paused": paused}, "retry_seconds": [600]});
+    queue_with(&client, "hook", &config(false));
+    send(&client, "hook", &json!(1));
+    first(&client, "hook", "push_fails");
+    client.put("/v1/queues/hook", &config(true)).expect(200);
+    run_advice(broker.url(), &first(&client, "hook", "push_paused")["fix"]);
+    client.delete("/v1/queues/hook").expect(204);
+
+    remote
+        .client()
+        .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
+        .expect(201);
+    topic(&client, "t");
+    queue(&client, "dead");
+    let link = [
+        "link",
+        "create",
+        "l",
+        "--from-topic",
+        "t",
+        "--url",
+        remote.url(),
+        "--dead-letter",
+        "dead",
+    ];
+    cli(broker.url(), &link).unwrap();
+    publish(&client, "t", &json!(1));
+    assert_has(
+        &first(&client, "l", "link_rejected")["text"].to_string(),
+        "schema_violation",
+    );
+    assert_eq!(get(&client, "diagnosis")["summary"]["dead_letters"], 1);
+    cli(broker.url(), &["link", "pause", "l"]).unwrap();
+    publish(&client, "t", &json!("waits"));
+    run_advice(broker.url(), &first(&client, "l", "link_paused")["fix"]);
+}
+
+#[test]
+fn each_failure_of_a_webhook_comes_first_with_its_cause() {
+    let broker = three_groups();
+    let client = broker.client();
+    queue(&client, "dead");
+    let endpoints = [401, 422, 503].map(|status| (Endpoint::answering(status), status));
+    let answering = endpoints
+        .iter()
+        .map(|(it, status)| (it.url().to_owned(), format!("status {status}")));
+    let refusing = (
+        format!("http://{}/", closed_address()),
+        "refused".to_owned(),
+    );
+    for (url, cause) in answering.chain([refusing]) {
+        let letters = json!({"queue": "dead", "max_receives": 1});
+        queue_with(
+            &client,
+            "hook",
+            &json!({"push": {"url": url}, "dead_letter": letters}),
+        );
+        send(&client, "hook", &json!(1));
+        eventually("the dead letter", PATIENCE, || {
+            get(&client, "diagnosis")["findings"][1]["code"] != Value::Null
+                && get(&client, "queues/hook")["counters"]["leased"] == 0
+        });
+        let found = first(&client, "hook", "push_fails");
+        assert_has(&found["text"].to_string(), &cause);
+        assert_has(
+            &cli(broker.url(), &["queue", "diagnose", "hook"]).unwrap(),
+            &cause,
+        );
+        let doctor = cli(broker.url(), &["doctor"]).unwrap_err();
+        assert!(
+            doctor.starts_with("bad   hook: Pushes have failed"),
+            "{doctor}"
+        );
+        client.delete("/v1/queues/hook").expect(204);
+    }
+}
+
+#[test]
+fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
+    let broker = three_groups();
+    let client = Client::patient(broker.url(), PATIENCE);
+    assert_eq!(get(&client, "diagnosis")["findings"], json!([]));
+    queue(&client, "q");
+    let plugin = json!({"name": "field-redactor", "version": "1.0.0", "config": {"rules": [{"action": "remove", "paths": ["/card"]}]}});
+    for (on_failure, name, code) in [
+        ("skip", "field-redactor@1.0.0", "plugin_fails"),
+        ("park", "park/s", "parked"),
+        ("stop", "stop/s", "subscription_blocked"),
+    ] {
+        topic(&client, on_failure);
+        let config = json!({"plugin": plugin, "to": {"queue": "q"}, "run": "from_events", "on_failure": on_failure});
+        subscribe(&client, on_failure, "s", &config);
+        eventually(code, PATIENCE, || {
+            let path = format!("/v1/topics/{on_failure}/messages");
+            let event = json!({"specversion": "1.0", "id": "1", "source": "s", "type": "t", "data_base64": "ew==", "datacontenttype": "text/plain"});
+            client
+                .send(
+                    "POST",
+                    &path,
+                    &[("content-type", "application/cloudevents+json")],
+                    event.to_string().as_bytes(),
+                )
+                .expect(200);
+            get(&client, "diagnosis")["findings"][0]["code"] == code
+        });
+        let fix = first(&client, name, code)["fix"].take();
+        run_advice(broker.url(), &fix);
+    }
+    cli(
+        broker.url(),
+        &["subscription", "update", "stop", "s", "--paused"],
+    )
+    .unwrap();
+    let findings = get(&client, "diagnosis")["findings"].take();
+    let mut findings = findings.as_array().unwrap().iter();
+    let paused = findings.find(|it| it["code"] == "subscription_paused");
+    run_advice(broker.url(), &paused.unwrap()["fix"]);
+    first(&client, "stop/s", "subscription_blocked");
+    client.delete("/v1/topics/stop?cascade=true").expect(204);
+    let remote = format!("http://{}", closed_address());
+    cli(
+        broker.url(),
+        &[
+            "link",
+            "create",
+            "l",
+            "--from-topic",
+            "skip",
+            "--url",
+            &remote,
+        ],
+    )
+    .unwrap();
+    publish(&client, "skip", &json!({}));
+    assert_has(
+        &first(&client, "l", "link_fails")["text"].to_string(),
+        "refused",
+    );
+}
+
+#[test]
+fn a_lost_node_and_a_lost_majority_come_first() {
+    let mut cluster = Cluster::start(3);
+    let client = cluster.client(1);
+    queue_with(&client, "full", &json!({"max_entries": 1}));
+    send(&client, "full", &json!(1));
+    first(&client, "full", "full");
+    cluster.node(3).kill();
+    first(&client, "3", "node_away");
+    cluster.node(2).kill();
+    let found = first(&client, "0", "no_leader");
+    assert_has(&found["fix"].to_string(), "Disaster recovery");
+}
+
+#[test]
+fn lists_and_the_diagnosis_reach_beyond_one_page() {
+    let broker = three_groups();
+    let client = broker.client();
+    for (name, count) in [("a", 0), ("b", 1), ("tenant-1150", 3), ("z", 2)] {
+        queue(&client, name);
+        topic(&client, name);
+        for number in 0..count {
+            send(&client, name, &json!(number));
+            publish(&client, name, &json!(number));
+        }
+    }
+    let names = |query: &str| {
+        let page = get(&client, query);
+        let names = page["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["name"].as_str().unwrap());
+        (Vec::from_iter(names).join(" "), page["next"].is_string())
+    };
+    for (query, expected, has_next) in [
+        ("queues?sort=ready&limit=2", "tenant-1150 z", false),
+        ("queues?sort=-ready&limit=2", "a b", false),
+        ("queues?sort=-name&limit=1", "z", false),
+        ("queues?contains=NT-11&limit=1", "tenant-1150", false),
+        ("queues?contains=a&limit=1", "a", true),
+        ("queues?contains=a&after=a", "tenant-1150", false),
+        ("topics?sort=published&limit=3", "tenant-1150 z b", false),
+    ] {
+        eventually(query, PATIENCE, || {
+            names(query) == (expected.to_owned(), has_next)
+        });
+    }
+    client.get("/v1/queues?sort=ready&after=a").expect(400);
+    queue_with(&client, "nearly", &json!({"max_entries": 50}));
+    post_all(&client, "queues/nearly", None, (0..49).map(numbered));
+    first(&client, "nearly", "nearly_full");
+    client.delete("/v1/queues/nearly").expect(204);
+    for number in 0..30 {
+        let name = format!("full-{number}");
+        queue_with(&client, &name, &json!({"max_entries": 1}));
+        send(&client, &name, &json!(1));
+    }
+    let diagnosis = get(&client, "diagnosis");
+    let examined = diagnosis["findings"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["code"] == "full");
+    assert_eq!(examined.count(), 25);
+    assert!(diagnosis["unexamined"].as_u64() >= Some(5), "{diagnosis}");
+}
+
+#[test]
+fn a_topic_that_refuses_its_publishes_is_not_healthy() {
+    let broker = Broker::start();
+    let client = broker.client();
+    client
+        .put("/v1/topics/t", &json!({"schema": {"type": "string"}}))
+        .expect(201);
+    eventually("a sample of the history", PATIENCE, || {
+        let past = get(&client, "history?object=topics&series=published&step=10");
+        let points = past["objects"]["topics"]["published"].as_array().unwrap();
+        points.iter().any(Value::is_number)
+    });
+    for _ in 0..5 {
+        client.post("/v1/topics/t/messages", &json!(1)).expect(422);
+    }
+    eventually("the finding", PATIENCE, || {
+        get(&client, "diagnosis")["findings"][0]["code"] == "publishes_refused"
+    });
+    assert_has(
+        &cli(broker.url(), &["doctor"]).unwrap_err(),
+        "`schema` of t",
+    );
+}

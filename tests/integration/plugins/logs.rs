@@ -1,0 +1,195 @@
+//! What plugins write can be read on any node.
+
+use std::thread;
+use std::time::Duration;
+
+use millrace_tests::{Broker, Client, Cluster};
+use serde_json::{Value, json};
+
+use crate::plugins::hostile::{publish_kinds, set_up};
+use crate::scene::eventually;
+use crate::usage::first_minute::said;
+
+const LOGS: &str = "/v1/plugins/moody/versions/1.0.0/logs";
+
+/// The log of the plugin `moody`, with its lines.
+#[track_caller]
+fn log(client: &Client, query: &str) -> (Value, Vec<Value>) {
+    let answer = client.get(&format!("{LOGS}?{query}")).with(200).json();
+    let items = answer["items"].as_array().expect("a list").clone();
+    (answer, items)
+}
+
+#[test]
+fn a_line_tells_when_and_for_which_event_it_was_written() {
+    let broker = Broker::start();
+    let client = broker.client();
+    client.get(LOGS).refused(404, "plugin_not_found");
+    set_up(&client);
+    let (before, none) = log(&client, "");
+    assert_eq!(none, Vec::<Value>::new());
+    publish_kinds(&client, &["xylophone"]).expect(200);
+    let (after, lines) = log(&client, "");
+    let [line] = &lines[..] else {
+        panic!("{lines:?}");
+    };
+    let told = [
+        "level",
+        "text",
+        "topic",
+        "subscription",
+        "event",
+        "events",
+        "node",
+    ];
+    let told = told.map(|name| line[name].clone());
+    let wanted = json!(["error", "Sorry.", "stuck", "s", "0", 1, 1]);
+    assert_eq!(json!(told), wanted, "{line}");
+
+    // Behind an answer comes what is new since then, and nothing twice.
+    let next = |answer: &Value| format!("since={}", answer["next"].as_str().expect("a text"));
+    assert_eq!(log(&client, &next(&before)).1, lines);
+    assert_eq!(log(&client, &next(&after)).1, Vec::<Value>::new());
+    let since = format!("since={}", line["at"].as_str().expect("a time"));
+    assert_eq!(log(&client, &since).1, lines);
+    for nothing in [
+        "topic=other",
+        "subscription=other",
+        "since=2999-01-01T00:00:00Z",
+    ] {
+        assert_eq!(log(&client, nothing).1, Vec::<Value>::new(), "{nothing}");
+    }
+    for wrong in ["since=yesterday", "level=loud", "limit=0", "follow=1"] {
+        client
+            .get(&format!("{LOGS}?{wrong}"))
+            .refused(400, "invalid_parameter");
+    }
+    let shown = said(
+        &broker,
+        &["plugin", "logs", "moody@1.0.0", "--on", "stuck/s"],
+    );
+    assert!(shown.ends_with(" error stuck/s 0: Sorry.\n"), "{shown}");
+}
+
+#[test]
+fn who_follows_is_told_at_once() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(&client);
+    let (before, _) = log(&client, "");
+    let path = format!(
+        "follow=true&since={}",
+        before["next"].as_str().expect("a text")
+    );
+    let url = broker.url().to_owned();
+    let follower = thread::spawn(move || log(&Client::new(&url), &path).1);
+    thread::sleep(Duration::from_secs(1));
+    publish_kinds(&client, &["xylophone"]).expect(200);
+    // A request that follows would wait for 20 seconds.
+    eventually("the response", Duration::from_secs(15), || {
+        follower.is_finished()
+    });
+    let lines = follower.join().expect("an answer");
+    assert_eq!(lines.len(), 1, "{lines:?}");
+}
+
+#[test]
+fn a_flood_is_cut_and_the_loss_is_told() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(&client);
+    // Each writes a thousand lines.
+    publish_kinds(&client, &["p"; 20]).expect(200);
+    let (_, lines) = log(&client, "limit=1000");
+    assert_eq!(lines.len(), 101, "a call has a hundred lines");
+    let lost = lines.last().expect("a line");
+    assert_eq!(lost["level"], "warn", "{lost}");
+    assert_eq!(
+        (lost["events"].as_u64(), lost.get("event")),
+        (Some(20), None)
+    );
+    assert_eq!(log(&client, "limit=1000&level=warn").1.len(), 1);
+    let metrics = client.get("/metrics").with(200).text();
+    let labels = r#"plugin="moody@1.0.0",topic="stuck",subscription="s""#;
+    let counter = format!("millrace_plugin_log_lines_lost_total{{{labels}}} 19900");
+    assert!(metrics.contains(&counter), "{metrics}");
+}
+
+#[test]
+fn an_event_that_is_explained_shows_what_its_plugin_wrote() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(&client);
+    publish_kinds(&client, &["a", "xylophone"]).expect(200);
+    let explained = |sequence: u64| {
+        let path = format!("/v1/topics/stuck/events/{sequence}?explain=true");
+        client.get(&path).with(200).json()["subscriptions"][0].clone()
+    };
+    // The call for both failed. The second was called alone then, and once more in a new instance.
+    let (good, bad) = (explained(1), explained(2));
+    assert_eq!(good["log"].as_array().map(Vec::len), Some(1), "{good}");
+    assert_eq!(
+        (&good["outcome"], &good["log"][0]["events"]),
+        (&json!("delivered"), &json!(2))
+    );
+    let own: Vec<&Value> = bad["log"].as_array().expect("lines").iter().collect();
+    assert_eq!((own.len(), &own[1]["event"]), (3, &json!("1")), "{bad}");
+    let told = said(&broker, &["explain", "stuck", "2"]);
+    assert!(told.ends_with(" error stuck/s 1: Sorry.\n"), "{told}");
+}
+
+#[test]
+fn any_node_shows_the_lines_and_backtests_of_all_and_names_those_that_are_away() {
+    let mut cluster = Cluster::start(3);
+    // A publish that meets a move is planned again, so its plugin logs again.
+    (1..=3).for_each(|node| cluster.node(node).stop_shuffling());
+    let clients: Vec<Client> = (1..=3).map(|node| cluster.client(node)).collect();
+    set_up(&clients[0]);
+    for client in &clients {
+        publish_kinds(client, &["xylophone"]).expect(200);
+    }
+    let nodes = |lines: &[Value]| -> Vec<Value> {
+        let mut nodes: Vec<u64> = lines
+            .iter()
+            .filter_map(|line| line["node"].as_u64())
+            .collect();
+        nodes.sort_unstable();
+        nodes.into_iter().map(Value::from).collect()
+    };
+    for client in &clients {
+        let lines = log_without(client, &Value::Null);
+        assert_eq!(nodes(&lines), [1, 2, 3]);
+    }
+    let backtests = "/v1/topics/stuck/subscriptions/s/backtests";
+    let moody = json!({"plugin": {"name": "moody", "version": "1.0.0"}});
+    let task = clients[1].post(backtests, &moody).with(202).json();
+    let place = format!("{backtests}/{}", task["id"]);
+    for client in &clients {
+        eventually("end of the backtest", Duration::from_secs(20), || {
+            client.get(&place).json()["state"] == "done"
+        });
+    }
+    cluster.node(3).kill();
+    // It may know of such a backtest. The others may have to elect a leader first.
+    eventually("refusal", Duration::from_secs(20), || {
+        let unknown = clients[0].get(&format!("{backtests}/1"));
+        unknown.with(503).json()["code"] == "not_ready"
+    });
+    clients[0].get(&place).expect(200);
+    let lines = log_without(&clients[0], &json!([3]));
+    // The node that ran the backtest has the lines of that, too.
+    let mut told = nodes(&lines);
+    told.dedup();
+    assert_eq!(told, [1, 2]);
+}
+
+/// The lines, once exactly these nodes are `missing`. A node that responds late is missing too.
+fn log_without(client: &Client, missing: &Value) -> Vec<Value> {
+    let mut found = Vec::new();
+    eventually("the lines of the nodes", Duration::from_secs(60), || {
+        let (answer, lines) = log(client, "");
+        found = lines;
+        answer["missing"] == *missing
+    });
+    found
+}

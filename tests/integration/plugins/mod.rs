@@ -1,0 +1,11 @@
+//! Plugins at work: admission, pipelines, state, failures and logs.
+
+pub(crate) mod admission;
+pub(crate) mod author;
+pub(crate) mod expressions;
+pub(crate) mod hostile;
+pub(crate) mod logs;
+pub(crate) mod parked;
+pub(crate) mod pipelines;
+pub(crate) mod safety;
+pub(crate) mod states;

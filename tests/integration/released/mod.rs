@@ -1,0 +1,59 @@
+//! The guarantees of each release in `tests/release`: its data opens whole, and nothing of its
+//! interface disappears or changes type.
+//!
+//! This folder also tests that deprecated names keep their meaning.
+
+pub(crate) mod deprecated;
+mod fixture;
+mod interface;
+mod record;
+mod stored;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use millrace_tests::repository;
+
+/// The folder of each release, such as `tests/release/0.1.0`.
+fn releases() -> Vec<PathBuf> {
+    let entries = fs::read_dir(repository().join("tests/release")).unwrap();
+    let is_version = |name: &str| name.starts_with(|first: char| first.is_ascii_digit());
+    let folders: Vec<_> = entries
+        .map(Result::unwrap)
+        .filter(|entry| is_version(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path())
+        .collect();
+    assert!(!folders.is_empty(), "no release is recorded");
+    folders
+}
+
+/// The folder of a release's second fixture, which has what format 2 added.
+const BALANCED: &str = "balanced";
+
+/// The folder of each fixture of each release.
+fn fixtures() -> Vec<PathBuf> {
+    let both = |release: PathBuf| [release.join(BALANCED), release];
+    let folders = releases().into_iter().flat_map(both);
+    folders.filter(|it| it.is_dir()).collect()
+}
+
+#[test]
+fn the_version_of_the_binary_is_above_every_release() {
+    let numbers = |version: &str| -> Vec<u32> {
+        let parts = version.split(['.', '-']).take(3);
+        parts.map(|it| it.parse().unwrap()).collect()
+    };
+    for release in releases() {
+        let released = release.file_name().unwrap().to_string_lossy();
+        assert!(
+            numbers(env!("CARGO_PKG_VERSION")) > numbers(&released),
+            "raise the version in Cargo.toml above {released}"
+        );
+    }
+}
+
+#[track_caller]
+fn read(folder: &Path, name: &str) -> String {
+    let path = folder.join(name);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}

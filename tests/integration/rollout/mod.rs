@@ -1,0 +1,9 @@
+//! Changes of plugin versions: trials, backtests, deployments, guards and redos.
+
+pub(crate) mod backtests;
+pub(crate) mod deployment_states;
+pub(crate) mod deployments;
+pub(crate) mod guards;
+pub(crate) mod ignored_parts;
+pub(crate) mod redos;
+pub(crate) mod trials;
