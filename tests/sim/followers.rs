@@ -6,7 +6,7 @@ use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::jobs::cursor::{Cursor, Replaying, Start};
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::messaging::state::Wanted;
+use millrace_model::messaging::state::StateSelection;
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Command, GroupId, PluginVersion, Proposal, Refusal, ReplicatedLog as _, Timestamp, TopicConfig,
@@ -200,7 +200,7 @@ impl Client {
         let (cursor, last) = self.service.jobs().cursor(CLIENT, place).await.ok()?;
         let lag = cursor.lag(last);
         if lag == 0 {
-            let wanted = Wanted::Prefix {
+            let wanted = StateSelection::Prefix {
                 prefix: String::new(),
                 after: None,
                 limit: 100,

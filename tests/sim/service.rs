@@ -13,14 +13,14 @@ use millrace_model::config::subscription::PluginBinding;
 use millrace_model::log::command::Settle;
 use millrace_model::log::command::{Delivery, Park, Receive};
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
-use millrace_model::rollout::trial::{TrialRequest, Tried};
+use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent, PlanError,
     Rejection, Scope, TopicRules,
 };
-use millrace_model::watch::{Past, Range};
+use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
     Answer, BoxFuture, Catalog, Decision, Event, GroupId, Marks, Outcome, PayloadRef, Plan,
     PlanRequest, Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Router, Timestamp,
@@ -65,12 +65,12 @@ pub(crate) fn start(cluster: &Arc<Cluster>, node: u64) -> Service {
 struct Present(Arc<Cluster>);
 
 impl Watch for Present {
-    fn now(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
         self.0.boards().iter().find_map(|board| board.get(thing))
     }
 
-    fn past(&self, _: Thing, _: Range) -> Past {
-        Past::default()
+    fn past(&self, _: StatsKey, _: Range) -> TimeSeries {
+        TimeSeries::default()
     }
 }
 
@@ -127,7 +127,7 @@ impl Router for Plugins {
         Box::pin(async { Ok(Wishes::default()) })
     }
 
-    fn trial(&self, _: TrialRequest) -> BoxFuture<'_, Result<Vec<Tried>, PlanError>> {
+    fn trial(&self, _: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 

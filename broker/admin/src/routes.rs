@@ -7,16 +7,13 @@ use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{COUNTED_PAGE, PAGE};
 use millrace_gateway::http::route::{ASK, Route, VERB, delete, get, post, put};
 use millrace_gateway::http::router::Router;
-use millrace_model::SubscriptionConfig;
 use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
-use millrace_model::catalog::{
-    Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, Schedule, Silence, Team, Topic,
-    User,
-};
+use millrace_model::catalog::{Named, Queue, Topic};
 use millrace_model::observe::alarm::AlarmConfig;
 use millrace_model::rollout::backtest::Backtest;
 use millrace_model::rollout::deployment::{Candidate, Deploy, Permissions};
 use millrace_model::rollout::trial::Trial;
+use millrace_model::{SubscriptionConfig, for_each_named};
 
 use crate::api::auth::audit::{self, RecordView};
 use crate::api::auth::policy::{self, ConvertBody};
@@ -233,22 +230,17 @@ pub(crate) fn all() -> &'static [Route] {
         let groups = [
             routes::<Topic>(),
             routes::<Queue>(),
-            routes::<Schedule>(),
-            routes::<Link>(),
+            Vec::from_iter(
+                for_each_named!(C => routes::<Named<C>>())
+                    .into_iter()
+                    .flatten(),
+            ),
             millrace_gateway::messaging_routes(),
             table(),
             subscribing(),
             admission(),
-            routes::<Alarm>(),
-            routes::<Notifier>(),
-            routes::<Silence>(),
             watching(),
             operating(),
-            routes::<User>(),
-            routes::<Team>(),
-            routes::<Account>(),
-            routes::<Collaborator>(),
-            routes::<Policy>(),
             rights(),
         ];
         let mut routes: Vec<_> = groups.into_iter().flatten().collect();

@@ -239,10 +239,15 @@ impl RedriveArgs {
             }
         };
         let next = steps
-            .run(redriving, |it| resumption(it, "redriven"))
+            .run(redriving, |it| match self.max {
+                Some(most) => {
+                    format!("up to {most} events may have been redriven; see `parked list`")
+                }
+                None => resumption(it, "redriven"),
+            })
             .await?;
         let events = output::count(steps.done(), "event");
-        let mut said = format!("{events} redriven, still parked: {stay}");
+        let mut said = format!("{events} redriven, tried but still parked: {stay}");
         if let Some(next) = next {
             said += &format!("\nmore: --after {next}");
         }

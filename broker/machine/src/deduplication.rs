@@ -1,6 +1,6 @@
 //! Deduplication windows: a request with a key that was seen gets the outcome of the first one.
 
-use millrace_model::log::command::{Kept, Once};
+use millrace_model::log::command::{EventDeduplication, StoredResult};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::tables::Row;
 use millrace_model::{
@@ -142,9 +142,9 @@ impl Deduplications {
         tables: &dyn Tables,
         scope: KeyScope,
         key: [u8; 16],
-    ) -> Result<Option<Kept>, Fault> {
+    ) -> Result<Option<StoredResult>, Fault> {
         let remembered = read(tables, &remembered_at(scope, &key))?;
-        Ok(remembered.map(|remembered| Kept {
+        Ok(remembered.map(|remembered| StoredResult {
             key,
             request: remembered.request,
             expires: remembered.expires,
@@ -165,7 +165,7 @@ impl Deduplications {
         tables: &mut dyn Tables,
         state: &State,
         scope: KeyScope,
-        kept: &Kept,
+        kept: &StoredResult,
     ) -> Result<(), Fault> {
         let key = remembered_at(scope, &kept.key);
         tables.remove(&key);
@@ -179,7 +179,7 @@ impl Deduplications {
         tables: &mut dyn Tables,
         state: &State,
         scope: KeyScope,
-        asked: &Once,
+        asked: &EventDeduplication,
         outcome: &[EventResult],
     ) -> Result<(), Fault> {
         if asked.window_ms == 0 || outcome.iter().all(Result::is_err) {
@@ -211,7 +211,7 @@ impl Deduplications {
         tables: &dyn Tables,
         scope: KeyScope,
         after: Option<[u8; 16]>,
-    ) -> Result<(Vec<Kept>, bool), Fault> {
+    ) -> Result<(Vec<StoredResult>, bool), Fault> {
         let bound = |key: [u8; 16]| [&remembered_at(scope, &key)[..], &[0]].concat();
         let from = after.map_or_else(|| bound([0; 16])[..1 + SCOPED].to_vec(), bound);
         let rows = tables.scan(&from, &bound([u8::MAX; 16]), limit::CARRY_ROWS_MAX)?;
@@ -224,7 +224,7 @@ impl Deduplications {
             }
             let remembered: Remembered = row::decode("an idempotency record", value)?;
             let key = key.last_chunk();
-            kept.push(Kept {
+            kept.push(StoredResult {
                 key: *key.ok_or_else(|| damaged("an idempotency record"))?,
                 request: remembered.request,
                 expires: remembered.expires,
@@ -261,7 +261,7 @@ impl Deduplications {
         tables: &mut dyn Tables,
         state: &State,
         scope: KeyScope,
-        kept: &Kept,
+        kept: &StoredResult,
     ) -> Result<(), Fault> {
         let key = remembered_at(scope, &kept.key);
         let before = read(tables, &key)?.map(|before| before.expires);
@@ -304,7 +304,7 @@ impl Deduplications {
                 tables,
                 state,
                 scope,
-                &Kept {
+                &StoredResult {
                     key,
                     request,
                     expires,

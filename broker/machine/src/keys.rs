@@ -1,151 +1,35 @@
-//! The keys of all rows. The first byte says what the row is, and has a constant below; numbers
-//! follow big-endian, so that rows are in the order of their numbers.
-//!
-//! ```text
-//! a                          the state of the group
-//! c queue                    a queue's configuration (JSON)
-//! q queue                    a queue's cursors and counts
-//! e queue sequence           an entry
-//! d queue due sequence       an entry that is delayed until `due`
-//! t topic                    the sequence of a topic, and how many events it keeps
-//! v topic sequence           events that a topic keeps, up to this one
-//! k scope key                a remembered request
-//! x expires scope key        when a remembered request is forgotten
-//! l subscription             a parked list's cursors
-//! p subscription sequence    a parked event
-//! z kind id                  rows to be swept
-//! w group                    the cursors of the outbox for a group
-//! n queue sequence           an acked entry that can come back
-//! o group sequence           an event for another group
-//! i group                    how far another group's outbox was taken in
-//! y subscription             a deleted subscription: what still comes for its parked list goes
-//! f queue                    a queue that moved away: the group that its deliveries are sent on to
-//! g queue                    a queue that will be handed over to this group
-//! m queue                    a queue that moved here: what has not arrived yet
-//! r queue accepted sequence  an entry accepted long before its neighbours: retention finds it here
-//! b queue expires sequence   an entry that expires then
-//! h queue sequence           an entry that was taken out of its lane and may come back
-//! j queue lane sequence      an entry that waits in its lane
-//! s queue turn               the lane whose turn this is
-//! u queue lane               the turn of a lane
-//! T topic                    a topic (JSON)
-//! S topic subscription       a subscription (JSON)
-//! R topic                    the last revision that changed the subscriptions of a topic
-//! H number                   a subscription as it was before a change (JSON)
-//! Q queue                    a queue (JSON)
-//! P name 0 version           a plugin version (JSON)
-//! B                          components that have not come as a whole (JSON)
-//! B digest 0 ordinal         bytes of a component
-//! N revision ordinal         news for a group (JSON)
-//! C name                     a schedule (JSON)
-//! W name                     an alarm (JSON)
-//! F name                     how an alarm stands (JSON)
-//! E number                   a record of what an alarm has said (JSON)
-//! M name                     a notifier (JSON)
-//! I name                     a silence (JSON)
-//! U name                     a user (JSON)
-//! A name                     a policy (JSON)
-//! O number                   an account (JSON)
-//! J name                     a collaborator (JSON)
-//! K key                      a key of a user (JSON)
-//! L sequence                 a record of a change (JSON)
-//! D queue                    the last redrives of a queue
-//! V                          the cluster's format version
-//! V l                        the cluster's layout (JSON)
-//! X subscription             how far a subscription is that runs over the events of its topic
-//! Y space key                a value that a plugin remembers
-//! Z space expires key        a value that expires then
-//! ] name                     a link (JSON)
-//! ^ topic                    a topic that moves, or has left (JSON)
-//! _ subscription             the last redo of a subscription
-//! ```
-//! All begin with an ASCII letter, `]`, `^` or `_`: other first bytes are free for the store.
+//! The keys of all rows. The first byte gives the kind of the row ([`kinds`]). Numbers follow
+//! big-endian, so that rows are in the order of their numbers.
+
+mod kinds;
+
+pub(crate) use kinds::*;
 
 use millrace_model::base::id::KeyId;
 use millrace_model::tables::{SEQUENCE_KEY_BYTES, SEQUENCES};
 use millrace_model::{Lane, Name, QueueId, Revision, SubscriptionId, Timestamp, TopicId};
 
-/// Every row of a machine has a key from here …
-pub(crate) const FIRST: &[u8] = b"A";
-/// … to before here.
-pub(crate) const END: &[u8] = b"{";
-
 /// The state of the group.
-pub(crate) const STATE: &[u8] = b"a";
-
-pub(crate) const QUEUE_CONFIG: u8 = b'c';
-pub(crate) const QUEUE: u8 = b'q';
-pub(crate) const ENTRY: u8 = b'e';
-pub(crate) const DELAY: u8 = b'd';
-pub(crate) const TOPIC_EVENTS: u8 = b't';
-pub(crate) const KEPT: u8 = b'v';
-pub(crate) const REMEMBERED: u8 = b'k';
-pub(crate) const EXPIRY: u8 = b'x';
-pub(crate) const PARKED_LIST: u8 = b'l';
-pub(crate) const PARKED: u8 = b'p';
-pub(crate) const SWEEP: u8 = b'z';
-pub(crate) const OUTBOX: u8 = b'w';
-pub(crate) const OUTGOING: u8 = b'o';
-pub(crate) const INBOX: u8 = b'i';
-pub(crate) const GONE: u8 = b'y';
-pub(crate) const AWAY: u8 = b'f';
-pub(crate) const AWAITED: u8 = b'g';
-pub(crate) const COMING: u8 = b'm';
-pub(crate) const LATE: u8 = b'r';
-pub(crate) const ACKED: u8 = b'n';
-pub(crate) const EXPIRES: u8 = b'b';
-pub(crate) const HELD: u8 = b'h';
-pub(crate) const WAITING: u8 = b'j';
-pub(crate) const TURN: u8 = b's';
-pub(crate) const OPEN_LANE: u8 = b'u';
-pub(crate) const TOPIC: u8 = b'T';
-pub(crate) const SUBSCRIPTION: u8 = b'S';
-pub(crate) const ROUTED: u8 = b'R';
-pub(crate) const FORMER: u8 = b'H';
-pub(crate) const CATALOG_QUEUE: u8 = b'Q';
-pub(crate) const PLUGIN: u8 = b'P';
-pub(crate) const COMPONENT: u8 = b'B';
-pub(crate) const NEWS: u8 = b'N';
-pub(crate) const SCHEDULE: u8 = b'C';
-pub(crate) const LINK: u8 = b']';
-pub(crate) const REDRIVES: u8 = b'D';
-pub(crate) const CURSOR: u8 = b'X';
-pub(crate) const TOPIC_MOVE: u8 = b'^';
-pub(crate) const REDO: u8 = b'_';
-pub(crate) const VALUE: u8 = b'Y';
-pub(crate) const VALUE_EXPIRES: u8 = b'Z';
-pub(crate) const ALARM: u8 = b'W';
-pub(crate) const STANDING: u8 = b'F';
-pub(crate) const ALARM_RECORD: u8 = b'E';
-pub(crate) const NOTIFIER: u8 = b'M';
-pub(crate) const SILENCE: u8 = b'I';
-pub(crate) const USER: u8 = b'U';
-pub(crate) const TEAM: u8 = b'G';
-pub(crate) const POLICY: u8 = b'A';
-pub(crate) const ACCOUNT: u8 = b'O';
-pub(crate) const COLLABORATOR: u8 = b'J';
-pub(crate) const KEY: u8 = b'K';
-pub(crate) const RECORD: u8 = b'L';
+pub(crate) const STATE: &[u8] = &[GROUP_STATE];
 
 /// The components that have not come as a whole.
 pub(crate) const ARRIVING: &[u8] = &[COMPONENT];
 
 /// The format version of the cluster, in group 0 only. Without this row it is the first version.
-pub(crate) const VERSION: &[u8] = b"V";
+pub(crate) const VERSION: &[u8] = &[CLUSTER];
 
 /// The row of the cluster's layout.
-pub(crate) const LAYOUT: &[u8] = b"Vl";
+pub(crate) const LAYOUT: &[u8] = &[CLUSTER, b'l'];
 
 /// The row of the cluster's restore and hold, in every group.
-pub(crate) const RECOVERY: &[u8] = b"Vr";
+pub(crate) const RECOVERY: &[u8] = &[CLUSTER, b'r'];
 
 /// The range of all rows of one kind.
 pub(crate) fn all(tag: u8) -> ([u8; 1], [u8; 1]) {
     ([tag], [tag + 1])
 }
 
-/// A key of a tag and a number: `c`, `q`, `t`, `l`, `w`, `i`, `y`, `f`, `g`, `m`, `D`, `T`, `R`,
-/// `Q`, `X` and `_`.
+/// A key of a tag and a number.
 pub(crate) fn numbered(tag: u8, id: u32) -> [u8; 5] {
     let mut key = [tag; 5];
     key[1..].copy_from_slice(&id.to_be_bytes());
@@ -189,7 +73,7 @@ pub(crate) fn parked(subscription: SubscriptionId, sequence: u64) -> [u8; 13] {
     sequenced(PARKED, subscription.0, sequence)
 }
 
-/// The key of something that has a name: `A`, `C`, `F`, `G`, `I`, `J`, `M`, `O`, `U` and `W`.
+/// A key of a tag and a name.
 pub(crate) fn named(tag: u8, name: &Name) -> Vec<u8> {
     [&[tag], name.as_str().as_bytes()].concat()
 }

@@ -1,7 +1,7 @@
 //! Questions: answered from what is applied, between two batches.
 
 use millrace_model::log::query::Audit;
-use millrace_model::messaging::state::Wanted;
+use millrace_model::messaging::state::StateSelection;
 use millrace_model::{
     Answer, DeduplicationKey, Fault, KeyScope, Query, QueueId, Receipt, Refusal, SubscriptionId,
     Tables, limit,
@@ -152,7 +152,7 @@ impl Machine<dyn Tables> {
         &self,
         (subscription, step): (SubscriptionId, Option<u64>),
         of_next: bool,
-        wanted: &Wanted,
+        wanted: &StateSelection,
     ) -> Result<Answer, Fault> {
         let cursor = self.cursors.get(subscription);
         let cursor = cursor.filter(|it| step.is_none_or(|step| step == it.step));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::messaging::state::{Entry, Size, Value, Wanted, Write};
+use millrace_model::messaging::state::{Entry, Size, StateSelection, Value, Write};
 use millrace_model::{Fault, Tables, Timestamp, base::row, limit};
 
 use crate::gaps::Gaps;
@@ -115,10 +115,10 @@ pub(crate) fn find(
     tables: &dyn Tables,
     gaps: &StateGaps,
     space: u32,
-    wanted: &Wanted,
+    wanted: &StateSelection,
 ) -> Result<Vec<Entry>, Fault> {
     match wanted {
-        Wanted::Keys(names) => {
+        StateSelection::Keys(names) => {
             let mut found = Vec::new();
             let names = names.iter().take(limit::STATE_GET_KEYS_MAX);
             for name in names.filter(|name| fits(name)) {
@@ -128,8 +128,8 @@ pub(crate) fn find(
             }
             Ok(found)
         }
-        Wanted::Prefix { prefix, .. } if !fits(prefix) => Ok(Vec::new()),
-        Wanted::Prefix {
+        StateSelection::Prefix { prefix, .. } if !fits(prefix) => Ok(Vec::new()),
+        StateSelection::Prefix {
             prefix,
             after,
             limit,
@@ -225,7 +225,7 @@ mod tests {
     }
 
     /// The keys that are found in a state with the keys `a`, the longest one, and `c`.
-    fn found(wanted: &Wanted) -> Vec<String> {
+    fn found(wanted: &StateSelection) -> Vec<String> {
         let writes = ["a".to_owned(), longest(), "c".to_owned()].map(|key| {
             let value = Some(Value {
                 bytes: "1".into(),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     fn listed(prefix: &str, after: Option<String>) -> Vec<String> {
-        found(&Wanted::Prefix {
+        found(&StateSelection::Prefix {
             prefix: prefix.to_owned(),
             after,
             limit: 10,
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_key_that_is_too_long_has_no_value() {
         let keys = vec!["b".repeat(KEY_BYTES_MAX), longest()];
-        assert_eq!(found(&Wanted::Keys(keys)), [longest()]);
+        assert_eq!(found(&StateSelection::Keys(keys)), [longest()]);
     }
 
     #[test]

@@ -40,6 +40,7 @@ pub use event::{Data, Event};
 pub use filter::Filter;
 pub use log::batch::{Batch, Item, Proposal};
 pub use log::command::Command;
+pub use log::named::NamedConfig;
 pub use log::outcome::Outcome;
 pub use log::query::{Answer, Query};
 pub use messaging::decision::{Decision, Decisions};

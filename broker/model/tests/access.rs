@@ -10,7 +10,7 @@ use proptest::sample::{Index, select};
 use serde_json::{Value, json};
 
 use millrace_model::auth::access::{
-    Action, Asker, Deed, PolicyConfig, Resource, ResourcePolicyConfig, allows, decide,
+    AccessRequest, Action, PolicyConfig, Requester, Resource, ResourcePolicyConfig, allows, decide,
     decide_across,
 };
 use millrace_model::{Account, Name};
@@ -131,18 +131,18 @@ fn policies(rules: &[Rule], cut: Index) -> [PolicyConfig; 2] {
     [first, second].map(|all| serde_json::from_value(json!({ "statements": all })).unwrap())
 }
 
-fn deed(wish: &Wish) -> Deed<'_> {
+fn access_request(wish: &Wish) -> AccessRequest<'_> {
     let resource = match wish.kind {
         "queue" => Resource::Queue(&wish.name),
         _ => Resource::Topic(&wish.name),
     };
     let action = Action::ALL.iter().find(|it| it.word() == wish.action);
-    let deed = Deed::new(*action.unwrap(), resource);
-    deed.from(wish.from.map(IpAddr::V4))
+    let access = AccessRequest::new(*action.unwrap(), resource);
+    access.from(wish.from.map(IpAddr::V4))
 }
 
 fn ask(policies: &[PolicyConfig], wish: &Wish) -> bool {
-    allows(policies, &deed(wish))
+    allows(policies, &access_request(wish))
 }
 
 /// Who wants something: a user called so, with teams; the subscriptions of a topic; somebody else.
@@ -170,15 +170,15 @@ impl Who {
         }
     }
 
-    fn asker(&self) -> Asker<'_> {
+    fn requester(&self) -> Requester<'_> {
         match self {
-            Self::User(name, teams) => Asker::User {
+            Self::User(name, teams) => Requester::User {
                 account: Account::DEFAULT,
                 name,
                 teams,
             },
-            Self::Topic(name) => Asker::Topic(Account::DEFAULT, name),
-            Self::Other => Asker::Subject,
+            Self::Topic(name) => Requester::Topic(Account::DEFAULT, name),
+            Self::Other => Requester::Subject,
         }
     }
 }
@@ -320,12 +320,12 @@ fn policies_of_queues_and_topics_decide_beside_those_of_users() {
         let about = own.iter().filter(|(whom, _)| whom.iter().any(|it| who.is(it)));
         let all: Vec<Rule> = about.map(|(_, rule)| rule.clone()).chain(rules.clone()).collect();
         let theirs = policies(&rules, cut);
-        let told = decide(who.asker(), &theirs, Some(&own_policy(&own)), &deed(&wish));
+        let told = decide(who.requester(), &theirs, Some(&own_policy(&own)), &access_request(&wish));
         prop_assert_eq!(told, expected(&all, &wish, &names));
     });
 }
 
-/// Where the asker comes from, and whose the thing is.
+/// Where the requester comes from, and whose the thing is.
 const HOME: &str = "111111111111";
 const AWAY: &str = "222222222222";
 
@@ -410,10 +410,10 @@ fn accounts_decide_together_about_a_visitor() {
         let there: Vec<Rule> = about.map(|(_, rule)| rule.clone()).chain(here.clone()).collect();
         let is_right = expected(&seen, &wish, &names) && expected(&there, &wish, &names);
         let [home_account, away] = [HOME, AWAY].map(|it| it.parse::<Account>().unwrap());
-        let asker = Asker::User { account: home_account, name: &who.0, teams: &who.1 };
-        let deed = deed(&wish).within(away);
+        let requester = Requester::User { account: home_account, name: &who.0, teams: &who.1 };
+        let access = access_request(&wish).within(away);
         let told = decide_across(
-            asker, &policies(&home, cut), &policies(&here, cut), Some(&own_policy(&own)), &deed,
+            requester, &policies(&home, cut), &policies(&here, cut), Some(&own_policy(&own)), &access,
         );
         prop_assert_eq!(told, is_right);
     });

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Object, QueueFigures, TopicFigures};
 use millrace_model::{GroupId, QueueId, SubscriptionId, TopicId, with_figures};
 
@@ -122,17 +122,17 @@ fn counts() -> impl Iterator<Item = u64> {
         .map(|object| with_figures!(object, F => <F as Figures>::COUNT as u64))
 }
 
-fn put_ring(bytes: &mut Vec<u8>, thing: Thing, ring: &Ring) {
+fn put_ring(bytes: &mut Vec<u8>, thing: StatsKey, ring: &Ring) {
     let (kind, id) = match thing {
-        Thing::Queue(QueueId(id)) => (0, id.into()),
-        Thing::Topic(TopicId(id)) => (1, id.into()),
-        Thing::Queues => (2, 0),
-        Thing::Topics => (3, 0),
-        Thing::Subscription(SubscriptionId(id)) => (4, id.into()),
-        Thing::Plugin(id) => (5, id),
-        Thing::Group(GroupId(id)) => (6, id.into()),
-        Thing::Node(id) => (7, id),
-        Thing::Link(id) => (8, id),
+        StatsKey::Queue(QueueId(id)) => (0, id.into()),
+        StatsKey::Topic(TopicId(id)) => (1, id.into()),
+        StatsKey::Queues => (2, 0),
+        StatsKey::Topics => (3, 0),
+        StatsKey::Subscription(SubscriptionId(id)) => (4, id.into()),
+        StatsKey::Plugin(id) => (5, id),
+        StatsKey::Group(GroupId(id)) => (6, id.into()),
+        StatsKey::Node(id) => (7, id),
+        StatsKey::Link(id) => (8, id),
     };
     bytes::put(bytes, kind);
     bytes::put(bytes, id);
@@ -177,19 +177,19 @@ impl Reader<'_> {
         )
     }
 
-    fn ring(&mut self) -> Option<(Thing, Ring)> {
+    fn ring(&mut self) -> Option<(StatsKey, Ring)> {
         let (kind, id) = (self.number()?, self.number()?);
         let short = || u32::try_from(id).ok();
         let thing = match kind {
-            0 => Thing::Queue(QueueId(short()?)),
-            1 => Thing::Topic(TopicId(short()?)),
-            2 => Thing::Queues,
-            3 => Thing::Topics,
-            4 => Thing::Subscription(SubscriptionId(short()?)),
-            5 => Thing::Plugin(id),
-            6 => Thing::Group(GroupId(short()?)),
-            7 => Thing::Node(id),
-            8 => Thing::Link(id),
+            0 => StatsKey::Queue(QueueId(short()?)),
+            1 => StatsKey::Topic(TopicId(short()?)),
+            2 => StatsKey::Queues,
+            3 => StatsKey::Topics,
+            4 => StatsKey::Subscription(SubscriptionId(short()?)),
+            5 => StatsKey::Plugin(id),
+            6 => StatsKey::Group(GroupId(short()?)),
+            7 => StatsKey::Node(id),
+            8 => StatsKey::Link(id),
             _ => return None,
         };
         let count = thing.count();

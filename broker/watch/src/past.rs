@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use millrace_model::QueueId;
-use millrace_model::observe::board::{Block, Thing};
+use millrace_model::observe::board::{Block, StatsKey};
 use millrace_model::watch;
 
 use crate::ring::{Ring, TIERS, tick};
@@ -24,7 +24,7 @@ const BACK: u64 = 60;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Past {
     /// Boxed: the nodes of the map are half empty.
-    pub(crate) rings: BTreeMap<Thing, Box<Ring>>,
+    pub(crate) rings: BTreeMap<StatsKey, Box<Ring>>,
     /// Times in which samples were taken, in order: first and last second.
     pub(crate) known: VecDeque<(u64, u64)>,
     pub(crate) gone: Sums,
@@ -68,7 +68,7 @@ impl Past {
     }
 
     /// Takes in the figures of a thing.
-    pub(crate) fn sample(&mut self, at: u64, thing: Thing, figures: &[u64]) {
+    pub(crate) fn sample(&mut self, at: u64, thing: StatsKey, figures: &[u64]) {
         self.sum.add(thing, figures);
         self.note(at, thing, figures);
     }
@@ -85,8 +85,8 @@ impl Past {
 
     /// After the sample of an unused queue that got no history: the queues from it to the next one
     /// that has a history. The unused ones among them would get none either.
-    pub(crate) fn untracked_from(&self, queue: Thing) -> Option<std::ops::Range<Thing>> {
-        let end = Thing::Queue(QueueId(u32::MAX));
+    pub(crate) fn untracked_from(&self, queue: StatsKey) -> Option<std::ops::Range<StatsKey>> {
+        let end = StatsKey::Queue(QueueId(u32::MAX));
         if queue >= end {
             return None;
         }
@@ -100,7 +100,7 @@ impl Past {
         )
     }
 
-    fn note(&mut self, at: u64, thing: Thing, figures: &[u64]) {
+    fn note(&mut self, at: u64, thing: StatsKey, figures: &[u64]) {
         match self.rings.get_mut(&thing) {
             // Two groups have it for a moment while it moves.
             Some(ring) if ring.seen_at == at => {}
@@ -119,11 +119,11 @@ impl Past {
     /// Whether a new thing gets a history. New things are admitted until three quarters of the
     /// memory are used, so that existing histories can grow; things whose figures are all zero,
     /// until one quarter. Groups, nodes and sums are few, and always admitted.
-    fn has_room(&self, thing: Thing, figures: &[u64]) -> bool {
+    fn has_room(&self, thing: StatsKey, figures: &[u64]) -> bool {
         let is_blank = figures.iter().all(|figure| *figure == 0);
         let quarters = if is_blank { 1 } else { 3 };
         match thing {
-            Thing::Queues | Thing::Topics | Thing::Group(_) | Thing::Node(_) => true,
+            StatsKey::Queues | StatsKey::Topics | StatsKey::Group(_) | StatsKey::Node(_) => true,
             _ => self.bytes < self.bytes_max / 4 * quarters,
         }
     }
@@ -132,7 +132,7 @@ impl Past {
     pub(crate) fn end(&mut self, at: u64) {
         self.away = self.gone;
         let absent = self.rings.iter().filter(|(thing, ring)| {
-            !matches!(thing, Thing::Queues | Thing::Topics) && ring.seen_at < at
+            !matches!(thing, StatsKey::Queues | StatsKey::Topics) && ring.seen_at < at
         });
         let absent: Vec<_> = absent.map(|(thing, ring)| (*thing, ring.seen_at)).collect();
         for (thing, seen_at) in absent {
@@ -144,8 +144,8 @@ impl Past {
             }
         }
         let all = self.sum.with(self.away);
-        self.note(at, Thing::Queues, &list(&all.queues));
-        self.note(at, Thing::Topics, &list(&all.topics));
+        self.note(at, StatsKey::Queues, &list(&all.queues));
+        self.note(at, StatsKey::Topics, &list(&all.topics));
         if at % TIERS[1].step < TIERS[0].step {
             self.rings.values_mut().for_each(|ring| ring.forget(at));
             let oldest = at.saturating_sub(TIERS[2].span);
@@ -195,7 +195,7 @@ impl Past {
     }
 
     /// Whether a thing's first sample is later than `at`, and follows a sample without it.
-    pub(crate) fn was_unused(&self, thing: Thing, at: u64) -> bool {
+    pub(crate) fn was_unused(&self, thing: StatsKey, at: u64) -> bool {
         let first_tick = |tier| Some(self.rings.get(&thing)?.stretches(tier).last()?.from);
         first_tick(0).is_some_and(|first| {
             let first = u64::from(first) * TIERS[0].step;
@@ -207,7 +207,12 @@ impl Past {
     }
 
     /// The history of a thing, which is marked as viewed at `now`, the present time.
-    pub(crate) fn look(&mut self, thing: Thing, range: watch::Range, now: u64) -> watch::Past {
+    pub(crate) fn look(
+        &mut self,
+        thing: StatsKey,
+        range: watch::Range,
+        now: u64,
+    ) -> watch::TimeSeries {
         if let Some(ring) = self.rings.get_mut(&thing) {
             ring.wanted_at = now;
         }
@@ -215,7 +220,12 @@ impl Past {
     }
 
     /// The past of a thing.
-    pub(crate) fn glance(&self, thing: Thing, range: watch::Range, now: u64) -> watch::Past {
+    pub(crate) fn glance(
+        &self,
+        thing: StatsKey,
+        range: watch::Range,
+        now: u64,
+    ) -> watch::TimeSeries {
         let age = now.saturating_sub(range.from);
         let fits = TIERS.iter().position(|tier| age <= tier.span);
         let tier = fits.unwrap_or(TIERS.len() - 1);
@@ -237,7 +247,7 @@ impl Past {
                 *point = None;
             }
         }
-        watch::Past { from, step, points }
+        watch::TimeSeries { from, step, points }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The figures of many things together.
 
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::board::is_blank;
 use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 
@@ -13,22 +13,22 @@ pub(crate) struct Sums {
 
 impl Sums {
     /// Adds the figures of a thing.
-    pub(crate) fn add(&mut self, thing: Thing, figures: &[u64]) {
+    pub(crate) fn add(&mut self, thing: StatsKey, figures: &[u64]) {
         if is_blank(figures) {
             return;
         }
         match thing {
-            Thing::Queue(_) => add(&mut self.queues, figures, |figures| figures),
-            Thing::Topic(_) => add(&mut self.topics, figures, |figures| figures),
+            StatsKey::Queue(_) => add(&mut self.queues, figures, |figures| figures),
+            StatsKey::Topic(_) => add(&mut self.topics, figures, |figures| figures),
             _ => {}
         }
     }
 
     /// Adds the last figures of a thing that is gone: what has happened to it.
-    pub(crate) fn add_ended(&mut self, thing: Thing, figures: &[u64]) {
+    pub(crate) fn add_ended(&mut self, thing: StatsKey, figures: &[u64]) {
         match thing {
-            Thing::Queue(_) => add(&mut self.queues, figures, Figures::ended),
-            Thing::Topic(_) => add(&mut self.topics, figures, Figures::ended),
+            StatsKey::Queue(_) => add(&mut self.queues, figures, Figures::ended),
+            StatsKey::Topic(_) => add(&mut self.topics, figures, Figures::ended),
             _ => {}
         }
     }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use millrace_model::QueueId;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, QueueFigures, QueueState};
 use millrace_model::watch::Range;
 use proptest::collection::vec;
@@ -14,7 +14,7 @@ use crate::past::Past;
 use crate::ring::TIERS;
 use crate::{file, sums};
 
-const QUEUE: Thing = Thing::Queue(QueueId(1));
+const QUEUE: StatsKey = StatsKey::Queue(QueueId(1));
 const START: u64 = 1_800_000_000;
 const BYTES: usize = 1 << 20;
 
@@ -119,7 +119,7 @@ fn the_last_hour_and_the_last_day_are_as_fine_as_they_are_kept() {
 #[test]
 fn what_nobody_looks_at_gives_way() {
     let mut past = Past::new(60_000);
-    let things: Vec<_> = (0..20).map(|id| Thing::Queue(QueueId(id))).collect();
+    let things: Vec<_> = (0..20).map(|id| StatsKey::Queue(QueueId(id))).collect();
     for tick in 1..=360 {
         let at = START + 10 * tick;
         assert!(past.begin(at));
@@ -154,12 +154,12 @@ fn what_nobody_looks_at_gives_way() {
 
 #[test]
 fn very_many_unused_queues_take_no_past_away() {
-    let (mut past, busy) = (Past::new(60_000), Thing::Queue(QueueId(1_000)));
+    let (mut past, busy) = (Past::new(60_000), StatsKey::Queue(QueueId(1_000)));
     for tick in 1..=360 {
         let at = START + 10 * tick;
         assert!(past.begin(at));
         for id in 0..1_000 {
-            past.sample(at, Thing::Queue(QueueId(id)), &figures(0));
+            past.sample(at, StatsKey::Queue(QueueId(id)), &figures(0));
         }
         past.sample(at, busy, &figures(tick));
         past.end(at);
@@ -199,7 +199,7 @@ fn totals_of_all_queues_never_fall() {
             until: at,
             step: 10,
         };
-        let told = past.look(Thing::Queues, range, at).points.remove(0);
+        let told = past.look(StatsKey::Queues, range, at).points.remove(0);
         QueueFigures::read(&told.expect("known"))
             .expect("figures")
             .totals
@@ -216,7 +216,7 @@ fn totals_of_all_queues_never_fall() {
         assert!(past.begin(at));
         past.sample(at, QUEUE, &sent(tick));
         if tick < 100 {
-            past.sample(at, Thing::Queue(QueueId(2)), &sent(1_000));
+            past.sample(at, StatsKey::Queue(QueueId(2)), &sent(1_000));
         }
         past.end(at);
         let now = total(&mut past, at);

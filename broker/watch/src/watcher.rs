@@ -10,7 +10,7 @@ use millrace_model::QueueId;
 use millrace_model::Watch;
 use millrace_model::catalog::SharedMap;
 use millrace_model::observe::board::is_blank;
-use millrace_model::observe::board::{Board, Thing};
+use millrace_model::observe::board::{Board, StatsKey};
 use millrace_model::watch;
 
 use crate::file;
@@ -154,7 +154,7 @@ impl Watcher {
             }
             if !untracked
                 .as_ref()
-                .is_some_and(|it: &std::ops::Range<Thing>| it.contains(&thing))
+                .is_some_and(|it: &std::ops::Range<StatsKey>| it.contains(&thing))
             {
                 past.sample(at, thing, figures);
                 untracked = past.untracked_from(thing);
@@ -167,17 +167,17 @@ impl Watcher {
     }
 
     /// What a group knows of a thing.
-    fn known(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn known(&self, thing: StatsKey) -> Option<Vec<u64>> {
         let boards = (self.boards)();
         let find = |thing| boards.iter().find_map(|it| it.get(thing));
         let own = find(thing)?;
-        if let Thing::Queue(id) = thing
+        if let StatsKey::Queue(id) = thing
             && let Some(others) = (self.partitions)().get(&id)
         {
             let mut sums = Sums::default();
             for figures in others
                 .iter()
-                .filter_map(|it| find(Thing::Queue(*it)))
+                .filter_map(|it| find(StatsKey::Queue(*it)))
                 .chain([own])
             {
                 sums.add(thing, &figures);
@@ -209,33 +209,33 @@ impl Watcher {
 }
 
 impl Watch for Watcher {
-    fn now(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
         match thing {
-            Thing::Queues => Some(list(&self.sums().queues)),
-            Thing::Topics => Some(list(&self.sums().topics)),
+            StatsKey::Queues => Some(list(&self.sums().queues)),
+            StatsKey::Topics => Some(list(&self.sums().topics)),
             _ => match (self.known(thing), self.told.get(thing)) {
                 (Some(own), Some(told)) => Some(together(&own, &told)),
                 // Somebody may still ask for messages of a queue that is gone.
-                (None, _) if matches!(thing, Thing::Queue(_)) => None,
+                (None, _) if matches!(thing, StatsKey::Queue(_)) => None,
                 (own, told) => own.or(told),
             },
         }
     }
 
-    fn last(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn last(&self, thing: StatsKey) -> Option<Vec<u64>> {
         Some(self.lock().rings.get(&thing)?.now.to_vec())
     }
 
-    fn past(&self, thing: Thing, range: watch::Range) -> watch::Past {
+    fn past(&self, thing: StatsKey, range: watch::Range) -> watch::TimeSeries {
         let now = seconds(SystemTime::now());
         self.lock().look(thing, range, now)
     }
 
-    fn was_unused(&self, thing: Thing, at: u64) -> bool {
+    fn was_unused(&self, thing: StatsKey, at: u64) -> bool {
         self.lock().was_unused(thing, at)
     }
 
-    fn glance(&self, thing: Thing, range: watch::Range) -> watch::Past {
+    fn glance(&self, thing: StatsKey, range: watch::Range) -> watch::TimeSeries {
         self.lock().glance(thing, range, seconds(SystemTime::now()))
     }
 }
@@ -277,7 +277,7 @@ mod tests {
         let boards = [Arc::new(Board::default()), Arc::new(Board::default())];
         let [mut group, mut nodes] = boards.each_ref().map(|it| BoardWriter::new(Arc::clone(it)));
         let [board, told] = boards;
-        let (queue, gone) = (Thing::Queue(QueueId(1)), Thing::Queue(QueueId(2)));
+        let (queue, gone) = (StatsKey::Queue(QueueId(1)), StatsKey::Queue(QueueId(2)));
         let state = QueueState {
             ready: 3,
             ..QueueState::default()
@@ -338,7 +338,7 @@ mod tests {
             state,
             ..TopicFigures::default()
         };
-        let (used, empty) = (Thing::Topic(TopicId(1)), Thing::Topic(TopicId(2)));
+        let (used, empty) = (StatsKey::Topic(TopicId(1)), StatsKey::Topic(TopicId(2)));
         group.write(used, Some(&of_group));
         nodes.write(used, Some(&of_nodes));
         nodes.write(empty, Some(&of_nodes));
@@ -356,7 +356,7 @@ mod tests {
                 assert_eq!(figures, Some(expected));
             }
         }
-        let all = watcher.now(Thing::Topics);
+        let all = watcher.now(StatsKey::Topics);
         let all = all.and_then(|figures| TopicFigures::read(&figures));
         assert_eq!(all, Some(whole.with(of_nodes)));
     }
@@ -373,7 +373,7 @@ mod tests {
         };
         let boards = vec![Arc::new(Board::default()), Arc::new(Board::default())];
         for board in &boards {
-            BoardWriter::new(Arc::clone(board)).write(Thing::Queue(QueueId(1)), Some(&figures));
+            BoardWriter::new(Arc::clone(board)).write(StatsKey::Queue(QueueId(1)), Some(&figures));
         }
         let folder = tempfile::tempdir().expect("a folder");
         let watcher = Watcher::open(
@@ -383,7 +383,10 @@ mod tests {
             Arc::default(),
         );
         watcher.sample(1_800_000_000);
-        for all in [watcher.now(Thing::Queues), watcher.last(Thing::Queues)] {
+        for all in [
+            watcher.now(StatsKey::Queues),
+            watcher.last(StatsKey::Queues),
+        ] {
             let all = all.and_then(|all| QueueFigures::read(&all));
             assert_eq!(all.map(|all| all.state.ready), Some(3));
         }
@@ -397,7 +400,7 @@ mod tests {
         let mut writer = BoardWriter::new(Arc::clone(&board));
         for id in 0..2_000 {
             let figures = QueueFigures::default();
-            writer.write(Thing::Queue(QueueId(id)), Some(&figures));
+            writer.write(StatsKey::Queue(QueueId(id)), Some(&figures));
         }
         let watcher = Watcher::open(
             folder.path(),

@@ -34,13 +34,13 @@ pub(crate) async fn run(
     let Some(admission) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());
     };
-    let (room, accepted_at) = (shared.room(), request.accepted_at);
+    let (budget, accepted_at) = (shared.plan_budget(), request.accepted_at);
     let check = rules.map(|rules| AdmissionCheck { rules, accepted_at });
     let admit = async |chain: &Arc<Chain>, events: &[&Event], compared: Option<&Comparison>| {
         if events.is_empty() {
             return Ok(Vec::new());
         }
-        let verdicts = decide(chain, events, (accepted_at, None), &room).await?;
+        let verdicts = decide(chain, events, (accepted_at, None), &budget).await?;
         if let Some((comparison, check)) = compared.zip(check.clone()) {
             comparison.add(chain, events, &verdicts, Check::Admission(check));
         }
@@ -93,9 +93,9 @@ pub(crate) async fn backtest(
         .events
         .chunks(shared.sandbox.limits.batch_events_max)
     {
-        let (events, room) = (Vec::from_iter(batch), shared.room());
-        let before = present.run(&events, accepted_at, &room).await?;
-        let after = new.run(&events, accepted_at, &room).await?;
+        let (events, budget) = (Vec::from_iter(batch), shared.plan_budget());
+        let before = present.run(&events, accepted_at, &budget).await?;
+        let after = new.run(&events, accepted_at, &budget).await?;
         for ((event, one), other) in batch.iter().zip(before).zip(after) {
             let results = [
                 check.result(event, &one).await,

@@ -8,7 +8,7 @@ use millrace_model::catalog::Catalog;
 use millrace_model::config::plugin::{PluginVersion, Wishes};
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::Obstacle;
-use millrace_model::rollout::trial::{TrialRequest, Tried};
+use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
     InvalidComponent, MigrateRequest, Migrated, Plan, PlanError, PlanRequest, TopicRules,
@@ -213,7 +213,7 @@ impl Router for Host {
         Box::pin(self.try_configuration(version, binding, destinations))
     }
 
-    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<Tried>, PlanError>> {
+    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
         Box::pin(async move { trial::run(&self.shared, &request).await })
     }
 

@@ -92,7 +92,7 @@ async fn whoever_may_do_everything_at_home_may_do_nothing_elsewhere_by_any_route
         let kinds = ["cluster:", "audit:", "account:"];
         needed(id)
             .iter()
-            .any(|deed| kinds.iter().any(|kind| deed.starts_with(kind)))
+            .any(|access| kinds.iter().any(|kind| access.starts_with(kind)))
     };
     let expected = all_that(|id| is_named(id) || of_broker(id));
     assert_eq!(refused(&root, named).await, expected);

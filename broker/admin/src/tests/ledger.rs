@@ -12,10 +12,10 @@ use millrace_model::catalog::Moving;
 use millrace_model::config::link::ClusterTag;
 use millrace_model::log::command::{CatalogCommand, Delivered, Receive};
 use millrace_model::log::outcome::Taken;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::Figures;
 use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
-use millrace_model::watch::{Past, Range};
+use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
     Answer, Batch, BoxFuture, Catalog, Command, FormatVersion, GroupId, Outcome, PayloadRef,
     Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Tables, Timestamp, Unavailable,
@@ -306,21 +306,21 @@ fn carry(at: Timestamp, groups: &mut [Group]) {
 
 /// It knows the present alone.
 impl Watch for MemoryLedger {
-    fn now(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
         fn list<F: Figures>(figures: F) -> Vec<u64> {
             let mut values = vec![0; F::COUNT];
             figures.write(&mut values);
             values
         }
         self.groups().iter().find_map(|group| match thing {
-            Thing::Queue(id) => group.machine.queue_figures(id).map(list),
-            Thing::Topic(id) => group.machine.topic_figures(id).map(list),
+            StatsKey::Queue(id) => group.machine.queue_figures(id).map(list),
+            StatsKey::Topic(id) => group.machine.topic_figures(id).map(list),
             _ => None,
         })
     }
 
-    fn past(&self, _: Thing, range: Range) -> Past {
-        Past {
+    fn past(&self, _: StatsKey, range: Range) -> TimeSeries {
+        TimeSeries {
             from: range.from,
             step: range.step,
             points: vec![None],

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use millrace_gateway::http::route::Route;
-use millrace_model::auth::access::{Deed, allows, shipped};
+use millrace_model::auth::access::{AccessRequest, allows, shipped};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -233,17 +233,17 @@ const RIGHTS: [&str; 16] = [
 
 pub(super) fn needed(route: &str) -> &'static [&'static str] {
     let found = NEEDED.iter().find(|(id, _)| *id == route);
-    found.map_or_else(|| panic!("NEEDED lacks {route}"), |(_, deeds)| *deeds)
+    found.map_or_else(|| panic!("NEEDED lacks {route}"), |(_, requests)| *requests)
 }
 
 /// Whether whoever has all of these policies, each of which takes away, may use a route.
 pub(super) fn may(policies: &[&str], route: &str) -> bool {
-    let may_do = |deed: &&str| {
-        let (action, thing) = deed.split_once(' ').expect("an action and a thing");
-        let deed = Deed::parse(action, thing).expect("as policies have it");
+    let may_do = |access: &&str| {
+        let (action, thing) = access.split_once(' ').expect("an action and a thing");
+        let access = AccessRequest::parse(action, thing).expect("as policies have it");
         policies
             .iter()
-            .all(|name| allows([&shipped()[name]], &deed))
+            .all(|name| allows([&shipped()[name]], &access))
     };
     needed(route).iter().all(may_do)
 }
@@ -410,14 +410,14 @@ async fn the_policy_of_a_queue_gives_and_takes_rights_on_this_queue_alone() {
     operate(&door, "PUT", "/v1/queues/work/policy", &own.to_string())
         .await
         .expect(201);
-    let may_do = |deed: &str| match deed.split_once(" queue/work") {
+    let may_do = |access: &str| match access.split_once(" queue/work") {
         Some((action, _)) => actions.iter().any(|own| own == action),
         None => {
-            let (action, thing) = deed.split_once(' ').expect("an action and a thing");
-            let deed = Deed::parse(action, thing).expect("as policies have it");
-            allows([&shipped()["publisher"]], &deed)
+            let (action, thing) = access.split_once(' ').expect("an action and a thing");
+            let access = AccessRequest::parse(action, thing).expect("as policies have it");
+            allows([&shipped()["publisher"]], &access)
         }
     };
-    let may = |route: &str| needed(route).iter().all(|deed| may_do(deed));
+    let may = |route: &str| needed(route).iter().all(|access| may_do(access));
     compare_token(&door, &token, "whom the queue names", may).await;
 }

@@ -10,7 +10,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::event::Attribute;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::{Decision, Verdict};
-use millrace_model::rollout::trial::{PluginAnswer, TrialRequest, Tried};
+use millrace_model::rollout::trial::{PluginAnswer, TrialOutcome, TrialRequest};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Explained, Inspection, InvalidComponent,
     Plan, PlanError, PlanRequest, Rejection, Scope, TopicRules,
@@ -95,9 +95,9 @@ impl Router for TestPlanner {
         })
     }
 
-    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<Tried>, PlanError>> {
+    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
         let remembers = request.config.0["do"] == "remember";
-        let keep = |_| Tried {
+        let keep = |_| TrialOutcome {
             answer: PluginAnswer::Keep(true),
             alone: remembers.then_some(PluginAnswer::Keep(false)),
             fuel: 1,

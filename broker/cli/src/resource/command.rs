@@ -98,6 +98,12 @@ impl<R, V> FromArgMatches for ResourceArgs<R, V> {
 
 impl<R: Resource, V: Verbs> Args for ResourceArgs<R, V> {
     fn augment_args(parent: Command) -> Command {
+        const {
+            assert!(
+                R::KIND.is_per_topic || is_listed(R::KIND.path),
+                "add it to KINDS"
+            );
+        };
         let own = V::augment_subcommands(Command::new("own"));
         with_verbs(parent, standard_verbs(&R::KIND, R::augment_args), &own)
     }
@@ -105,6 +111,19 @@ impl<R: Resource, V: Verbs> Args for ResourceArgs<R, V> {
     fn augment_args_for_update(parent: Command) -> Command {
         Self::augment_args(parent)
     }
+}
+
+/// Whether `config` and `import` cover a collection.
+const fn is_listed(path: &str) -> bool {
+    let mut kinds = &crate::KINDS as &[&str];
+    while let [kind, rest @ ..] = kinds {
+        // `==` is not available in constants.
+        if kind.eq_ignore_ascii_case(path) {
+            return true;
+        }
+        kinds = rest;
+    }
+    false
 }
 
 const TOPIC: &str = "topic";

@@ -11,7 +11,7 @@ use std::time::Duration;
 use millrace_model::GroupId;
 use tokio::time::Instant;
 
-use crate::membership::Doubt;
+use crate::membership::LeaderDoubt;
 use crate::node::Node;
 use crate::raft::leadership::Leader;
 use crate::routing::forward::{self, Reply, Request};
@@ -106,7 +106,7 @@ async fn ask(node: &Node, other: u64) -> Option<bool> {
     if status.leader != Some(other) {
         if status.leader.is_none() && node.meta().leader() == Leader::At(other) {
             let members = &node.membership().members;
-            members.set_doubt(Some(Doubt::NoMajority(other)));
+            members.set_doubt(Some(LeaderDoubt::NoMajority(other)));
         }
         return None;
     }

@@ -23,7 +23,7 @@ use crate::routing::route::Route;
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// The open snapshots of a backup. Dropping it closes them.
-pub(super) struct Gathered {
+pub(super) struct OpenSnapshots {
     node: Arc<Node>,
     exports: Arc<Exports>,
     /// Node and id of each unread snapshot, group 0 first.
@@ -34,7 +34,7 @@ pub(super) struct Gathered {
 pub(super) async fn attempt(
     node: &Arc<Node>,
     exports: &Arc<Exports>,
-) -> Result<Option<Gathered>, Unavailable> {
+) -> Result<Option<OpenSnapshots>, Unavailable> {
     set_pauses(node, true).await;
     let opened = join_all(node.routes().iter().map(|route| {
         let group = route.id();
@@ -46,7 +46,7 @@ pub(super) async fn attempt(
         )
     }))
     .await;
-    let mut backup = Gathered {
+    let mut backup = OpenSnapshots {
         node: Arc::clone(node),
         exports: Arc::clone(exports),
         open: Vec::new(),
@@ -86,7 +86,7 @@ pub(crate) fn pause_relays(route: &Route, is_paused: bool) -> PlacementReply {
     PlacementReply::Done
 }
 
-impl Gathered {
+impl OpenSnapshots {
     async fn read(&self, holder: u64, id: u64) -> Result<Option<Bytes>, Fault> {
         if holder == self.node.options().node {
             return self.exports.read(id).await;
@@ -117,7 +117,7 @@ async fn ask(node: &Node, holder: u64, request: PlacementRequest) -> Result<Byte
     Ok(asked.await?.1)
 }
 
-impl Pieces for Gathered {
+impl Pieces for OpenSnapshots {
     fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Fault>>> {
         Box::pin(async {
             loop {
@@ -135,7 +135,7 @@ impl Pieces for Gathered {
     }
 }
 
-impl Drop for Gathered {
+impl Drop for OpenSnapshots {
     fn drop(&mut self) {
         self.close();
     }

@@ -154,18 +154,18 @@ fn marks(applier: &Applier) -> Marks {
 }
 
 /// The chunks of all views, the last group first.
-fn send(views: Vec<SnapshotSource>) -> Sending {
+fn send(views: Vec<SnapshotSource>) -> BackupStream {
     let views = views.into_iter().rev().map(Arc::new);
     let chunks = views.flat_map(|view| view.chunks());
     let (give, take) = mpsc::channel(CHUNKS_WAITING);
     platform::feed(chunks, give);
-    Sending(Some(take))
+    BackupStream(Some(take))
 }
 
 /// A backup on its way; `None` once something has failed.
-struct Sending(Option<mpsc::Receiver<Result<Bytes, Fault>>>);
+struct BackupStream(Option<mpsc::Receiver<Result<Bytes, Fault>>>);
 
-impl Pieces for Sending {
+impl Pieces for BackupStream {
     fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, Fault>>> {
         Box::pin(async {
             let next = self.0.as_mut()?.recv().await;

@@ -30,7 +30,7 @@ use crate::peer::network::APPENDS_IN_FLIGHT_MAX;
 use crate::peer::snapshot::{Installed, SnapshotHead};
 use crate::placement::controller::Controller;
 use crate::placement::join;
-use crate::raft::incoming_snapshot::{self, Arriving};
+use crate::raft::incoming_snapshot::{self, IncomingSnapshot};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Entry, TypeConfig, Vote};
 
@@ -117,7 +117,7 @@ pub(crate) struct PeerHandler {
     port: Arc<PeerPort>,
     /// The stream of appends to each group.
     streams: BTreeMap<u32, Appends>,
-    arriving: Arriving,
+    arriving: IncomingSnapshot,
 }
 
 /// The stream of appends to one group.
@@ -181,7 +181,7 @@ impl PeerHandler {
         Self {
             port: Arc::new(port.clone()),
             streams: BTreeMap::new(),
-            arriving: Arriving::default(),
+            arriving: IncomingSnapshot::default(),
         }
     }
 
@@ -332,7 +332,7 @@ impl PeerHandler {
 
 /// Installs the snapshot that came in.
 async fn install(
-    arriving: &Arriving,
+    arriving: &IncomingSnapshot,
     group: &Group,
     head: SnapshotHead,
 ) -> Result<Installed, Fault> {

@@ -17,9 +17,9 @@ use crate::raft::clock::Clock;
 use crate::raft::leadership::{Leader, Leadership};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Callback, Outcomes, WriteResult};
-use crate::waiting::backlog::{Answered, Load, Waiting};
+use crate::waiting::backlog::{CommandResult, Load, Waiting};
 use crate::waiting::piggyback;
-use crate::waiting::returns::{Awaited, Returns};
+use crate::waiting::returns::{PendingResult, Returns};
 use crate::waiting::waiters::WaitersByQueue;
 use gather::gather;
 
@@ -103,12 +103,16 @@ impl Batcher {
         &self,
         proposal: Proposal,
         is_deferrable: bool,
-    ) -> impl Future<Output = Answered> + use<> {
+    ) -> impl Future<Output = CommandResult> + use<> {
         let submitted = self.submit(proposal, is_deferrable);
         async move { submitted?.answered().await }
     }
 
-    fn submit(&self, proposal: Proposal, is_deferrable: bool) -> Result<Awaited, Unavailable> {
+    fn submit(
+        &self,
+        proposal: Proposal,
+        is_deferrable: bool,
+    ) -> Result<PendingResult, Unavailable> {
         let (reply, answer) = oneshot::channel();
         let bytes = proposal.bytes();
         if bytes > self.command_bytes_max {
@@ -123,7 +127,7 @@ impl Batcher {
         };
         let sent = self.queue.send(waiting);
         sent.map_err(|_| Unavailable::NotReady("the group has stopped".to_owned()))?;
-        Ok(Awaited::new(answer, self.returns.clone()))
+        Ok(PendingResult::new(answer, self.returns.clone()))
     }
 
     /// Gives back leases whose receiver has left.
@@ -154,10 +158,10 @@ fn too_large(bytes: usize, limit: usize) -> Unavailable {
 /// The requests that wait for the batch under way. The log answers them, or the task that watches
 /// the batch, whichever is first.
 #[derive(Clone)]
-struct Replies(Arc<Mutex<Vec<oneshot::Sender<Answered>>>>);
+struct Replies(Arc<Mutex<Vec<oneshot::Sender<CommandResult>>>>);
 
 impl Replies {
-    fn take(&self) -> Vec<oneshot::Sender<Answered>> {
+    fn take(&self) -> Vec<oneshot::Sender<CommandResult>> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -335,7 +339,7 @@ impl Proposer {
     }
 }
 
-fn answer(result: WriteResult, replies: Vec<oneshot::Sender<Answered>>, returns: &Returns) {
+fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, returns: &Returns) {
     if replies.is_empty() {
         // The clients have had an answer already: that the outcome is unknown.
         let outcomes = result.map_or_else(|_| Vec::new(), |response| response.data.0);
@@ -362,7 +366,7 @@ fn answer(result: WriteResult, replies: Vec<oneshot::Sender<Answered>>, returns:
     }
 }
 
-fn answer_all(replies: Vec<oneshot::Sender<Answered>>, unavailable: &Unavailable) {
+fn answer_all(replies: Vec<oneshot::Sender<CommandResult>>, unavailable: &Unavailable) {
     for reply in replies {
         // A client that went away does not read it.
         let _ = reply.send(Err(unavailable.clone()));

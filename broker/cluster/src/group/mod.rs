@@ -35,7 +35,7 @@ use crate::raft::clock::Clock;
 use crate::raft::codec;
 use crate::raft::confirmations::Confirmations;
 use crate::raft::fence::Fence;
-use crate::raft::incoming_snapshot::Receiving;
+use crate::raft::incoming_snapshot::SnapshotReceiver;
 use crate::raft::leadership::{Leader, Leadership};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::{Raft, StateMachine};
@@ -66,7 +66,7 @@ pub(crate) struct Group {
     view: Arc<View>,
     clock: Arc<Clock>,
     leadership: Arc<Leadership>,
-    receiving: Receiving,
+    receiving: SnapshotReceiver,
     confirmations: Confirmations,
     damage: OnceLock<Fault>,
     /// The term and the time at which an operator chose this node as the leader.
@@ -120,7 +120,7 @@ impl Group {
             fence,
             batcher,
             payloads: applier.payloads(),
-            receiving: Receiving::new(id, applier.clone()),
+            receiving: SnapshotReceiver::new(id, applier.clone()),
             applier,
             view,
             clock,
@@ -189,7 +189,7 @@ impl Group {
     }
 
     /// Takes in snapshots of other nodes.
-    pub(crate) fn receiving(&self) -> &Receiving {
+    pub(crate) fn receiving(&self) -> &SnapshotReceiver {
         &self.receiving
     }
 

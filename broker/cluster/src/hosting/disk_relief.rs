@@ -83,9 +83,9 @@ async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> 
     members.remove(&own);
     let deadline = Instant::now() + ANSWER_MAX;
     let asked = members.into_iter().map(|member| async move {
-        let request = Request::Room;
+        let request = Request::DiskShortfall;
         match forward::ask(node.peers(), member, &request, Vec::new(), deadline).await {
-            Ok((Reply::Room { lacking }, _)) => (lacking, member),
+            Ok((Reply::DiskShortfall { lacking }, _)) => (lacking, member),
             _ => (0, member),
         }
     });

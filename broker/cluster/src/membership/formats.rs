@@ -8,11 +8,11 @@ use millrace_model::{Fault, FormatVersion, base::version};
 
 use super::handshake::Versions;
 use super::lock;
-use super::own::Own;
+use super::own::OwnIdentity;
 
 /// Which formats this node and the others support, and which one the cluster has.
 pub(crate) struct Formats {
-    own: Arc<Own>,
+    own: Arc<OwnIdentity>,
     /// The newest format that this node supports.
     pub(super) max: FormatVersion,
     /// The version of the cluster, as applied here.
@@ -24,7 +24,7 @@ pub(crate) struct Formats {
 }
 
 impl Formats {
-    pub(super) fn new(own: Arc<Own>, max: FormatVersion) -> Self {
+    pub(super) fn new(own: Arc<OwnIdentity>, max: FormatVersion) -> Self {
         Self {
             own,
             max,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::handshake::Hello;
 use super::lock;
-use super::own::Own;
+use super::own::OwnIdentity;
 use crate::raft::types::{Incarnation, Member};
 
 /// How long a node counts as present after it was heard, while there is no cluster yet. After that
@@ -17,7 +17,7 @@ const HEARD_FOR: Duration = Duration::from_secs(10);
 
 /// Who the first members are to be, and which of them were heard.
 pub(crate) struct Founding {
-    own: Arc<Own>,
+    own: Arc<OwnIdentity>,
     /// The first members, as this node was told; empty for a node alone.
     pub(crate) list: BTreeMap<u64, String>,
     /// Before there is a cluster: which data the nodes of the list have, and when they were heard.
@@ -25,7 +25,7 @@ pub(crate) struct Founding {
 }
 
 impl Founding {
-    pub(super) fn new(own: Arc<Own>, list: BTreeMap<u64, String>) -> Self {
+    pub(super) fn new(own: Arc<OwnIdentity>, list: BTreeMap<u64, String>) -> Self {
         Self {
             own,
             list,

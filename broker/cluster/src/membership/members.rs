@@ -14,12 +14,12 @@ pub(crate) struct Members {
     members: ArcSwap<BTreeMap<u64, Member>>,
     /// The leader said that this node is no member any more.
     removed: AtomicBool,
-    doubt: Mutex<Option<Doubt>>,
+    doubt: Mutex<Option<LeaderDoubt>>,
 }
 
 /// Why a follower cannot rely on the leader of group 0, although Raft names one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub(crate) enum LeaderDoubt {
     /// No leader has confirmed its membership since it was restarted.
     Unconfirmed,
     /// This leader says that it has lost its majority. It still sends heartbeats.
@@ -36,11 +36,11 @@ impl Members {
         self.members.store(Arc::new(members));
     }
 
-    pub(crate) fn doubt(&self) -> Option<Doubt> {
+    pub(crate) fn doubt(&self) -> Option<LeaderDoubt> {
         *self.doubt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_doubt(&self, doubt: Option<Doubt>) {
+    pub(crate) fn set_doubt(&self, doubt: Option<LeaderDoubt>) {
         *self.doubt.lock().unwrap_or_else(PoisonError::into_inner) = doubt;
     }
 

@@ -24,15 +24,15 @@ use crate::raft::types::{ClusterId, Incarnation, Member};
 use formats::Formats;
 use founding::Founding;
 use handshake::{Hello, Purpose, Refused};
-pub(crate) use members::Doubt;
+pub(crate) use members::LeaderDoubt;
 use members::Members;
 use objections::Objections;
-use own::Own;
+use own::OwnIdentity;
 
 /// The membership state of this node, across all groups.
 pub(crate) struct MembershipView {
     /// This node's identity.
-    pub(crate) own: Arc<Own>,
+    pub(crate) own: Arc<OwnIdentity>,
     /// The initial members of a new cluster.
     pub(crate) founding: Founding,
     /// The current members.
@@ -52,8 +52,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl MembershipView {
     pub(crate) fn new(identity: IdentityFile, options: &ClusterOptions) -> Self {
-        let (own, members) = (Arc::new(Own::new(identity)), Members::default());
-        members.set_doubt(own.cluster_now().map(|_| Doubt::Unconfirmed));
+        let (own, members) = (Arc::new(OwnIdentity::new(identity)), Members::default());
+        members.set_doubt(own.cluster_now().map(|_| LeaderDoubt::Unconfirmed));
         Self {
             founding: Founding::new(Arc::clone(&own), options.members.clone()),
             members,

@@ -12,7 +12,7 @@ use crate::platform;
 use crate::raft::types::{ClusterId, Incarnation, Member};
 
 /// Who this node is, and to which cluster it belongs.
-pub(crate) struct Own {
+pub(crate) struct OwnIdentity {
     pub(crate) node: u64,
     pub(crate) incarnation: Incarnation,
     /// How many data groups the cluster is created with.
@@ -24,7 +24,7 @@ pub(crate) struct Own {
     cluster: watch::Sender<Option<ClusterId>>,
 }
 
-impl Own {
+impl OwnIdentity {
     pub(super) fn new(identity: IdentityFile) -> Self {
         let who = identity.get();
         Self {

@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures as _, TopicFigures};
 use millrace_model::{GroupId, TopicId};
 
@@ -16,7 +16,7 @@ pub(crate) async fn next_event(node: &Node, group: GroupId, topic: TopicId, afte
     let view = group.view();
     let mut applied = view.applied_bytes.subscribe();
     let last = || {
-        let figures = view.board.get(Thing::Topic(topic))?;
+        let figures = view.board.get(StatsKey::Topic(topic))?;
         Some(TopicFigures::read(&figures)?.state.published)
     };
     while last().unwrap_or(0) <= after {

@@ -41,10 +41,10 @@ use crate::peer::peers::Peers;
 use crate::raft::apply::View;
 use crate::raft::fence::Fence;
 use crate::raft::leadership::Leader;
-use crate::routing::command_forwarder::Relay;
+use crate::routing::command_forwarder::CommandForwarder;
 use crate::routing::forward::Remainder;
 use crate::routing::route::Route;
-use crate::waiting::returns::Unread;
+use crate::waiting::returns::UndeliveredLeases;
 use crate::waiting::waiters::{Waiters, WaitersByQueue};
 use crate::{platform, raft::spill};
 
@@ -64,7 +64,7 @@ pub(crate) struct Node {
     catalog: Arc<ArcSwap<Catalog>>,
     waiters: Arc<WaitersByQueue>,
     peers: Arc<Peers>,
-    relay: Arc<Relay>,
+    relay: Arc<CommandForwarder>,
     moved: Arc<Moved>,
     spiller: spill::Shared,
     started_at: Timestamp,
@@ -144,7 +144,7 @@ impl Node {
             claim_changes: watch::Sender::new(0),
             catalog,
             waiters,
-            relay: Relay::new(Arc::clone(&peers)),
+            relay: CommandForwarder::new(Arc::clone(&peers)),
             peers,
             moved: spiller.moved(),
             spiller: Arc::new(std::sync::Mutex::new(spiller)),
@@ -189,7 +189,7 @@ impl Node {
     }
 
     /// Forwards commands to leaders on other nodes.
-    pub(crate) fn relay(&self) -> &Arc<Relay> {
+    pub(crate) fn relay(&self) -> &Arc<CommandForwarder> {
         &self.relay
     }
 
@@ -365,7 +365,7 @@ impl Node {
     ) -> Result<Vec<Message>, Unavailable> {
         let places: Vec<_> = leases.iter().map(|lease| lease.payload).collect();
         // Whoever waits may go away while the disk is read.
-        let unread = Unread::new(group.returns(), leases);
+        let unread = UndeliveredLeases::new(group.returns(), leases);
         let bytes: u64 = places.iter().map(|place| u64::from(place.len)).sum();
         let events = if bytes <= limit::RECEIVE_ALONG_BYTES_MAX {
             read(group, &places).await?

@@ -9,7 +9,7 @@ use millrace_model::ports::GroupStatus;
 use tokio::time::Instant;
 
 use super::Node;
-use crate::membership::Doubt;
+use crate::membership::LeaderDoubt;
 
 /// How long a starting node that has the catalog waits for the leaders of all data groups.
 const START_MAX: Duration = Duration::from_secs(10);
@@ -70,8 +70,10 @@ impl Node {
         }
         let doubt = self.membership().members.doubt();
         match doubt.filter(|_| id == GroupId::CATALOG)? {
-            Doubt::Unconfirmed => Some(format!("node {leader} has not confirmed this node yet")),
-            Doubt::NoMajority(node) => {
+            LeaderDoubt::Unconfirmed => {
+                Some(format!("node {leader} has not confirmed this node yet"))
+            }
+            LeaderDoubt::NoMajority(node) => {
                 (node == leader).then(|| format!("group {id} has no leader with a majority"))
             }
         }

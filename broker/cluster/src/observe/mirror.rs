@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use millrace_model::Unavailable;
-use millrace_model::observe::board::{Board, BoardWriter, Thing};
+use millrace_model::observe::board::{Board, BoardWriter, StatsKey};
 use millrace_transport::tick_after;
 use tokio::time::Instant;
 
@@ -121,7 +121,7 @@ async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Un
 }
 
 /// One page of the local replica's statistics, without trailing zeros.
-pub(crate) fn page(route: &Route, after: Option<Thing>) -> PlacementReply {
+pub(crate) fn page(route: &Route, after: Option<StatsKey>) -> PlacementReply {
     let mut items = Vec::new();
     route.view.board.page(after, |resource, values| {
         let used = values.iter().rposition(|it| *it > 0).map_or(0, |at| at + 1);

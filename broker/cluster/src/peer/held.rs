@@ -19,7 +19,7 @@ type Append = AppendEntriesRequest<TypeConfig>;
 /// Openraft tells each follower at once what is committed. The next entries of a busy group go a
 /// moment later and say the same, so that a message and its answer would be sent for nothing. A
 /// group is busy while entries follow each other within [`HOLD`]; any other one holds nothing back.
-pub(super) struct Held {
+pub(super) struct DeferredAppends {
     append: Option<Append>,
     /// When entries went last.
     entries_at: Option<Instant>,
@@ -29,7 +29,7 @@ pub(super) struct Held {
     alarm: Pin<Box<Sleep>>,
 }
 
-impl Held {
+impl DeferredAppends {
     pub(super) fn new() -> Self {
         Self {
             append: None,
@@ -98,7 +98,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_quiet_group_holds_nothing_back() {
-        let mut held = Held::new();
+        let mut held = DeferredAppends::new();
         for index in 1..4 {
             assert!(held.pass(Some(append(index, true))).is_some());
             assert!(held.pass(Some(append(index + 1, false))).is_some());
@@ -109,7 +109,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_is_committed_goes_with_the_next_entries_or_alone_after_a_while() {
-        let mut held = Held::new();
+        let mut held = DeferredAppends::new();
         for index in 1..20 {
             assert!(held.pass(Some(append(index, true))).is_some());
             advance(STEP).await;
@@ -128,7 +128,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_end_of_a_stream_sends_what_waits() {
-        let mut held = Held::new();
+        let mut held = DeferredAppends::new();
         for index in 1..3 {
             held.pass(Some(append(index, true)));
         }

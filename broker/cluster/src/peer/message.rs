@@ -62,14 +62,14 @@ impl Verb {
 }
 
 /// A position on the wire: term and index.
-type At = (u64, u64);
+type WirePosition = (u64, u64);
 
-fn at(position: &Position) -> At {
+fn at(position: &Position) -> WirePosition {
     let LogId { term, index } = codec::to_log(position);
     (term, index)
 }
 
-fn position((term, index): At) -> Position {
+fn position((term, index): WirePosition) -> Position {
     crate::raft::types::position(term, index)
 }
 
@@ -170,8 +170,8 @@ pub(crate) struct AppendHead {
     /// Which stream of appends it belongs to; the receiver forgets the one before.
     pub(crate) stream: u64,
     vote: VoteForm,
-    previous: Option<At>,
-    committed: Option<At>,
+    previous: Option<WirePosition>,
+    committed: Option<WirePosition>,
     entries: Vec<EntryHead>,
 }
 
@@ -244,9 +244,9 @@ pub(crate) fn open_append(
 #[derive(Serialize, Deserialize)]
 pub(crate) enum AppendReply {
     /// The follower's log matches up to this position.
-    Matches(Option<At>),
+    Matches(Option<WirePosition>),
     /// The follower's log lacks this position: try an earlier one.
-    Conflict(At),
+    Conflict(WirePosition),
     /// There is a newer leader or candidate.
     HigherVote(VoteForm),
 }
@@ -279,7 +279,7 @@ impl From<AppendReply> for AppendResult<TypeConfig> {
 pub(crate) struct VoteForward {
     pub(crate) group: u32,
     vote: VoteForm,
-    last: Option<At>,
+    last: Option<WirePosition>,
     transfer: bool,
 }
 
@@ -316,7 +316,7 @@ impl VoteForward {
 pub(crate) struct VoteAnswer {
     vote: VoteForm,
     granted: bool,
-    last: Option<At>,
+    last: Option<WirePosition>,
 }
 
 impl From<&VoteResponse<TypeConfig>> for VoteAnswer {
@@ -345,7 +345,7 @@ pub(crate) struct TransferForward {
     pub(crate) group: u32,
     from: VoteForm,
     to: u64,
-    last: Option<At>,
+    last: Option<WirePosition>,
 }
 
 impl TransferForward {
@@ -371,7 +371,7 @@ pub(crate) enum TransferAnswer {
     /// It has another vote by now.
     VoteChanged(VoteForm, VoteForm),
     /// It does not have the whole log yet.
-    NotFlushed(Option<At>, Option<At>),
+    NotFlushed(Option<WirePosition>, Option<WirePosition>),
 }
 
 type TransferResult = openraft::raft::TransferLeaderResponse<TypeConfig>;

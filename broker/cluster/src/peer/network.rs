@@ -30,7 +30,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::held::Held;
+use super::held::DeferredAppends;
 use super::message::{self, AppendReply, Verb};
 use super::peers::{Links, Peers, count};
 use super::snapshot;
@@ -199,7 +199,7 @@ impl Peer {
             connection,
             stream: STREAMS.fetch_add(1, Ordering::Relaxed),
             input: Some(input),
-            held: Held::new(),
+            held: DeferredAppends::new(),
             sent: VecDeque::new(),
             bytes: 0,
         };
@@ -224,7 +224,7 @@ struct Appends<'s, S> {
     stream: u64,
     /// `None` when there is nothing more to send.
     input: Option<S>,
-    held: Held,
+    held: DeferredAppends,
     sent: VecDeque<Unanswered>,
     bytes: usize,
 }

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::admin::layout::{
-    ClusterPlan, Forming, Layout, LayoutChange, PlacementStep, StepAction,
+    ClusterPlan, Layout, LayoutChange, NewGroup, PlacementStep, StepAction,
 };
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::ports::ChangeError;
@@ -229,7 +229,7 @@ impl Controller {
                     .map(|it| (it, observer.member(*it)))
                     .collect();
                 let founders = serde_json::to_string(&founders).expect("members have a JSON form");
-                layout.forming = Some(Forming { group, founders });
+                layout.forming = Some(NewGroup { group, founders });
                 return Ok(());
             }
             _ => return Ok(()),

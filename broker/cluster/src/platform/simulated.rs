@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 
-use millrace_model::log::command::Verb;
+use millrace_model::log::command::SettleVerb;
 use millrace_model::{Batch, Command, GroupId};
 
 use millrace_store::simulation;
@@ -29,7 +29,11 @@ pub(crate) fn note_applied(group: GroupId, term: u64, index: u64, body: Option<&
         let Command::Settle(settle) = item.command else {
             continue;
         };
-        for it in settle.items.iter().filter(|it| it.verb == Verb::Return) {
+        for it in settle
+            .items
+            .iter()
+            .filter(|it| it.verb == SettleVerb::Return)
+        {
             simulation::note_returned(settle.queue.0, it.receipt.sequence);
         }
     }

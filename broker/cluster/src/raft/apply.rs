@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use millrace_machine::Machine;
-use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::board::{BoardWriter, StatsKey};
 use millrace_model::{Fault, GroupId, Outcome, QueueId, Timestamp, TopicId};
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
@@ -365,7 +365,7 @@ impl Applier {
     /// Updates the whole view: at the start, and after a snapshot was installed.
     fn publish_all(&mut self) {
         for (queue, receivable, figures) in self.machine.queue_states() {
-            self.board.write(Thing::Queue(queue), Some(&figures));
+            self.board.write(StatsKey::Queue(queue), Some(&figures));
             self.view
                 .waiters
                 .update(self.group, queue, Some(receivable));
@@ -380,12 +380,12 @@ impl Applier {
 
     fn show_queue(&mut self, queue: QueueId) {
         let figures = self.machine.queue_figures(queue);
-        self.board.write(Thing::Queue(queue), figures.as_ref());
+        self.board.write(StatsKey::Queue(queue), figures.as_ref());
     }
 
     fn show_topic(&mut self, topic: TopicId) {
         let figures = self.machine.topic_figures(topic);
-        self.board.write(Thing::Topic(topic), figures.as_ref());
+        self.board.write(StatsKey::Topic(topic), figures.as_ref());
     }
 
     fn publish_position(&self) {

@@ -23,13 +23,13 @@ const NANOS_A_MS: i128 = 1_000_000;
 
 /// The clock of one group of this node.
 pub(crate) struct Clock {
-    hand: Mutex<Hand>,
+    hand: Mutex<ClockReading>,
     view: Arc<View>,
 }
 
 /// The last reading of a clock, and when it was taken.
 #[derive(Debug)]
-struct Hand {
+struct ClockReading {
     /// Nanoseconds since 1970.
     shows: i128,
     looked_at: Instant,
@@ -38,7 +38,7 @@ struct Hand {
 impl Clock {
     /// A clock that shows the time of day.
     pub(crate) fn new(view: Arc<View>) -> Self {
-        let hand = Hand {
+        let hand = ClockReading {
             shows: nanos(time_of_day()),
             looked_at: Instant::now(),
         };
@@ -56,7 +56,7 @@ impl Clock {
     }
 }
 
-impl Hand {
+impl ClockReading {
     fn turn(&mut self, time_of_day: Timestamp, group: Timestamp, now: Instant) -> Timestamp {
         let elapsed = now.saturating_duration_since(self.looked_at).as_nanos();
         let elapsed = i128::try_from(elapsed).unwrap_or(0);
@@ -91,7 +91,7 @@ mod tests {
     /// ms, and `time_of_day` gives the time of day after so many ms.
     fn after_ten_seconds(group: Timestamp, time_of_day: impl Fn(u64) -> u64) -> u64 {
         let began = Instant::now();
-        let mut hand = Hand {
+        let mut hand = ClockReading {
             shows: nanos(START),
             looked_at: began,
         };

@@ -14,12 +14,12 @@ use crate::raft::snapshot::{Incoming, Snapshot};
 
 /// The snapshot that comes in over one connection, and of which group, if one does: one step at a
 /// time, in order. It ends with the connection.
-pub(crate) type Arriving = Arc<Slot>;
+pub(crate) type IncomingSnapshot = Arc<Slot>;
 
 type Slot = Mutex<Option<(GroupId, Incoming)>>;
 
 /// Takes snapshots in for one group.
-pub(crate) struct Receiving {
+pub(crate) struct SnapshotReceiver {
     group: GroupId,
     applier: ApplyLane,
     /// In which term a snapshot was begun last, and over which connection.
@@ -27,7 +27,7 @@ pub(crate) struct Receiving {
     is_closed: AtomicBool,
 }
 
-impl Receiving {
+impl SnapshotReceiver {
     pub(crate) fn new(group: GroupId, applier: ApplyLane) -> Self {
         Self {
             group,
@@ -52,7 +52,7 @@ impl Receiving {
     ///
     /// # Errors
     /// A [`Fault`] as [`Incoming::begin`].
-    pub(crate) async fn begin(&self, arriving: &Arriving, term: u64) -> Result<(), Fault> {
+    pub(crate) async fn begin(&self, arriving: &IncomingSnapshot, term: u64) -> Result<(), Fault> {
         // Held to the end, so that two snapshots cannot begin at the same time.
         let mut last = self.last.lock().await;
         if self.is_closed.load(Ordering::Relaxed) {
@@ -84,7 +84,7 @@ impl Receiving {
 ///
 /// # Errors
 /// A [`Fault`] as [`Incoming::push`]; the snapshot is forgotten.
-pub(crate) async fn push(arriving: &Arriving, chunk: Bytes) -> Result<(), Fault> {
+pub(crate) async fn push(arriving: &IncomingSnapshot, chunk: Bytes) -> Result<(), Fault> {
     let mut arriving = arriving.lock().await;
     let (group, mut incoming) = arriving.take().ok_or_else(none_begun)?;
     let taken = blocking(move || incoming.push(&chunk).map(|()| incoming)).await;
@@ -96,7 +96,7 @@ pub(crate) async fn push(arriving: &Arriving, chunk: Bytes) -> Result<(), Fault>
 ///
 /// # Errors
 /// A [`Fault`] when it is not whole.
-pub(crate) async fn finish(arriving: &Arriving) -> Result<Snapshot, Fault> {
+pub(crate) async fn finish(arriving: &IncomingSnapshot) -> Result<Snapshot, Fault> {
     let (_, incoming) = arriving.lock().await.take().ok_or_else(none_begun)?;
     blocking(move || incoming.finish()).await
 }

@@ -19,16 +19,16 @@ use crate::routing::forward::{self, Reply, Request};
 const UNDER_WAY_MAX: usize = 2;
 
 /// The result of a command: the outcome, and the revision of the catalog after it.
-type Relayed = Result<(Outcome, Revision), Unavailable>;
+type ForwardResult = Result<(Outcome, Revision), Unavailable>;
 
 /// A group and the node that leads it. A former leader that does not answer must not hold up what
 /// goes to the next.
 type Leader = (GroupId, u64);
 
 /// Forwards commands to leaders on other nodes, in batches.
-pub(crate) struct Relay {
+pub(crate) struct CommandForwarder {
     peers: Arc<Peers>,
-    ways: Mutex<BTreeMap<Leader, Way>>,
+    ways: Mutex<BTreeMap<Leader, LeaderQueue>>,
 }
 
 /// The commands on their way to the leader of one group.
@@ -38,7 +38,7 @@ pub(crate) struct Relay {
 /// with 64 clients such batches had 15 commands, against 29 when the clients ask the leader
 /// directly.
 #[derive(Default)]
-struct Way {
+struct LeaderQueue {
     waiting: VecDeque<Waiting>,
     /// Whether somebody is about to send what waits.
     is_gathering: bool,
@@ -49,7 +49,7 @@ struct Way {
 }
 
 /// A command on its way.
-struct Parcel {
+struct PendingCommand {
     /// The encoded command, and its payloads.
     parts: Vec<Bytes>,
     deadline: Instant,
@@ -57,11 +57,11 @@ struct Parcel {
 
 /// A command that waits for the next message.
 struct Waiting {
-    parcel: Parcel,
-    reply: oneshot::Sender<Relayed>,
+    parcel: PendingCommand,
+    reply: oneshot::Sender<ForwardResult>,
 }
 
-impl Parcel {
+impl PendingCommand {
     fn new(proposal: &Proposal, deadline: Instant) -> Self {
         let command = postcard::to_stdvec(&proposal.command).expect("commands have a binary form");
         let mut parts = Vec::with_capacity(1 + proposal.payloads.len());
@@ -75,7 +75,7 @@ impl Parcel {
     }
 }
 
-impl Relay {
+impl CommandForwarder {
     pub(crate) fn new(peers: Arc<Peers>) -> Arc<Self> {
         Arc::new(Self {
             peers,
@@ -92,11 +92,11 @@ impl Relay {
         leader: Leader,
         proposal: &Proposal,
         deadline: Instant,
-    ) -> Relayed {
+    ) -> ForwardResult {
         // A change of the catalog is answered only when all groups have adopted it. It is sent
         // alone, so that no other command waits for that.
         let is_alone = matches!(proposal.command, Command::Catalog(_));
-        let parcel = Parcel::new(proposal, deadline);
+        let parcel = PendingCommand::new(proposal, deadline);
         if is_alone {
             return self.send_one(leader, parcel).await;
         }
@@ -112,18 +112,18 @@ impl Relay {
     }
 
     /// Changes the way to a leader.
-    fn way<T>(&self, leader: Leader, change: impl FnOnce(&mut Way) -> T) -> T {
+    fn way<T>(&self, leader: Leader, change: impl FnOnce(&mut LeaderQueue) -> T) -> T {
         change(self.lock().entry(leader).or_default())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Leader, Way>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Leader, LeaderQueue>> {
         // Ways are whole between any two statements under the lock.
         self.ways.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends what waits, if another message may leave.
     fn go_on(self: &Arc<Self>, leader: Leader) {
-        if self.way(leader, Way::begin) {
+        if self.way(leader, LeaderQueue::begin) {
             tokio::spawn(Arc::clone(self).send_waiting(leader));
         }
     }
@@ -131,7 +131,7 @@ impl Relay {
     async fn send_waiting(self: Arc<Self>, leader: Leader) {
         // Requests that are ready go first: their commands come along.
         yield_now().await;
-        let batch = self.way(leader, Way::next);
+        let batch = self.way(leader, LeaderQueue::next);
         self.go_on(leader);
         let count = batch.len();
         self.send_all(leader, batch).await;
@@ -139,7 +139,7 @@ impl Relay {
         self.go_on(leader);
     }
 
-    async fn send_one(&self, leader: Leader, parcel: Parcel) -> Relayed {
+    async fn send_one(&self, leader: Leader, parcel: PendingCommand) -> ForwardResult {
         let deadline = parcel.deadline;
         let mut outcomes = self.send(leader, [parcel], deadline).await?;
         outcomes.pop().expect("as many outcomes as commands")
@@ -165,9 +165,9 @@ impl Relay {
     async fn send(
         &self,
         (group, leader): Leader,
-        parcels: impl IntoIterator<Item = Parcel>,
+        parcels: impl IntoIterator<Item = PendingCommand>,
         deadline: Instant,
-    ) -> Result<Vec<Relayed>, Unavailable> {
+    ) -> Result<Vec<ForwardResult>, Unavailable> {
         let (mut commands, mut follows) = (Vec::new(), Vec::new());
         for parcel in parcels {
             commands.push(parcel.parts.iter().map(length).collect());
@@ -190,7 +190,7 @@ impl Relay {
     }
 }
 
-impl Way {
+impl LeaderQueue {
     /// Whether somebody must send what waits now.
     fn begin(&mut self) -> bool {
         let is_due = match self.messages {
@@ -229,10 +229,10 @@ impl Way {
 mod tests {
     use super::*;
 
-    impl Way {
+    impl LeaderQueue {
         fn add(&mut self, commands: usize) -> bool {
             let waiting = || Waiting {
-                parcel: Parcel {
+                parcel: PendingCommand {
                     parts: vec!["command".into()],
                     deadline: Instant::now(),
                 },
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_second_message_waits_for_as_many_commands_as_the_first_has_and_a_third_for_an_answer() {
-        let mut way = Way::default();
+        let mut way = LeaderQueue::default();
         assert!(!way.begin(), "nothing waits");
         assert!(way.add(1));
         assert!(!way.add(2), "somebody gathers already");

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use millrace_model::auth::audit::Linked;
+use millrace_model::auth::audit::ChainedRecord;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::jobs::redrive::RedriveTask;
@@ -75,7 +75,7 @@ pub(crate) enum Request {
     /// Write down that data of this version may come. Since version 2.
     Prepare { version: FormatVersion },
     /// Tell how much room the node's disk lacks.
-    Room,
+    DiskShortfall,
     /// Read the log of the node's plugins.
     PluginLog(LogQuery),
     /// Tell how the versions of a deployment did on the node.
@@ -140,7 +140,7 @@ pub(crate) enum Reply {
     /// The version is written down. Since version 2.
     Prepared,
     /// Bytes that must be freed before the disk has enough room again.
-    Room {
+    DiskShortfall {
         lacking: u64,
     },
     /// Lines of the log of the node's plugins.
@@ -186,7 +186,7 @@ pub(crate) enum AnswerForm {
     Redrives(Vec<RedriveTask>),
     LeasesOf(Vec<Lease>),
     LastUse(Timestamp),
-    Trail(Vec<Linked>),
+    Trail(Vec<ChainedRecord>),
     Cursor(Cursor, u64),
     State(Vec<state::Entry>),
     Redos(Vec<(SubscriptionId, RedoTask)>),

@@ -23,7 +23,7 @@ use super::life::configure;
 use super::rig::{PATIENCE, Rig, free_address, pause, scrape, undisturbed};
 use crate::group::Group;
 use crate::peer::snapshot;
-use crate::raft::incoming_snapshot::Arriving;
+use crate::raft::incoming_snapshot::IncomingSnapshot;
 use crate::raft::snapshot::Builder;
 use crate::{Cluster, group::members, placement::leader_balance};
 
@@ -387,8 +387,9 @@ async fn snapshots_of_two_groups_reach_a_node_at_once() {
 async fn a_snapshot_that_its_leader_never_ends_does_not_keep_the_next_one_out() {
     let rig = Rig::with_groups(1, 1).await;
     let group = &rig.running[&1].node.data()[0];
-    let begin = async |arriving: &Arriving, term| group.receiving().begin(arriving, term).await;
-    let (first, next) = (Arriving::default(), Arriving::default());
+    let begin =
+        async |arriving: &IncomingSnapshot, term| group.receiving().begin(arriving, term).await;
+    let (first, next) = (IncomingSnapshot::default(), IncomingSnapshot::default());
     begin(&first, 3).await.unwrap();
     // Whoever led before that comes too late.
     begin(&next, 2).await.unwrap_err();

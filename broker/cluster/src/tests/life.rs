@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::log::command::{
     CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed, Send,
-    Settle, Verb,
+    Settle, SettleVerb,
 };
 use millrace_model::ports::Message;
 use millrace_model::rollout::deployment::Cause;
@@ -95,7 +95,11 @@ pub(super) async fn receive(
 
 pub(super) async fn ack(cluster: &Cluster, queue: QueueId, messages: &[Message]) -> Outcome {
     let receipts = messages.iter().map(|message| message.lease.receipt);
-    let ack = Proposal::bare(Command::Settle(Settle::all(queue, receipts, Verb::Ack)));
+    let ack = Proposal::bare(Command::Settle(Settle::all(
+        queue,
+        receipts,
+        SettleVerb::Ack,
+    )));
     retry(|| cluster.commit(GroupId::DATA, ack.clone())).await
 }
 
@@ -185,7 +189,7 @@ async fn a_lease_ends_by_itself() {
     send(&cluster, orders, vec!["again".into()]).await;
     let first = receive(&cluster, orders, 1, Duration::ZERO).await;
     assert_eq!(receive(&cluster, orders, 1, Duration::ZERO).await, []);
-    let shorten = Verb::Extend { visibility_ms: 200 };
+    let shorten = SettleVerb::Extend { visibility_ms: 200 };
     let shorten = Command::Settle(Settle::all(orders, [first[0].lease.receipt], shorten));
     cluster
         .commit(GroupId::DATA, Proposal::bare(shorten))

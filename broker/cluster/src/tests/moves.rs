@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use millrace_model::log::command::{CatalogCommand, EventOptions, Receive, Send, Settle, Verb};
+use millrace_model::log::command::{
+    CatalogCommand, EventOptions, Receive, Send, Settle, SettleVerb,
+};
 use millrace_model::ports::Message;
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueId, Refusal, ReplicatedLog as _,
@@ -70,7 +72,7 @@ async fn consume(node: &Cluster, queue: QueueId, wait: Duration, lease_ms: u64) 
     let start = Instant::now();
     let mut open: Vec<_> = messages.iter().map(|it| it.lease.receipt).collect();
     while !open.is_empty() {
-        let ack = Command::Settle(Settle::all(queue, open.clone(), Verb::Ack));
+        let ack = Command::Settle(Settle::all(queue, open.clone(), SettleVerb::Ack));
         let acked = node.commit(group_of(node), Proposal::bare(ack));
         if let Ok(Outcome::Settled(settled)) = acked.await {
             let refused = settled.failed.into_iter();

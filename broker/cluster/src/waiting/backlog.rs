@@ -7,7 +7,7 @@ use millrace_model::{Outcome, Proposal, Unavailable, limit};
 use tokio::sync::oneshot;
 
 /// The result of a command.
-pub(crate) type Answered = Result<Outcome, Unavailable>;
+pub(crate) type CommandResult = Result<Outcome, Unavailable>;
 
 /// A command that waits for a batch.
 pub(crate) struct Waiting {
@@ -17,7 +17,7 @@ pub(crate) struct Waiting {
     /// Whether the command may be delayed briefly to share a sync with the next one.
     pub(crate) is_deferrable: bool,
     /// The channel to the caller that waits for the outcome.
-    pub(crate) reply: oneshot::Sender<Answered>,
+    pub(crate) reply: oneshot::Sender<CommandResult>,
 }
 
 /// The size of the backlog, and totals of the commands proposed so far.

@@ -6,18 +6,18 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use millrace_model::log::command::{Settle, Verb};
+use millrace_model::log::command::{Settle, SettleVerb};
 use millrace_model::log::outcome::Lease;
 use millrace_model::{Catalog, Command, Outcome, Proposal, Unavailable};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::waiting::backlog::{Answered, Load, Waiting};
+use crate::waiting::backlog::{CommandResult, Load, Waiting};
 
 /// A sender to a batcher's queue. It does not keep the batcher alive.
 #[derive(Clone)]
-pub(crate) struct Returns(Arc<Way>);
+pub(crate) struct Returns(Arc<ReturnPath>);
 
-struct Way {
+struct ReturnPath {
     queue: mpsc::WeakUnboundedSender<Waiting>,
     load: Arc<Load>,
     catalog: Arc<ArcSwap<Catalog>>,
@@ -30,7 +30,7 @@ impl Returns {
         load: &Arc<Load>,
         catalog: Arc<ArcSwap<Catalog>>,
     ) -> Self {
-        Self(Arc::new(Way {
+        Self(Arc::new(ReturnPath {
             queue: queue.downgrade(),
             load: Arc::clone(load),
             catalog,
@@ -61,7 +61,7 @@ impl Returns {
             return;
         };
         let receipts = leases.iter().map(|lease| lease.receipt);
-        let verb = Verb::unseen(self.0.catalog.load().version);
+        let verb = SettleVerb::unseen(self.0.catalog.load().version);
         let settle = Settle::all(first.receipt.queue, receipts, verb);
         let proposal = Proposal::bare(Command::Settle(settle));
         let bytes = proposal.bytes();
@@ -82,25 +82,25 @@ impl Returns {
 }
 
 /// An answer that a caller waits for. If it is dropped unread, its leases are given back.
-pub(crate) struct Awaited {
-    answer: oneshot::Receiver<Answered>,
+pub(crate) struct PendingResult {
+    answer: oneshot::Receiver<CommandResult>,
     returns: Returns,
 }
 
-impl Awaited {
+impl PendingResult {
     /// Waits for `answer`; what nobody takes of it goes to `returns`.
-    pub(crate) fn new(answer: oneshot::Receiver<Answered>, returns: Returns) -> Self {
+    pub(crate) fn new(answer: oneshot::Receiver<CommandResult>, returns: Returns) -> Self {
         Self { answer, returns }
     }
 
     /// The answer.
-    pub(crate) async fn answered(&mut self) -> Answered {
+    pub(crate) async fn answered(&mut self) -> CommandResult {
         let answer = (&mut self.answer).await;
         answer.unwrap_or(Err(Unavailable::OutcomeUnknown))
     }
 }
 
-impl Drop for Awaited {
+impl Drop for PendingResult {
     fn drop(&mut self) {
         // Closed first, so that whoever answers later sees that nobody listens.
         self.answer.close();
@@ -111,12 +111,12 @@ impl Drop for Awaited {
 }
 
 /// Leases on their way to the receiver. They are given back if this value is dropped first.
-pub(crate) struct Unread<'a> {
+pub(crate) struct UndeliveredLeases<'a> {
     returns: &'a Returns,
     leases: Vec<Lease>,
 }
 
-impl<'a> Unread<'a> {
+impl<'a> UndeliveredLeases<'a> {
     /// Leases that `returns` takes back.
     pub(crate) fn new(returns: &'a Returns, leases: Vec<Lease>) -> Self {
         Self { returns, leases }
@@ -128,7 +128,7 @@ impl<'a> Unread<'a> {
     }
 }
 
-impl Drop for Unread<'_> {
+impl Drop for UndeliveredLeases<'_> {
     fn drop(&mut self) {
         self.returns.give_back(&self.leases);
     }

@@ -19,7 +19,7 @@ use calls::Calls;
 pub(crate) use sleepers::Sleeper;
 use sleepers::{Place, Sleepers};
 
-use crate::waiting::backlog::Answered;
+use crate::waiting::backlog::CommandResult;
 use crate::waiting::returns::Returns;
 
 /// What the receivers of one queue share.
@@ -124,7 +124,7 @@ impl Waiters {
         deadline: Instant,
         stay: impl Fn() -> bool,
         returns: &Returns,
-    ) -> Option<Answered> {
+    ) -> Option<CommandResult> {
         let wake = self.wake.notified();
         tokio::pin!(wake);
         wake.as_mut().enable();
@@ -192,7 +192,7 @@ impl Waiters {
                 .map_or(0, |it| it.receiver_count() as u64)
     }
 
-    async fn get_up(&self, mut place: Place<'_>) -> Option<Answered> {
+    async fn get_up(&self, mut place: Place<'_>) -> Option<CommandResult> {
         if place.withdraw() {
             return None;
         }

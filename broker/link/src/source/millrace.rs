@@ -5,7 +5,7 @@ use std::fmt;
 
 use millrace_model::config::link::ClusterTag;
 use millrace_model::config::queue::QueueCounters;
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::{QueueId, Timestamp, base::digest, limit};
 use millrace_service::Past;
 use serde::de::{Error, SeqAccess, Visitor};
@@ -176,15 +176,15 @@ impl Leased<'_> {
 }
 
 impl DeadLetter {
-    fn into_letter(self, now: Timestamp) -> Letter {
-        Letter {
+    fn into_letter(self, now: Timestamp) -> DeadLetterOrigin {
+        DeadLetterOrigin {
             queue: QueueId(0),
             name: self.queue,
             sequence: self.sequence,
             receive_count: self.receives,
             first_received_at: self.first_received_at,
             dead_at: self.dead_at.min(now),
-            death: serde_json::from_value(self.reason.into()).unwrap_or(Death::Rejected),
+            death: serde_json::from_value(self.reason.into()).unwrap_or(DeadLetterReason::Rejected),
             reason: self.detail,
         }
     }

@@ -3,16 +3,12 @@
 //! The full names of an account's things start with its number, so they sort together.
 
 use std::ops::Bound;
-use std::sync::Arc;
 
-use millrace_model::auth::access::PolicyConfig;
-use millrace_model::auth::user::{
-    AccountConfig, AccountLimits, CollaboratorConfig, TeamConfig, UserConfig,
-};
+use millrace_model::auth::user::{AccountConfig, AccountLimits, CollaboratorConfig};
 use millrace_model::base::account;
-use millrace_model::catalog::{SharedMap, Size};
+use millrace_model::catalog::{Ownership, SharedMap, Size};
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::{Catalog, Name, Outcome, Refusal};
+use millrace_model::{Catalog, Name, NamedConfig, Outcome, Refusal, for_each_named};
 
 use super::named::Plain;
 use super::{Changed, Changing, check};
@@ -20,13 +16,17 @@ use super::{Changed, Changing, check};
 impl Plain for AccountConfig {
     /// An account must be emptied before it is deleted, so that no event is lost as a side effect.
     fn check_unused(name: &Name, catalog: &Catalog) -> Result<(), Refusal> {
+        let named = for_each_named!(C => (
+            C::KIND,
+            first_of(C::all(catalog), name).filter(|_| C::OWNERSHIP == Ownership::BlocksAccount),
+        ));
         let first = [
             ("topic", first_of(&catalog.topics, name)),
             ("queue", first_of(&catalog.queues, name)),
-            ("schedule", first_of(&catalog.schedules, name)),
-            ("plugin", first_plugin(catalog, name)),
         ];
-        let found = first.into_iter().find_map(|(kind, it)| Some((kind, it?)));
+        let mut first =
+            (first.into_iter().chain(named)).chain([("plugin", first_plugin(catalog, name))]);
+        let found = first.find_map(|(kind, it)| Some((kind, it?)));
         match found {
             Some((kind, thing)) => Err(Refusal::InUse(format!(
                 "account {name} has {kind} {thing:?}: delete its topics, queues, schedules and \
@@ -107,8 +107,8 @@ impl Limited {
 impl Changing<'_> {
     /// Refuses to put something into an account that is not there.
     pub(super) fn check_account(&self, command: &CatalogCommand) -> Result<(), Refusal> {
-        let deed = command.deed();
-        let (owner, _) = account::Account::split(deed.as_ref().map_or("", |deed| &deed.name));
+        let access = command.access_request();
+        let (owner, _) = account::Account::split(access.as_ref().map_or("", |access| &access.name));
         let missing = owner.filter(|owner| self.catalog.account(*owner).is_none());
         missing.map_or(Ok(()), |it| Err(Refusal::AccountNotFound(it.to_string())))
     }
@@ -138,16 +138,13 @@ impl Changing<'_> {
         let theirs = keys.filter(|key| account_of(&key.user).as_deref() == Some(name.as_str()));
         let theirs: Vec<_> = theirs.map(|key| key.id).collect();
         theirs.into_iter().for_each(|key| self.remove_key(key));
-        self.remove_all::<UserConfig>(name);
-        self.remove_all::<CollaboratorConfig>(name);
-        self.remove_all::<TeamConfig>(name);
-        self.remove_all::<PolicyConfig>(name);
+        for_each_named!(C => self.remove_all::<C>(name));
         self.forget_alarms(name);
         self.delete_named::<AccountConfig>(name, Expect::Any)
     }
 
-    pub(super) fn remove_all<C: Plain>(&mut self, account: &Name) {
-        let all = C::all(Arc::make_mut(self.catalog));
+    fn remove_all<C: Plain>(&mut self, account: &Name) {
+        let all = C::all(self.catalog);
         let own: Vec<_> = of_account(all, account)
             .map(|(name, _)| name.clone())
             .collect();
@@ -160,14 +157,8 @@ impl Changing<'_> {
 /// Everything is of an account that is there.
 pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     let names = catalog.topics.keys().chain(catalog.queues.keys());
-    let names = names.chain(catalog.users.keys());
-    let names = names
-        .chain(catalog.schedules.keys())
-        .chain(catalog.links.keys());
-    let names = names.chain(catalog.alarms.keys());
-    let names = names.chain(catalog.notifiers.keys());
-    let names = names.chain(catalog.silences.keys());
-    for name in names.chain(catalog.collaborators.keys()) {
+    let named = for_each_named!(C => Vec::from_iter(C::all(catalog).keys()));
+    for name in names.chain(named.into_iter().flatten()) {
         let account = name.account();
         if account.is_some_and(|account| catalog.account(account).is_none()) {
             violations.push(format!("{name} belongs to an account that does not exist"));

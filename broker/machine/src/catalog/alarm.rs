@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_model::catalog::{self, Alarm, Notifier, SharedMap};
+use millrace_model::catalog::{self, Alarm, ByName, Notifier, SharedMap};
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::log::command::Expect;
 use millrace_model::observe::alarm::{
-    self, AlarmConfig, News, NewsKind, Note, NotifierConfig, Record, Seen, SilenceConfig, Standing,
-    Telling,
+    self, AlarmChanges, AlarmConfig, AlarmDelivery, AlarmEvaluation, AlarmStatus, NewsKind,
+    NotifierConfig, ObjectValue, Record, SilenceConfig,
 };
 use millrace_model::{
     Account, Catalog, Fault, FormatVersion, Name, Outcome, Refusal, Revision, Tables, Timestamp,
@@ -18,7 +18,7 @@ use millrace_model::{
 use serde::{Deserialize, Serialize};
 
 use super::account::account_of;
-use super::named::{self, ByName, Plain};
+use super::named::{self, Plain};
 use super::{Changed, Changing, check};
 use crate::keys;
 use crate::scan::each_tagged;
@@ -74,13 +74,13 @@ impl Plain for SilenceConfig {
 #[derive(Serialize, Deserialize)]
 struct Row {
     alarm: Name,
-    standing: Standing,
+    standing: AlarmStatus,
 }
 
 impl Changing<'_> {
     /// Notes what an alarm says, unless it was changed, or has said something else, since it was
     /// looked at.
-    pub(super) fn note_alarm(&mut self, note: Note) -> Changed {
+    pub(super) fn note_alarm(&mut self, note: AlarmEvaluation) -> Changed {
         let alarm = self.catalog.alarms.get(&note.alarm).cloned();
         let alarm = alarm.ok_or_else(|| Refusal::AlarmNotFound(note.alarm.to_string()))?;
         check(Expect::Version(note.version), Some(alarm.settings.version))?;
@@ -94,7 +94,7 @@ impl Changing<'_> {
             last = self.log(&note.alarm, rule, (note.at, news), &rule.notify);
         }
         let firing = note.firing;
-        self.stand(&note.alarm, Some(Standing { firing, last }));
+        self.stand(&note.alarm, Some(AlarmStatus { firing, last }));
         Ok(Outcome::AlarmNoted(last))
     }
 
@@ -131,9 +131,6 @@ impl Changing<'_> {
 
     /// Forgets the alarms of an account, whom they tell, and all that they have said.
     pub(super) fn forget_alarms(&mut self, account: &Name) {
-        self.remove_all::<AlarmConfig>(account);
-        self.remove_all::<NotifierConfig>(account);
-        self.remove_all::<SilenceConfig>(account);
         let is_own = |name: &Name| account_of(name).as_deref() == Some(account.as_str());
         let standing = self.catalog.standing.keys();
         let standing: Vec<_> = standing.filter(|name| is_own(name)).cloned().collect();
@@ -157,9 +154,11 @@ impl Changing<'_> {
             .firing
             .iter()
             .filter(|(_, it)| it.told_at.is_some());
-        let told: Vec<_> = told.map(|(name, fired)| Seen::new(name, fired)).collect();
+        let told: Vec<_> = told
+            .map(|(name, fired)| ObjectValue::new(name, fired))
+            .collect();
         if !told.is_empty() {
-            let news = News::new(NewsKind::Cleared, false, told);
+            let news = AlarmChanges::new(NewsKind::Cleared, false, told);
             let rule = &alarm.settings.config;
             self.log(&alarm.name, rule, (self.at(), news), &rule.notify);
         }
@@ -171,7 +170,7 @@ impl Changing<'_> {
         if !self.catalog.notifiers.contains_key(name) {
             return Err(Refusal::NotifierNotFound(name.to_string()));
         }
-        let news = News::new(NewsKind::Test, false, Vec::new());
+        let news = AlarmChanges::new(NewsKind::Test, false, Vec::new());
         let notify = std::slice::from_ref(name);
         let number = self.log(name, &AlarmConfig::example(), (self.at(), news), notify);
         Ok(Outcome::AlarmNoted(number))
@@ -203,13 +202,13 @@ impl Changing<'_> {
         &mut self,
         alarm: &Name,
         rule: &AlarmConfig,
-        (at, news): (Timestamp, News),
+        (at, news): (Timestamp, AlarmChanges),
         notify: &[Name],
     ) -> u64 {
         let newest = self.catalog.alarm_log.get_max();
         let number = newest.map_or(0, |(number, _)| *number) + 1;
         let notify = notify.iter().filter(|_| !news.silenced);
-        let telling = notify.map(|notifier| Telling {
+        let telling = notify.map(|notifier| AlarmDelivery {
             notifier: notifier.clone(),
             ended_at: None,
             failure: None,
@@ -242,7 +241,7 @@ impl Changing<'_> {
     }
 
     /// Keeps how an alarm stands, or forgets it.
-    fn stand(&mut self, alarm: &Name, standing: Option<Standing>) {
+    fn stand(&mut self, alarm: &Name, standing: Option<AlarmStatus>) {
         let key = keys::named(keys::STANDING, alarm);
         let Some(standing) = standing else {
             self.tables.remove(&key);
@@ -324,7 +323,9 @@ pub(super) fn open(
 }
 
 /// Reads how alarms stand.
-pub(super) fn open_standing(tables: &dyn Tables) -> Result<SharedMap<Name, Arc<Standing>>, Fault> {
+pub(super) fn open_standing(
+    tables: &dyn Tables,
+) -> Result<SharedMap<Name, Arc<AlarmStatus>>, Fault> {
     let mut all = SharedMap::new();
     each_tagged(tables, keys::STANDING, |_, value| {
         let row: Row = row::decode_json("the state of an alarm", value)?;

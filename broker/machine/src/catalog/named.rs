@@ -1,80 +1,21 @@
 //! Put and delete, implemented once for the resources that are only a name and a configuration.
-//!
-//! A new kind needs a row in the `stored!` table and an implementation of [`Plain`].
 
 use std::sync::Arc;
 
-use millrace_model::auth::access::PolicyConfig;
-use millrace_model::auth::user::{AccountConfig, CollaboratorConfig, TeamConfig, UserConfig};
-use millrace_model::catalog::{Named, SharedMap};
-use millrace_model::config::link::LinkConfig;
-use millrace_model::config::schedule::ScheduleConfig;
+use millrace_model::base::row;
+use millrace_model::catalog::{ByName, Named};
 use millrace_model::log::command::Expect;
-use millrace_model::observe::alarm::{AlarmConfig, NotifierConfig, SilenceConfig};
-use millrace_model::{Catalog, Fault, Name, Outcome, Refusal, Revision, Tables, base::row, limit};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use millrace_model::{
+    Catalog, Fault, Name, NamedConfig, Outcome, Refusal, Revision, Tables, limit,
+};
 
 use super::{Changed, Changing, check};
 use crate::keys;
 use crate::scan::json_rows;
 
-/// All resources of a kind.
-pub(super) type ByName<C> = SharedMap<Name, Arc<Named<C>>>;
-
-/// Where the resources with this configuration are stored, and how results name them.
-pub(super) trait Stored: Clone + PartialEq + Serialize + DeserializeOwned {
-    /// The first byte of their rows.
-    const TAG: u8;
-    /// Their name in messages.
-    const PLURAL: &'static str;
-    /// How many there may be.
-    const MAX: usize;
-    const NOT_FOUND: fn(String) -> Refusal;
-
-    fn all(catalog: &mut Catalog) -> &mut ByName<Self>;
-
-    fn outcome(resource: Arc<Named<Self>>, created: bool) -> Outcome;
-}
-
-/// Implements [`Stored`]. A row has the configuration, the field of [`Catalog`], the row tag, the
-/// limit, the variant of [`Refusal`], and the variant of [`Outcome`] with its field.
-macro_rules! stored {
-    ($($config:ty: $all:ident, $tag:ident, $max:ident, $missing:ident, $put:ident.$it:ident;)*) => {
-        $(impl Stored for $config {
-            const TAG: u8 = keys::$tag;
-            const PLURAL: &'static str = stringify!($all);
-            const MAX: usize = limit::$max;
-            const NOT_FOUND: fn(String) -> Refusal = Refusal::$missing;
-
-            fn all(catalog: &mut Catalog) -> &mut ByName<Self> {
-                &mut catalog.$all
-            }
-
-            fn outcome($it: Arc<Named<Self>>, created: bool) -> Outcome {
-                Outcome::$put { $it, created }
-            }
-        })*
-    };
-}
-
-stored! {
-    ScheduleConfig: schedules, SCHEDULE, SCHEDULES_MAX, ScheduleNotFound, Schedule.schedule;
-    LinkConfig: links, LINK, LINKS_MAX, LinkNotFound, Link.link;
-    AlarmConfig: alarms, ALARM, ALARMS_MAX, AlarmNotFound, Alarm.alarm;
-    NotifierConfig: notifiers, NOTIFIER, NOTIFIERS_MAX, NotifierNotFound, Notifier.notifier;
-    SilenceConfig: silences, SILENCE, SILENCES_MAX, SilenceNotFound, Silence.silence;
-    UserConfig: users, USER, USERS_MAX, UserNotFound, User.user;
-    TeamConfig: teams, TEAM, USERS_MAX, TeamNotFound, Team.team;
-    PolicyConfig: policies, POLICY, USERS_MAX, PolicyNotFound, Policy.policy;
-    AccountConfig: accounts, ACCOUNT, ACCOUNTS_MAX, AccountNotFound, Account.account;
-    CollaboratorConfig: collaborators, COLLABORATOR, USERS_MAX, CollaboratorNotFound,
-        Collaborator.collaborator;
-}
-
 /// The rules of a kind of resource. All have defaults.
-pub(super) trait Plain: Stored {
-    /// Whether each account has its own share of [`Stored::MAX`], so that none crowds out another.
+pub(super) trait Plain: NamedConfig {
+    /// Whether each account has its own share of [`NamedConfig::MAX`], so that none crowds out another.
     const IS_LIMITED_BY_ACCOUNT: bool = false;
 
     /// The configuration that replaces `before`, from which it may inherit values.
@@ -96,7 +37,7 @@ pub(super) trait Plain: Stored {
 
 impl Changing<'_> {
     pub(super) fn put_named<C: Plain>(&mut self, name: Name, config: C, expect: Expect) -> Changed {
-        let all = C::all(Arc::make_mut(self.catalog));
+        let all = C::all_mut(Arc::make_mut(self.catalog));
         let before = all.get(&name).cloned();
         let settings = before.as_ref().map(|before| &before.settings);
         check(expect, settings.map(|settings| settings.version))?;
@@ -106,7 +47,7 @@ impl Changing<'_> {
         }
         config.check(self.catalog)?;
         if before.is_none() {
-            check_limit(&name, C::all(Arc::make_mut(self.catalog)))?;
+            check_limit(&name, C::all_mut(Arc::make_mut(self.catalog)))?;
         }
         let thing = Arc::new(Named {
             name: name.clone(),
@@ -114,12 +55,12 @@ impl Changing<'_> {
         });
         let key = keys::named(C::TAG, &name);
         self.tables.put(&key, row::encode_json(&*thing));
-        C::all(Arc::make_mut(self.catalog)).insert(name, Arc::clone(&thing));
+        C::all_mut(Arc::make_mut(self.catalog)).insert(name, Arc::clone(&thing));
         Ok(C::outcome(thing, before.is_none()))
     }
 
     pub(super) fn delete_named<C: Plain>(&mut self, name: &Name, expect: Expect) -> Changed {
-        let present = C::all(Arc::make_mut(self.catalog)).get(name);
+        let present = C::all_mut(Arc::make_mut(self.catalog)).get(name);
         let version = present.map(|thing| thing.settings.version);
         let version = version.ok_or_else(|| C::NOT_FOUND(name.to_string()))?;
         check(expect, Some(version))?;
@@ -131,7 +72,7 @@ impl Changing<'_> {
 
     pub(super) fn remove_named<C: Plain>(&mut self, name: &Name) {
         self.tables.remove(&keys::named(C::TAG, name));
-        C::all(Arc::make_mut(self.catalog)).remove(name);
+        C::all_mut(Arc::make_mut(self.catalog)).remove(name);
     }
 }
 
@@ -152,6 +93,6 @@ fn check_limit<C: Plain>(name: &Name, all: &ByName<C>) -> Result<(), Refusal> {
 }
 
 /// Reads the rows of a kind.
-pub(super) fn open<C: Stored>(tables: &dyn Tables) -> Result<ByName<C>, Fault> {
+pub(super) fn open<C: NamedConfig>(tables: &dyn Tables) -> Result<ByName<C>, Fault> {
     json_rows(tables, C::TAG, C::PLURAL, |it: &Named<C>| it.name.clone())
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::auth::user::Key;
 use millrace_model::catalog::{
-    Former, Placement, Queue, SharedMap, Sizes, Subscription, Topic, TopicRoute, Uses,
+    FormerSubscription, Placement, Queue, SharedMap, Sizes, Subscription, Topic, TopicRoute, Uses,
 };
 use millrace_model::observe::alarm::Record;
 use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId, base::row};
@@ -173,7 +173,7 @@ fn routed(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>, Fault> {
     Ok(topics)
 }
 
-fn former(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<Former>>, Fault> {
+fn former(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<FormerSubscription>>, Fault> {
     let mut all = SharedMap::new();
     each_tagged(tables, keys::FORMER, |key, value| {
         let number = keys::sequence(key).ok_or_else(|| damaged("a former subscription"))?;

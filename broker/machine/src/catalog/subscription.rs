@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_model::catalog::{Former, SharedMap, Subscription, TopicRoute};
+use millrace_model::catalog::{FormerSubscription, SharedMap, Subscription, TopicRoute};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::log::command::{Change, Expect};
 use millrace_model::rollout::deployment::Cause;
@@ -175,7 +175,7 @@ impl Changing<'_> {
     /// Remembers a subscription as it was until the present revision, in place of the oldest one
     /// that is remembered.
     pub(super) fn remember(&mut self, topic: TopicId, before: &Subscription) {
-        let former = Former::new(topic, self.state.revision, before);
+        let former = FormerSubscription::new(topic, self.state.revision, before);
         self.state.former += 1;
         let number = self.state.former;
         self.tables

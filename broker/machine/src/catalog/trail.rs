@@ -1,6 +1,6 @@
 //! The trail: a record of each change of the catalog, in the entry of the log that makes it.
 
-use millrace_model::auth::audit::{Actor, Linked, Record};
+use millrace_model::auth::audit::{Actor, ChainedRecord, Record};
 use millrace_model::base::digest::Digest;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Fault, Outcome, PayloadRef, Tables, base::row, limit};
@@ -20,18 +20,24 @@ impl Changing<'_> {
         body: &[u8],
     ) -> Result<Changed, Fault> {
         let before = self.state.revision;
-        let deed = command.deed().map(|it| (it.action_text(), it.thing_text()));
+        let access = command
+            .access_request()
+            .map(|it| (it.action_text(), it.thing_text()));
         self.actor = Some(actor.clone());
         let changed = self.run(command, places, body)?;
-        if let Some(deed) = deed.filter(|_| self.state.revision > before) {
-            self.record(actor, deed)?;
+        if let Some(access) = access.filter(|_| self.state.revision > before) {
+            self.record(actor, access)?;
         }
         Ok(changed)
     }
 
     /// Records what somebody does in another group.
-    pub(super) fn note(&mut self, actor: Actor, deed: (String, String)) -> Result<Outcome, Fault> {
-        self.record(actor, deed)?;
+    pub(super) fn note(
+        &mut self,
+        actor: Actor,
+        access: (String, String),
+    ) -> Result<Outcome, Fault> {
+        self.record(actor, access)?;
         Ok(Outcome::Adopted(self.state.revision))
     }
 
@@ -48,7 +54,7 @@ impl Changing<'_> {
             revision: self.state.revision,
         };
         let key = keys::record(record.sequence);
-        let linked = Linked::new(before, record);
+        let linked = ChainedRecord::new(before, record);
         self.tables.insert(&key, row::encode_json(&linked));
         if let Some(old) = self.state.trail.checked_sub(limit::TRAIL_RECORDS_MAX)
             && old > 0
@@ -65,11 +71,11 @@ fn hash(tables: &dyn Tables, sequence: u64) -> Result<Option<Digest>, Fault> {
         return Ok(None);
     }
     let row = tables.get(&keys::record(sequence))?;
-    let linked: Linked = read(&row.ok_or_else(|| damaged("an audit record"))?)?;
+    let linked: ChainedRecord = read(&row.ok_or_else(|| damaged("an audit record"))?)?;
     Ok(Some(linked.hash))
 }
 
-fn read(row: &[u8]) -> Result<Linked, Fault> {
+fn read(row: &[u8]) -> Result<ChainedRecord, Fault> {
     row::decode_json("an audit record", row)
 }
 
@@ -79,7 +85,7 @@ pub(crate) fn page(
     state: &State,
     before: Option<u64>,
     limit: u32,
-) -> Result<Vec<Linked>, Fault> {
+) -> Result<Vec<ChainedRecord>, Fault> {
     let end = before.unwrap_or(u64::MAX).min(state.trail + 1);
     let begin = end.saturating_sub(limit.into()).max(1);
     let mut page = Vec::new();

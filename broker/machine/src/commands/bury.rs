@@ -5,7 +5,7 @@
 //! be enough to delete arbitrary dead letters.
 
 use millrace_model::log::command::CarriedTo;
-use millrace_model::log::command::Once;
+use millrace_model::log::command::EventDeduplication;
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{
     DeduplicationKey, Fault, Feature, GroupId, KeyScope, Receipt, Refusal, Stamp, Tables, limit,
@@ -39,7 +39,7 @@ impl Machine<dyn Tables> {
                     is_duplicate: false,
                     stamp: Stamp::None,
                 };
-                let (once, result) = (Once { key, window_ms }, [Ok(letter)]);
+                let (once, result) = (EventDeduplication { key, window_ms }, [Ok(letter)]);
                 self.deduplications.remember(
                     &mut self.tables,
                     &self.state,

@@ -3,7 +3,7 @@
 use millrace_model::jobs::cursor::{Cursor, Obstacle, Replaying, Start};
 use millrace_model::log::command::{Advance, Replanned, Replay};
 use millrace_model::log::query::{EventsWanted, MadeWanted};
-use millrace_model::messaging::decision::{Made, Verdict};
+use millrace_model::messaging::decision::{EventOutputs, Verdict};
 use millrace_model::messaging::intake::Intake;
 use millrace_model::messaging::state::Size;
 use millrace_model::{
@@ -198,7 +198,7 @@ impl Machine<dyn Tables> {
         (advance, topic): (&Advance, TopicId),
         event: &Replanned,
         places: &[PayloadRef],
-        earlier: Option<&Made>,
+        earlier: Option<&EventOutputs>,
     ) -> Result<Result<Decisions, Refusal>, Fault> {
         let id = advance.subscription;
         let both = (&event.deliveries[..], &event.parked[..]);

@@ -1,6 +1,6 @@
 //! Hands over a queue that leaves: the frozen rows that were not taken over yet, in parts.
 
-use millrace_model::log::command::{Leaving, Moved, Part, TakeOver};
+use millrace_model::log::command::{Moved, Part, QueueDeparture, TakeOver};
 use millrace_model::log::outcome::Taken;
 use millrace_model::{
     Fault, Feature, GroupId, KeyScope, PayloadRef, QueueId, Revision, Tables, limit,
@@ -59,7 +59,7 @@ impl Machine<dyn Tables> {
         self.part(revision, Part::Begin(leaving.collect()), vec![])
     }
 
-    fn leaving(&self, frozen: &Queue) -> Leaving {
+    fn leaving(&self, frozen: &Queue) -> QueueDeparture {
         let mut leaving = frozen.cursors();
         leaving.purged_to = self.purged_to_on_leaving(leaving.queue, leaving.purged_to);
         if self.format.has(Feature::CompleteMoves) {

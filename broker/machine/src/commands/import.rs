@@ -4,7 +4,7 @@
 //! with the copies, outlives them, and follows a queue to another group.
 
 use millrace_model::log::command::{
-    CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Kept,
+    CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, StoredResult,
 };
 use millrace_model::log::outcome::{Accepted, Imported};
 use millrace_model::messaging::intake::Intake;
@@ -188,7 +188,7 @@ impl Machine<dyn Tables> {
         value: u64,
         count: u32,
     ) -> Result<(), Fault> {
-        let mark = Kept {
+        let mark = StoredResult {
             key,
             request: 0,
             expires: NEVER.plus_ms(value),

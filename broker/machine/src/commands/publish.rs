@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 
 use millrace_model::log::command::{
-    Deduplication, Delivery, Elsewhere, EventOptions, Once, Publish, Pull, Routed, Send,
+    Deduplication, Delivery, Elsewhere, EventDeduplication, EventOptions, Publish, Pull, Routed,
+    Send,
 };
 use millrace_model::log::outcome::Accepted;
 use millrace_model::messaging::intake::Intake;
@@ -93,7 +94,7 @@ impl Machine<dyn Tables> {
     ) -> Result<Outcome, Fault> {
         if let Some(asked) = asked {
             accepted = whole(accepted, &asked.declined);
-            let once = Once {
+            let once = EventDeduplication {
                 key: asked.key,
                 window_ms: asked.window_ms,
             };

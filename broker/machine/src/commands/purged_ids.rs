@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::log::command::Kept;
+use millrace_model::log::command::StoredResult;
 use millrace_model::{Fault, Feature, KeyScope, QueueId, Tables, limit};
 
 use crate::deduplication::{Deduplications, Marker};
@@ -87,7 +87,7 @@ impl Machine<dyn Tables> {
     fn add_to_bitmap(&mut self, scope: KeyScope, block: u64, bits: u64) -> Result<(), Fault> {
         let key = Marker::Purged.key(block);
         let lifetime_ms = limit::DEDUPLICATION_SECONDS_MAX * 1_000;
-        let mut bitmap = Kept {
+        let mut bitmap = StoredResult {
             key,
             request: bits,
             expires: self.state.at.plus_ms(lifetime_ms),

@@ -8,7 +8,7 @@ use millrace_model::log::command::{Located, Park, Redo, Replanned, StartRedo, St
 use millrace_model::log::delivered::{Difference, Message};
 use millrace_model::log::query::MadeWanted;
 use millrace_model::messaging::decision::Status;
-use millrace_model::rollout::redo::{Found, RedoTask};
+use millrace_model::rollout::redo::{RedoCounts, RedoTask};
 use millrace_model::{
     Decisions, Fault, Feature, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables, limit,
 };
@@ -44,7 +44,7 @@ enum Judged<'r> {
 
 impl Judged<'_> {
     /// Counts an event that stays as it is.
-    fn count(&self, found: &mut Found) {
+    fn count(&self, found: &mut RedoCounts) {
         match self {
             Self::Fails(park) => found.fail(Obstacle {
                 code: park.code.clone(),
@@ -78,7 +78,7 @@ impl Machine<dyn Tables> {
             from: start.from.max(1),
             to: start.to.max(start.from),
             next: start.from.max(1),
-            found: Found::default(),
+            found: RedoCounts::default(),
             obstacle: None,
             started_at: self.state.at,
             ended_at: None,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_model::log::command::{Elsewhere, Park, RedriveParked, Replanned};
 use millrace_model::log::outcome::ParkedRedriven;
 use millrace_model::log::query::MadeWanted;
-use millrace_model::messaging::decision::Made;
+use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{
     Fault, Feature, Outcome, PayloadRef, Refusal, Revision, SubscriptionId, Tables, Timestamp,
     TopicId, base::row,
@@ -116,7 +116,10 @@ impl Machine<dyn Tables> {
     }
 
     /// The records that new decisions about these events continue, by sequence. None at format 1.
-    pub(super) fn records(&mut self, wanted: &MadeWanted) -> Result<BTreeMap<u64, Made>, Fault> {
+    pub(super) fn records(
+        &mut self,
+        wanted: &MadeWanted,
+    ) -> Result<BTreeMap<u64, EventOutputs>, Fault> {
         if !self.format.has(Feature::DeliveryRecord) {
             return Ok(BTreeMap::new());
         }

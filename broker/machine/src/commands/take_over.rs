@@ -1,6 +1,6 @@
 //! A queue that moves here is taken over, each part of it once.
 
-use millrace_model::log::command::{Kept, Leaving, MovedAcked, Part, TakeOver};
+use millrace_model::log::command::{MovedAcked, Part, QueueDeparture, StoredResult, TakeOver};
 use millrace_model::log::outcome::Taken;
 use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables};
 
@@ -74,9 +74,9 @@ impl Machine<dyn Tables> {
     fn begin_queues(
         &mut self,
         revision: Revision,
-        queues: &[Leaving],
+        queues: &[QueueDeparture],
     ) -> Result<Vec<Taken>, Fault> {
-        let is_due = |leaving: &&Leaving| {
+        let is_due = |leaving: &&QueueDeparture| {
             let awaited = self.moves.awaited().get(&leaving.queue);
             awaited.is_some_and(|awaited| awaited.revision == revision)
         };
@@ -160,7 +160,7 @@ impl Machine<dyn Tables> {
         revision: Revision,
         id: QueueId,
         after: Option<[u8; 16]>,
-        (keys, is_last): (&[Kept], bool),
+        (keys, is_last): (&[StoredResult], bool),
     ) -> Result<Taken, Fault> {
         if self.taken(revision, id) == (Taken::Keys { after })
             && let Some(queue) = self.queues.touch(id)

@@ -1,6 +1,6 @@
 //! An event becomes an entry.
 
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, Lane, Marks, PayloadRef, Tables, Timestamp};
 
@@ -16,7 +16,7 @@ pub(crate) struct Arrival {
     /// Delay asked for, in milliseconds; `None` takes the queue's.
     pub(crate) delay_ms: Option<u64>,
     /// Where it comes from, if it is a dead letter.
-    pub(crate) letter: Option<Box<Letter>>,
+    pub(crate) letter: Option<Box<DeadLetterOrigin>>,
     /// When it was accepted, if that was in another group, and so earlier than now. Delay and
     /// retention count from it.
     pub(crate) accepted_at: Option<Timestamp>,

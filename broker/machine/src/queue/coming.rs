@@ -2,7 +2,7 @@
 
 mod urgent;
 
-use millrace_model::log::command::{Leaving, Moved};
+use millrace_model::log::command::{Moved, QueueDeparture};
 use millrace_model::log::outcome::Taken;
 use millrace_model::{
     Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp, base::row as form,
@@ -119,7 +119,7 @@ impl Coming {
 
 impl Queue {
     /// A queue as it stood when it left another group, with all of its entries still to come.
-    pub(crate) fn begin(leaving: &Leaving, rules: Rules, revision: Revision) -> Self {
+    pub(crate) fn begin(leaving: &QueueDeparture, rules: Rules, revision: Revision) -> Self {
         let row = QueueRow {
             head: leaving.head,
             fresh: leaving.fresh,
@@ -184,8 +184,8 @@ impl Queue {
     }
 
     /// The cursors and counts with which the queue would be handed over.
-    pub(crate) fn cursors(&self) -> Leaving {
-        Leaving {
+    pub(crate) fn cursors(&self) -> QueueDeparture {
+        QueueDeparture {
             queue: self.id,
             head: self.row.head,
             fresh: self.row.fresh,

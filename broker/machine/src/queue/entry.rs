@@ -1,6 +1,6 @@
 //! One event in one queue.
 
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::{Fault, Lane, Marks, PayloadRef, Stamp, Timestamp, base::row};
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub(crate) struct Entry {
     /// Its lease.
     pub(crate) lease: Option<Term>,
     /// Where it comes from, if it is a dead letter.
-    pub(crate) letter: Option<Box<Letter>>,
+    pub(crate) letter: Option<Box<DeadLetterOrigin>>,
     /// The entry was accepted long before others in front of it, and is listed by the time of its
     /// acceptance.
     pub(crate) is_late: bool,
@@ -53,7 +53,7 @@ impl Entry {
     pub(crate) fn new(
         payload: PayloadRef,
         enqueued_at: Timestamp,
-        letter: Option<Box<Letter>>,
+        letter: Option<Box<DeadLetterOrigin>>,
     ) -> Self {
         Self {
             payload,

@@ -1,7 +1,7 @@
 //! The timed work of a queue: ends leases and delays, and drops entries that have expired or are
 //! older than the retention.
 
-use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Refusal, Tables, Timestamp};
 
@@ -131,7 +131,7 @@ impl Queue {
             let entry = self.read(tables, sequence)?;
             if are_kept {
                 self.take_out(tables, (sequence, &entry), Exit::DeadLettered)?;
-                dead.extend(self.dead(at, (sequence, &entry), (Death::Expired, None)));
+                dead.extend(self.dead(at, (sequence, &entry), (DeadLetterReason::Expired, None)));
             } else {
                 self.drop_entry(tables, (sequence, &entry), Exit::Expired)?;
             }

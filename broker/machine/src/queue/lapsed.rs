@@ -1,6 +1,6 @@
 //! Late acks and extends: their receipts name a lease that has ended.
 
-use millrace_model::log::command::{Settlement, Verb};
+use millrace_model::log::command::{SettleVerb, Settlement};
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Tables, Timestamp};
 
@@ -32,7 +32,8 @@ impl Queue {
     ) -> Result<Lapsed, Fault> {
         let (sequence, is_fifo) = (receipt.sequence, self.rules.is_fifo());
         let is_revised = self.rules.format.has(Feature::LateSettlement);
-        if !matches!(verb, Verb::Ack | Verb::Extend { .. }) || (is_fifo && !is_revised) {
+        if !matches!(verb, SettleVerb::Ack | SettleVerb::Extend { .. }) || (is_fifo && !is_revised)
+        {
             return Ok(Lapsed::Refused);
         }
         // Rows before the head were purged, and wait to be swept.
@@ -41,7 +42,7 @@ impl Queue {
             false => None,
         };
         let Some(value) = value else {
-            let is_gone = verb == Verb::Ack && sequence < self.row.tail;
+            let is_gone = verb == SettleVerb::Ack && sequence < self.row.tail;
             return Ok(if is_gone {
                 Lapsed::Gone
             } else {
@@ -55,7 +56,7 @@ impl Queue {
         if entry.lease.is_some() {
             return Ok(Lapsed::Leased);
         }
-        if verb == Verb::Ack {
+        if verb == SettleVerb::Ack {
             self.keep_acked(tables, sequence, &entry);
             self.drop_entry(tables, (sequence, &entry), Exit::Acked)?;
             return Ok(Lapsed::Acked);

@@ -2,7 +2,7 @@
 
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
-use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
 
@@ -123,7 +123,7 @@ impl Queue {
         let rule = self.rules.dead_letter;
         if entry.has_expired(at) && rule.is_some_and(|rule| rule.takes_expired) {
             self.forget(tables, (sequence, &entry), Exit::DeadLettered);
-            let dead = self.dead(at, (sequence, &entry), (Death::Expired, None));
+            let dead = self.dead(at, (sequence, &entry), (DeadLetterReason::Expired, None));
             handful.dead.extend(dead);
         } else {
             self.forget(tables, (sequence, &entry), Exit::Expired);

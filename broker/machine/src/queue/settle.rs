@@ -1,8 +1,8 @@
 //! Ack, nack, extend, reject and return: what consumers do with their leases.
 
-use millrace_model::log::command::{Settle, Settlement, Verb};
+use millrace_model::log::command::{Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::Settled;
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::totals::Exit;
 use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{
@@ -23,7 +23,7 @@ pub(crate) struct Dead {
     /// Where it goes.
     pub(crate) to: QueueId,
     /// Where it comes from.
-    pub(crate) letter: Box<Letter>,
+    pub(crate) letter: Box<DeadLetterOrigin>,
     /// The stored event.
     pub(crate) payload: PayloadRef,
     /// The marks that the entry takes along: its lane, without its expiry time.
@@ -59,7 +59,7 @@ impl Queue {
         for (ordinal, &Settlement { receipt, verb }) in (0..).zip(&settle.items) {
             let verb = verb.resolve(receipt.receive_count, self.rules.transactions, receives_max);
             let item = &Settlement { receipt, verb };
-            acks |= verb == Verb::Ack;
+            acks |= verb == SettleVerb::Ack;
             let mut held = self.holds(at, &item.receipt);
             if settle.is_late && held == Err(Refusal::ReceiptExpired) {
                 match self.settle_lapsed(tables, at, item)? {
@@ -98,21 +98,26 @@ impl Queue {
     ) -> Result<Option<Dead>, Fault> {
         let sequence = item.receipt.sequence;
         match item.verb {
-            Verb::Ack => self.ack(tables, sequence)?,
-            Verb::Extend { visibility_ms } if visibility_ms > 0 => {
+            SettleVerb::Ack => self.ack(tables, sequence)?,
+            SettleVerb::Extend { visibility_ms } if visibility_ms > 0 => {
                 self.extend(tables, sequence, at.plus_ms(visibility_ms));
             }
-            Verb::Extend { .. } => return self.end_lease(tables, at, sequence, Some(0)),
-            Verb::Nack { delay_ms } => return self.end_lease(tables, at, sequence, delay_ms),
-            Verb::Reject if self.rules.dead_letter.is_some() => {
+            SettleVerb::Extend { .. } => return self.end_lease(tables, at, sequence, Some(0)),
+            SettleVerb::Nack { delay_ms } => return self.end_lease(tables, at, sequence, delay_ms),
+            SettleVerb::Reject if self.rules.dead_letter.is_some() => {
                 let entry = self.leases.remove(sequence);
                 let entry = entry.expect("the receipt was checked against its lease");
                 let reason = reason.map(str::to_owned);
-                return self.die(tables, at, (sequence, &entry), (Death::Rejected, reason));
+                return self.die(
+                    tables,
+                    at,
+                    (sequence, &entry),
+                    (DeadLetterReason::Rejected, reason),
+                );
             }
-            Verb::Reject => self.ack(tables, sequence)?,
-            Verb::Return => self.undo_lease(tables, sequence)?,
-            Verb::Succeed | Verb::Fail { .. } => unreachable!("the verb was resolved"),
+            SettleVerb::Reject => self.ack(tables, sequence)?,
+            SettleVerb::Return => self.undo_lease(tables, sequence)?,
+            SettleVerb::Succeed | SettleVerb::Fail { .. } => unreachable!("the verb was resolved"),
         }
         Ok(None)
     }
@@ -201,11 +206,21 @@ impl Queue {
         let mut entry = entry.expect("a lease that ends is listed");
         let rule = self.rules.dead_letter;
         if rule.is_some_and(|rule| entry.receive_count >= rule.receives_max) {
-            return self.die(tables, at, (sequence, &entry), (Death::Receives, None));
+            return self.die(
+                tables,
+                at,
+                (sequence, &entry),
+                (DeadLetterReason::Receives, None),
+            );
         }
         if entry.has_expired(at) && !self.rules.is_held {
             if rule.is_some_and(|rule| rule.takes_expired) {
-                return self.die(tables, at, (sequence, &entry), (Death::Expired, None));
+                return self.die(
+                    tables,
+                    at,
+                    (sequence, &entry),
+                    (DeadLetterReason::Expired, None),
+                );
             }
             self.finish(tables, (sequence, &entry), Exit::Expired)?;
             return Ok(None);
@@ -240,7 +255,7 @@ impl Queue {
         tables: &mut dyn Tables,
         at: Timestamp,
         (sequence, entry): (u64, &Entry),
-        death: (Death, Option<String>),
+        death: (DeadLetterReason, Option<String>),
     ) -> Result<Option<Dead>, Fault> {
         if self.rules.dead_letter.is_none() {
             return Ok(None);
@@ -258,11 +273,11 @@ impl Queue {
         &self,
         at: Timestamp,
         (sequence, entry): (u64, &Entry),
-        (death, reason): (Death, Option<String>),
+        (death, reason): (DeadLetterReason, Option<String>),
     ) -> Option<Dead> {
         let to = self.rules.dead_letter?.queue;
-        let lease = entry.lease.filter(|_| death != Death::Rejected);
-        let letter = Letter {
+        let lease = entry.lease.filter(|_| death != DeadLetterReason::Rejected);
+        let letter = DeadLetterOrigin {
             // Redrives return it to the first partition, in the dead-letter queue's group.
             queue: self
                 .rules

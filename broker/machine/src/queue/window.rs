@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::{PayloadRef, Stamp, Timestamp};
 
 use super::entry::Entry;
@@ -22,7 +22,7 @@ pub(crate) struct Fresh {
     pub(crate) sequence: u64,
     pub(crate) payload: PayloadRef,
     pub(crate) enqueued_at: Timestamp,
-    pub(crate) letter: Option<Box<Letter>>,
+    pub(crate) letter: Option<Box<DeadLetterOrigin>>,
     pub(crate) is_late: bool,
     pub(crate) expires_at: Option<Timestamp>,
     pub(crate) stamp: Stamp,

@@ -1,6 +1,6 @@
 //! The row of kept events.
 
-use millrace_model::messaging::decision::Made;
+use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{
     Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, base::row,
 };
@@ -95,7 +95,7 @@ impl Kept {
     }
 
     /// What a subscription made of the event at `place`, if it took it: the last time counts.
-    pub(super) fn made_by(&self, place: u32, subscription: SubscriptionId) -> Option<Made> {
+    pub(super) fn made_by(&self, place: u32, subscription: SubscriptionId) -> Option<EventOutputs> {
         let mut later = self.redriven.iter().rev().filter(|(at, _)| *at == place);
         let later = later.find_map(|(_, decisions)| decisions.made_by(subscription));
         later.or_else(|| {

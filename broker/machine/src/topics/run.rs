@@ -1,6 +1,6 @@
 //! The decisions about events of one row. Neighbours with equal decisions share one copy.
 
-use millrace_model::messaging::decision::{Decisions, Made};
+use millrace_model::messaging::decision::{Decisions, EventOutputs};
 use millrace_model::{Revision, SubscriptionId};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ impl Run {
     }
 
     /// What a subscription made of the event at `place` of the run, if it took it.
-    pub(super) fn made_by(&self, place: u32, subscription: SubscriptionId) -> Option<Made> {
+    pub(super) fn made_by(&self, place: u32, subscription: SubscriptionId) -> Option<EventOutputs> {
         let mut made = self.first.made_by(subscription)?;
         let entries = made.entries.iter_mut().map(|(_, entry)| entry);
         for sequence in entries.chain(&mut made.parked) {

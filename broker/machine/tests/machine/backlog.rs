@@ -8,7 +8,7 @@ use millrace_model::auth::audit::Actor;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::log::command::{
     Adopt, CatalogCommand, Change, Elsewhere, EventOptions, Expect, Park, Publish, Purge, Receive,
-    Redrive, Routed, Send, Settle, Verb,
+    Redrive, Routed, Send, Settle, SettleVerb,
 };
 use millrace_model::log::outcome::Lease;
 use millrace_model::log::query::States;
@@ -91,7 +91,7 @@ fn receive(group: &mut Group, at: u64, max: u32) -> Vec<Lease> {
 
 fn ack(group: &mut Group, at: u64, receipts: Vec<Receipt>) {
     let count = receipts.len() as u32;
-    let ack = Settle::all(QUEUE, receipts, Verb::Ack);
+    let ack = Settle::all(QUEUE, receipts, SettleVerb::Ack);
     let proposal = Proposal::bare(Command::Settle(ack));
     let mut applied = group.apply_unchecked(Timestamp(at), &[proposal]);
     match applied.outcomes.remove(0) {

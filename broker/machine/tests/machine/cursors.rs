@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
 use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState};
-use millrace_model::messaging::state::{Size, Value, Wanted, Write};
+use millrace_model::messaging::state::{Size, StateSelection, Value, Write};
 use millrace_model::{Answer, Command, Outcome, Query, Revision, SubscriptionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -271,7 +271,7 @@ impl Run {
             subscription: SubscriptionId(1),
             step: None,
             of_next: false,
-            wanted: Wanted::Keys(vec!["last".to_owned()]),
+            wanted: StateSelection::Keys(vec!["last".to_owned()]),
         };
         match self.world.data.machine.query(&query).unwrap() {
             Answer::State(entries) => {

@@ -1,6 +1,6 @@
 //! Random steps of queues that move.
 
-use millrace_model::log::command::Verb;
+use millrace_model::log::command::SettleVerb;
 use proptest::prelude::*;
 
 /// Data groups.
@@ -15,7 +15,7 @@ pub(crate) enum Do {
     Wait(u64),
     Send(u32, u64, Option<u64>, Option<u8>),
     Receive(u32, u32, u64),
-    Settle(u32, usize, Verb),
+    Settle(u32, usize, SettleVerb),
     Purge(u32),
     /// So many entries go to the other queue, if both are in one group.
     Redrive(u32, u32),
@@ -43,11 +43,11 @@ pub(crate) fn command() -> impl Strategy<Value = Do> {
         || prop_oneof![3 => Just(None), 1 => Just(Some(0)), 2 => (1..4_000_u64).prop_map(Some)];
     let lease = || prop_oneof![1 => Just(0_u64), 4 => 1..6_000_u64];
     let verb = prop_oneof![
-        8 => Just(Verb::Ack),
-        4 => prop::option::of(lease()).prop_map(|delay_ms| Verb::Nack { delay_ms }),
-        1 => Just(Verb::Reject),
-        2 => Just(Verb::Return),
-        3 => lease().prop_map(|visibility_ms| Verb::Extend { visibility_ms }),
+        8 => Just(SettleVerb::Ack),
+        4 => prop::option::of(lease()).prop_map(|delay_ms| SettleVerb::Nack { delay_ms }),
+        1 => Just(SettleVerb::Reject),
+        2 => Just(SettleVerb::Return),
+        3 => lease().prop_map(|visibility_ms| SettleVerb::Extend { visibility_ms }),
     ];
     prop_oneof![
         3 => (0..2_500_u64).prop_map(Do::Wait),

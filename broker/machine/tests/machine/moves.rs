@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_machine::MemoryTables;
 use millrace_model::log::command::{
     Adopt, CatalogCommand, Change, Deduplication, EventOptions, Expect, Purge, Receive, Redrive,
-    RedriveStep, Rewind, Send, Settle, Verb,
+    RedriveStep, Rewind, Send, Settle, SettleVerb,
 };
 use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{
@@ -381,7 +381,7 @@ impl Run {
     }
 
     /// Settles one receipt, unless its entry is on the way.
-    fn settle(&mut self, queue: u32, which: usize, verb: Verb) {
+    fn settle(&mut self, queue: u32, which: usize, verb: SettleVerb) {
         let own = self.receipts.iter().rev();
         let mut own = own.filter(|receipt| receipt.queue == QueueId(queue));
         let Some(receipt) = own.nth(which) else {

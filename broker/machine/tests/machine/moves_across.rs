@@ -8,7 +8,7 @@ use millrace_machine::Cargo;
 use millrace_model::config::queue::DeadLetter;
 use millrace_model::log::command::{
     CatalogCommand, Delivered, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
-    Settle, Verb,
+    Settle, SettleVerb,
 };
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueConfig, QueueId, Receipt, Refusal, Revision,
@@ -255,8 +255,8 @@ impl Run {
         };
         let queue = receipt.queue;
         let verb = match is_ack {
-            true => Verb::Ack,
-            false => Verb::Nack { delay_ms: Some(0) },
+            true => SettleVerb::Ack,
+            false => SettleVerb::Nack { delay_ms: Some(0) },
         };
         let command = Command::Settle(Settle::all(queue, [receipt], verb));
         let id = self.group(queue);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_machine::Receivable;
 use millrace_model::log::command::{
-    Adopt, Change, EventOptions, Leaving, Moved, Part, Receive, Send, TakeOver,
+    Adopt, Change, EventOptions, Moved, Part, QueueDeparture, Receive, Send, TakeOver,
 };
 use millrace_model::messaging::totals::QueueTotals;
 use millrace_model::{
@@ -48,9 +48,9 @@ fn part(part: Part, payloads: usize) -> Proposal {
 }
 
 /// A queue one lease below its limit, whose leased entries have not arrived in the new group yet.
-fn leaving() -> Leaving {
+fn leaving() -> QueueDeparture {
     let leased = limit::QUEUE_LEASED_MAX - 1;
-    Leaving {
+    QueueDeparture {
         queue: QUEUE,
         head: 1,
         fresh: 1 + READY + leased,
@@ -126,7 +126,7 @@ fn an_entry_from_a_clock_that_is_ahead_stops_nobody() {
     let retention = QueueConfig::default().retention_seconds.unwrap();
     let now = AT.plus_ms(retention * 1_000);
     let ahead = now.plus_ms(20_000);
-    let leaving = Leaving {
+    let leaving = QueueDeparture {
         fresh: 3,
         tail: 3,
         ready: 2,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::log::command::{
-    Concluded, Delivery, EventOptions, Once, Park, Replanned, Routed,
+    Concluded, Delivery, EventDeduplication, EventOptions, Park, Replanned, Routed,
 };
 use millrace_model::messaging::decision::{Edited, Verdict};
 use millrace_model::messaging::output::byte_hash;
@@ -92,7 +92,7 @@ pub(crate) fn event(word: &str) -> (Bytes, EventOptions) {
         Some((text, delay)) => (text, Some(delay.parse().unwrap())),
         None => (word, None),
     };
-    let once = key.map(|key| Once {
+    let once = key.map(|key| EventDeduplication {
         key: DeduplicationKey {
             key: [key; 16],
             request: 0,

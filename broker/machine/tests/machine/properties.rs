@@ -10,7 +10,7 @@ use millrace_model::config::topic::Retention;
 use millrace_model::log::command::{
     Adopt, Carried, CarriedTo, Change, Conclude, Deliver, Delivered, Discard, Elsewhere, Publish,
     Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep, Rewind, Send, Settle,
-    Settlement, StartRedrive, StopRedrive, Verb,
+    SettleVerb, Settlement, StartRedrive, StopRedrive,
 };
 use millrace_model::log::query::{EventsWanted, States};
 use millrace_model::{
@@ -385,7 +385,7 @@ impl Run {
     }
 
     /// Some receipts of a queue, the younger the likelier; now and then one of another queue.
-    fn settlements(&self, queue: u32, chosen: &[(usize, Verb)]) -> Vec<Settlement> {
+    fn settlements(&self, queue: u32, chosen: &[(usize, SettleVerb)]) -> Vec<Settlement> {
         let queue = self.queues[&queue];
         let own = |receipt: &&Receipt| receipt.queue == queue;
         let own: Vec<_> = self.receipts.iter().filter(own).rev().copied().collect();

@@ -2,7 +2,7 @@
 
 use millrace_model::log::command::Adopt;
 use millrace_model::log::query::{EventsWanted, States};
-use millrace_model::messaging::state::Wanted;
+use millrace_model::messaging::state::StateSelection;
 use millrace_model::{
     Command, GroupId, KeyScope, Proposal, Query, QueueId, Revision, SubscriptionId, Timestamp,
     TopicId,
@@ -167,12 +167,14 @@ impl Script {
                 step: line.number("step"),
                 of_next: line.option("of") == Some("next"),
                 wanted: match &line.words[1..] {
-                    [] => Wanted::Prefix {
+                    [] => StateSelection::Prefix {
                         prefix: line.option("from").unwrap_or_default().to_owned(),
                         after: line.option("after").map(str::to_owned),
                         limit,
                     },
-                    keys => Wanted::Keys(keys.iter().map(|key| (*key).to_owned()).collect()),
+                    keys => {
+                        StateSelection::Keys(keys.iter().map(|key| (*key).to_owned()).collect())
+                    }
                 },
             },
             "redrives" => Query::Redrives(QueueId(line.id(0))),

@@ -3,12 +3,12 @@
 use std::fmt::Write as _;
 
 use millrace_machine::Applied;
-use millrace_model::auth::audit::{Linked, Record};
+use millrace_model::auth::audit::{ChainedRecord, Record};
 use millrace_model::jobs::redrive::RedriveTask;
 use millrace_model::log::command::{Adopt, Change};
 use millrace_model::log::outcome::{Lease, Settled, Taken};
 use millrace_model::log::query::{EntryState, KeptEvents, ParkedEvent, Peeked};
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::metric::Figures;
 use millrace_model::{
@@ -203,12 +203,12 @@ fn lease(group: &Group, lease: &Lease) -> String {
     line
 }
 
-fn letter(letter: &Letter) -> String {
+fn letter(letter: &DeadLetterOrigin) -> String {
     let (queue, sequence, at) = (&letter.name, letter.sequence, letter.dead_at.0);
     match letter.death {
-        Death::Receives => format!(" from {queue}"),
-        Death::Expired => format!(" from {queue}, where {sequence} expired at {at}"),
-        Death::Rejected => {
+        DeadLetterReason::Receives => format!(" from {queue}"),
+        DeadLetterReason::Expired => format!(" from {queue}, where {sequence} expired at {at}"),
+        DeadLetterReason::Rejected => {
             let reason = letter.reason.as_deref().unwrap_or("no reason");
             format!(" from {queue}, where {sequence} was rejected at {at}: {reason}")
         }
@@ -459,7 +459,7 @@ pub(crate) fn news(news: &Adopt) -> Vec<String> {
     lines
 }
 
-fn record(linked: &Linked) -> String {
+fn record(linked: &ChainedRecord) -> String {
     let Record {
         sequence,
         actor,

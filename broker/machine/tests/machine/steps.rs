@@ -1,7 +1,7 @@
 //! Random steps of a run.
 
 use millrace_model::config::queue::{DeadLetter, Overflow};
-use millrace_model::log::command::{Deduplication, EventOptions, Once, Verb};
+use millrace_model::log::command::{Deduplication, EventDeduplication, EventOptions, SettleVerb};
 use millrace_model::messaging::transaction::{OnSilence, Transactions};
 use millrace_model::{DeduplicationKey, Name, QueueConfig, QueueKind, Timestamp};
 use proptest::collection::vec;
@@ -32,7 +32,7 @@ pub(crate) enum Do {
     Send(u32, Vec<Options>, Option<(u8, u64)>),
     /// The last number says which attempt it is, if it may come again.
     Receive(u32, u32, Option<u64>, Option<u64>),
-    Settle(u32, Vec<(usize, Verb)>),
+    Settle(u32, Vec<(usize, SettleVerb)>),
     Purge(u32, Option<u64>),
     Redrive(u32, Option<u32>, u32),
     /// A redrive begins that goes on by itself: to the sources or a queue, so many a second.
@@ -102,16 +102,16 @@ fn config() -> impl Strategy<Value = Config> {
     (delay, retention, most, dead, vec(0..4_u64, 0..3))
 }
 
-fn settlements() -> impl Strategy<Value = Vec<(usize, Verb)>> {
+fn settlements() -> impl Strategy<Value = Vec<(usize, SettleVerb)>> {
     let ms = || prop_oneof![1 => Just(0), 1 => 1..5_000_u64];
     let verb = prop_oneof![
-        8 => Just(Verb::Ack),
-        6 => prop::option::of(ms()).prop_map(|delay_ms| Verb::Nack { delay_ms }),
-        2 => Just(Verb::Reject),
-        4 => Just(Verb::Return),
-        2 => Just(Verb::Succeed),
-        3 => ms().prop_map(|delay_ms| Verb::Fail { delay_ms }),
-        3 => ms().prop_map(|visibility_ms| Verb::Extend { visibility_ms }),
+        8 => Just(SettleVerb::Ack),
+        6 => prop::option::of(ms()).prop_map(|delay_ms| SettleVerb::Nack { delay_ms }),
+        2 => Just(SettleVerb::Reject),
+        4 => Just(SettleVerb::Return),
+        2 => Just(SettleVerb::Succeed),
+        3 => ms().prop_map(|delay_ms| SettleVerb::Fail { delay_ms }),
+        3 => ms().prop_map(|visibility_ms| SettleVerb::Extend { visibility_ms }),
     ];
     vec((0..1_000_usize, verb), 1..6)
 }
@@ -180,7 +180,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
 
 /// What is asked for an event. Its key is never that of a request.
 pub(crate) fn event_options((delay_ms, key): Options) -> EventOptions {
-    let once = key.map(|(key, request)| Once {
+    let once = key.map(|(key, request)| EventDeduplication {
         key: DeduplicationKey {
             key: [100 + key; 16],
             request,
@@ -211,8 +211,8 @@ pub(crate) fn deduplication((key, request): (u8, u64)) -> Deduplication {
 }
 
 /// How the end of a transaction is remembered.
-pub(crate) fn transaction(sequence: u64, is_commit: bool) -> Once {
-    Once {
+pub(crate) fn transaction(sequence: u64, is_commit: bool) -> EventDeduplication {
+    EventDeduplication {
         key: DeduplicationKey {
             key: [200 + sequence as u8; 16],
             request: u64::from(is_commit),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included};
 
 use millrace_machine::Machine;
-use millrace_model::messaging::state::Wanted;
+use millrace_model::messaging::state::StateSelection;
 use millrace_model::tables::Row;
 use millrace_model::{
     Answer, Batch, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, SubscriptionId,
@@ -123,7 +123,7 @@ impl Node {
             subscription: SubscriptionId(1),
             step: None,
             of_next: false,
-            wanted: Wanted::Prefix {
+            wanted: StateSelection::Prefix {
                 prefix: prefix.to_owned(),
                 after,
                 limit,

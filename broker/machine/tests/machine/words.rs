@@ -10,8 +10,8 @@ use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
     CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
-    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, Rewind, Send, Settlement,
-    StartRedrive, StopRedrive, Verb,
+    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, Rewind, Send, SettleVerb,
+    Settlement, StartRedrive, StopRedrive,
 };
 use millrace_model::rollout::deployment::{Cause, OldState};
 use millrace_model::{
@@ -208,17 +208,17 @@ impl<'a> Line<'a> {
             Settlement {
                 receipt: receipt(queue, word),
                 verb: match verb {
-                    "ack" => Verb::Ack,
-                    "nack" => Verb::Nack {
+                    "ack" => SettleVerb::Ack,
+                    "nack" => SettleVerb::Nack {
                         delay_ms: self.number("delay").or(ms),
                     },
-                    "reject" => Verb::Reject,
-                    "return" => Verb::Return,
-                    "succeed" => Verb::Succeed,
-                    "fail" => Verb::Fail {
+                    "reject" => SettleVerb::Reject,
+                    "return" => SettleVerb::Return,
+                    "succeed" => SettleVerb::Succeed,
+                    "fail" => SettleVerb::Fail {
                         delay_ms: ms.unwrap_or(0),
                     },
-                    _ => Verb::Extend {
+                    _ => SettleVerb::Extend {
                         visibility_ms: self.number("visibility").or(ms).unwrap_or(0),
                     },
                 },

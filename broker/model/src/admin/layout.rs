@@ -34,7 +34,7 @@ pub struct Layout {
     /// The nodes that should vote in each group. All other nodes follow group 0 without a vote.
     pub replicas: BTreeMap<GroupId, BTreeSet<u64>>,
     /// The newest group, while it is not yet open to topics and queues.
-    pub forming: Option<Forming>,
+    pub forming: Option<NewGroup>,
     /// The last [`crate::limit::PLACEMENT_HISTORY_MAX`] steps, oldest first.
     pub history: Vec<(Timestamp, PlacementStep)>,
     /// The group that is being emptied. Once it is empty, nothing is placed in it.
@@ -126,7 +126,7 @@ pub struct NodeEntry {
 
 /// A new data group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Forming {
+pub struct NewGroup {
     /// One more than the highest number so far.
     pub group: GroupId,
     /// The first Raft membership, encoded by `cluster`. All founders must write the same one.

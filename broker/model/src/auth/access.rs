@@ -17,7 +17,8 @@ use crate::base::account::Account;
 pub use pattern::{ActionPattern, ResourcePattern, TextPattern};
 pub use policy::{Effect, PolicyConfig, Statement, allows};
 pub use resource_policy::{
-    ALL_TOPICS, Asker, PolicyOwner, ResourcePolicyConfig, ResourceStatement, decide, decide_across,
+    ALL_TOPICS, PolicyOwner, Requester, ResourcePolicyConfig, ResourceStatement, decide,
+    decide_across,
 };
 pub use shipped::shipped;
 
@@ -260,7 +261,7 @@ pub enum Resource<'a> {
 
 /// An action on a thing, as policies see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deed<'a> {
+pub struct AccessRequest<'a> {
     /// The action.
     pub action: Action,
     /// The kind of the thing.
@@ -281,7 +282,7 @@ pub struct Deed<'a> {
     pub for_topic: Option<(Account, &'a str)>,
 }
 
-impl<'a> Deed<'a> {
+impl<'a> AccessRequest<'a> {
     /// What somebody wants to do with a thing.
     #[must_use]
     pub fn new(action: Action, resource: Resource<'a>) -> Self {
@@ -388,7 +389,7 @@ impl<'a> Deed<'a> {
     }
 }
 
-impl Deed<'_> {
+impl AccessRequest<'_> {
     /// The action, as in `queue:receive`.
     #[must_use]
     pub fn action_text(&self) -> String {
@@ -409,7 +410,7 @@ impl Deed<'_> {
     }
 }
 
-impl fmt::Display for Deed<'_> {
+impl fmt::Display for AccessRequest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut thing = self.thing_text();
         if self.kind == Kind::Collaborator {

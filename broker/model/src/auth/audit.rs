@@ -46,7 +46,7 @@ pub struct Record {
 
 /// A record with what binds it to the one before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Linked {
+pub struct ChainedRecord {
     /// The record.
     pub record: Record,
     /// The digest of the record and of the hash before. Whoever changes, drops or reorders records
@@ -54,7 +54,7 @@ pub struct Linked {
     pub hash: Digest,
 }
 
-impl Linked {
+impl ChainedRecord {
     /// The record behind the one with the hash `before`; the first one follows none.
     #[must_use]
     pub fn new(before: Option<Digest>, record: Record) -> Self {

@@ -6,6 +6,7 @@
 mod links;
 mod movable;
 mod moves;
+mod named;
 mod placement;
 mod queue;
 mod sizes;
@@ -14,6 +15,7 @@ mod uses;
 
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
+pub use named::*;
 pub use placement::Placement;
 pub use queue::{Moving, Partitioning, Queue};
 pub use sizes::{Size, Sizes};
@@ -26,22 +28,20 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::access::{
-    Action, Asker, Deed, Kind, PolicyConfig, Resource, ResourcePolicyConfig, decide,
+    AccessRequest, Action, Kind, Requester, Resource, ResourcePolicyConfig, decide,
 };
 use crate::auth::audit::Actor;
-use crate::auth::user::{AccountConfig, CollaboratorConfig, Key, TeamConfig, UserConfig};
+use crate::auth::user::{AccountConfig, Key, UserConfig};
 use crate::base::account;
 use crate::base::encoding::json_text;
 use crate::base::id::{GroupId, KeyId, QueueId, Revision, SubscriptionId, TopicId};
 use crate::base::name::Name;
 use crate::base::version::{Feature, FormatVersion};
-use crate::config::link::LinkConfig;
 use crate::config::plugin::PluginVersion;
-use crate::config::schedule::ScheduleConfig;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
 use crate::document::JsonDocument;
-use crate::observe::alarm::{self, AlarmConfig, NotifierConfig, SilenceConfig};
+use crate::observe::alarm::{self};
 use crate::rollout::deployment::{Deployment, OldState};
 use crate::time::Timestamp;
 
@@ -128,21 +128,21 @@ impl Topic {
     /// Whether the topic takes what subscriptions of another topic bring, as [`Queue::takes_from`].
     #[must_use]
     pub fn takes_from(&self, topic: &Name) -> bool {
-        let deed = Deed::new(Action::Publish, Resource::Topic(self.name.as_str()));
-        admits(self.policy.as_deref(), topic, deed)
+        let access = AccessRequest::new(Action::Publish, Resource::Topic(self.name.as_str()));
+        admits(self.policy.as_deref(), topic, access)
     }
 }
 
-/// Whether a resource with this policy lets the subscriptions of `topic` do `deed`.
-fn admits(policy: Option<&ResourcePolicy>, topic: &Name, deed: Deed<'_>) -> bool {
-    let deed = deed.within(account::Account::DEFAULT);
+/// Whether a resource with this policy lets the subscriptions of `topic` do `access`.
+fn admits(policy: Option<&ResourcePolicy>, topic: &Name, access: AccessRequest<'_>) -> bool {
+    let access = access.within(account::Account::DEFAULT);
     let (account, topic) = account::Account::split(topic.as_str());
-    let asker = Asker::Topic(account.unwrap_or_default(), topic);
+    let requester = Requester::Topic(account.unwrap_or_default(), topic);
     let policy = policy.map(|policy| &policy.settings.config);
-    if asker.account() == deed.owner {
-        return !policy.is_some_and(|policy| policy.stops_topic(asker, &deed));
+    if requester.account() == access.owner {
+        return !policy.is_some_and(|policy| policy.stops_topic(requester, &access));
     }
-    decide(asker, [], policy, &deed)
+    decide(requester, [], policy, &access)
 }
 
 /// A subscription of the catalog.
@@ -166,60 +166,10 @@ impl Subscription {
     }
 }
 
-/// A thing of the catalog that has a name and a configuration, and no other parts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Named<C> {
-    /// Its name.
-    pub name: Name,
-    /// Its configuration.
-    pub settings: Versioned<C>,
-}
-
-/// An alarm of the catalog.
-pub type Alarm = Named<AlarmConfig>;
-
-/// A notifier of the catalog.
-pub type Notifier = Named<NotifierConfig>;
-
-/// A silence of the catalog.
-pub type Silence = Named<SilenceConfig>;
-
-/// A schedule of the catalog.
-pub type Schedule = Named<ScheduleConfig>;
-
-/// A link of the catalog.
-pub type Link = Named<LinkConfig>;
-
-/// A user of the catalog.
-pub type User = Named<UserConfig>;
-
-/// A team of the catalog.
-pub type Team = Named<TeamConfig>;
-
-/// A policy of the catalog.
-pub type Policy = Named<PolicyConfig>;
-
-/// An account of the catalog, under its number.
-pub type Account = Named<AccountConfig>;
-
-/// What a user of another account may do in an account. The name is the number of the user's
-/// account, a dot, and the user: `123456789012.ann`.
-pub type Collaborator = Named<CollaboratorConfig>;
-
 /// The policy of a queue or topic, under the name of this queue or topic.
 pub type ResourcePolicy = Named<ResourcePolicyConfig>;
 
-json_text::texts!(
-    Topic,
-    Subscription,
-    Queue,
-    Alarm,
-    Notifier,
-    Silence,
-    Schedule,
-    Link
-);
-json_text::texts!(User, Team, Policy, Account, Collaborator, ResourcePolicy);
+json_text::texts!(Topic, Subscription, Queue, ResourcePolicy);
 
 /// A topic with its subscriptions, as routing uses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -243,7 +193,7 @@ impl TopicRoute {
 /// A subscription as it was before it was changed or deleted: decisions that it made are explained
 /// with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Former {
+pub struct FormerSubscription {
     /// The topic.
     pub topic: TopicId,
     /// The revision that changed or deleted it.
@@ -252,7 +202,7 @@ pub struct Former {
     pub subscription: Subscription,
 }
 
-impl Former {
+impl FormerSubscription {
     /// A subscription of `topic` as it was until the revision `until`.
     #[must_use]
     pub fn new(topic: TopicId, until: Revision, before: &Subscription) -> Self {
@@ -292,7 +242,7 @@ pub struct Catalog {
     /// Alarms by name, those among them that every account has ([`alarm::shipped`]).
     pub alarms: SharedMap<Name, Arc<Alarm>>,
     /// The state of each alarm that has ever fired. It changes without a revision, as the log does.
-    pub standing: SharedMap<Name, Arc<alarm::Standing>>,
+    pub standing: SharedMap<Name, Arc<alarm::AlarmStatus>>,
     /// What alarms have said, by the number of the record.
     pub alarm_log: SharedMap<u64, Arc<alarm::Record>>,
     /// Notifiers by name.
@@ -312,7 +262,7 @@ pub struct Catalog {
     /// Collaborators by name.
     pub collaborators: SharedMap<Name, Arc<Collaborator>>,
     /// The whole catalog, if this catalog is the view of one account.
-    pub whole: Option<Whole>,
+    pub whole: Option<FullCatalog>,
     /// Which groups they are placed in.
     pub placement: Placement,
     /// Which nodes hold the groups. Not part of an account's view.
@@ -324,12 +274,12 @@ pub struct Catalog {
     /// How much each account has.
     pub sizes: Sizes,
     /// The last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`] former subscriptions, in order.
-    pub former: SharedMap<u64, Arc<Former>>,
+    pub former: SharedMap<u64, Arc<FormerSubscription>>,
 }
 
 /// The catalog that an account sees a part of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Whole {
+pub struct FullCatalog {
     /// The account.
     pub account: account::Account,
     /// All accounts together.
@@ -382,13 +332,13 @@ impl Catalog {
         user.policies.iter().chain(theirs)
     }
 
-    /// The policy of the queue or topic that `deed` is about. For a subscription it is the policy
+    /// The policy of the queue or topic that `access` is about. For a subscription it is the policy
     /// of its topic.
     #[must_use]
-    pub fn policy_for(&self, deed: &Deed<'_>) -> Option<&ResourcePolicyConfig> {
-        let name = deed.owner.full(&deed.name);
+    pub fn policy_for(&self, access: &AccessRequest<'_>) -> Option<&ResourcePolicyConfig> {
+        let name = access.owner.full(&access.name);
         let of_topic = |name: &str| self.topics.get(name)?.topic.policy.as_ref();
-        let policy = match deed.kind {
+        let policy = match access.kind {
             Kind::Queue => self.queues.get(&*name)?.policy.as_ref(),
             Kind::Topic => of_topic(&name),
             Kind::Subscription => of_topic(name.split('/').next()?),

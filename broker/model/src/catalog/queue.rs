@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ResourcePolicy, Versioned, admits};
-use crate::auth::access::{Action, Deed, Resource};
+use crate::auth::access::{AccessRequest, Action, Resource};
 use crate::base::id::{GroupId, QueueId, Revision};
 use crate::base::name::Name;
 use crate::config::queue::QueueConfig;
@@ -139,8 +139,8 @@ impl Queue {
     /// its policy for that; those of its own account must not be denied by name.
     #[must_use]
     pub fn takes_from(&self, topic: &Name) -> bool {
-        let deed = Deed::new(Action::Send, Resource::Queue(self.name.as_str()));
-        admits(self.policy.as_deref(), topic, deed)
+        let access = AccessRequest::new(Action::Send, Resource::Queue(self.name.as_str()));
+        admits(self.policy.as_deref(), topic, access)
     }
 
     /// The group that it will be in when it moves no more.

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
     use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
     use crate::log::command::{
-        Delivery, Elsewhere, EventOptions, Park, Publish, Routed, Send, Settle, Verb,
+        Delivery, Elsewhere, EventOptions, Park, Publish, Routed, Send, Settle, SettleVerb,
     };
     use crate::messaging::receipt::Receipt;
     use proptest::collection::vec;
@@ -333,8 +333,9 @@ mod tests {
             receive_count,
             nonce,
         });
-        let ack = vec(receipt, 0..50)
-            .prop_map(|receipts| Command::Settle(Settle::all(QueueId(7), receipts, Verb::Ack)));
+        let ack = vec(receipt, 0..50).prop_map(|receipts| {
+            Command::Settle(Settle::all(QueueId(7), receipts, SettleVerb::Ack))
+        });
         let command = prop_oneof![publish, ack, Just(Command::Tick)];
         let payload = vec(any::<u8>(), 0..300).prop_map(Bytes::from);
         (command, vec(payload, 0..5)).prop_map(|(command, payloads)| Proposal { command, payloads })

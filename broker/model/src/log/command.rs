@@ -4,13 +4,13 @@
 //! Payloads travel beside the command, in [`crate::log::batch::Proposal::payloads`]; a command names
 //! them by ordinal.
 
+mod access_request;
 mod across;
 mod adopt;
 mod catalog;
 mod close;
 mod conclude;
 mod cursor;
-mod deed;
 mod expect;
 mod import;
 mod keyed;
@@ -40,13 +40,15 @@ pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::Keyed;
 pub use link::{Confirm, ConfirmWithTally, Pull, PullOrigin, Transfer, Transferred};
-pub use moving::{Kept, Leaving, Moved, MovedAcked, Part, QueueHistory, TakeOver};
+pub use moving::{Moved, MovedAcked, Part, QueueDeparture, QueueHistory, StoredResult, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned};
-pub use publish::{Deduplication, Delivery, EventOptions, Once, Park, Publish, Routed, Send};
+pub use publish::{
+    Deduplication, Delivery, EventDeduplication, EventOptions, Park, Publish, Routed, Send,
+};
 pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
-pub use settle::{Receive, ReceiveAfter, Rewind, Settle, Settlement, Verb};
+pub use settle::{Receive, ReceiveAfter, Rewind, Settle, SettleVerb, Settlement};
 pub use topic_move::TakeTopic;
 pub use within::Within;
 

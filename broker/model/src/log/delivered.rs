@@ -8,7 +8,7 @@
 use crate::base::id::QueueId;
 use crate::limit;
 use crate::log::command::Delivery;
-use crate::messaging::decision::{Decision, Decisions, Detail, Edited, Made, Status};
+use crate::messaging::decision::{Decision, Decisions, Detail, Edited, EventOutputs, Status};
 use crate::messaging::output::{Destination, Original, Output, UNTOUCHED};
 
 /// One message of a record.
@@ -100,7 +100,7 @@ impl Decision {
     }
 }
 
-impl Made {
+impl EventOutputs {
     /// The record.
     #[must_use]
     pub fn messages(&self) -> Vec<Message> {
@@ -118,7 +118,7 @@ impl Made {
 impl Decisions {
     /// Adds the record of an earlier decision to the first decision, which replaces it.
     /// Needs [`Feature::DeliveryRecord`](crate::Feature).
-    pub fn continue_record(&mut self, earlier: &Made) {
+    pub fn continue_record(&mut self, earlier: &EventOutputs) {
         let free = limit::DECISIONS_KEPT_MAX.saturating_sub(self.entries.len());
         let mut added = earlier.messages();
         added.truncate(free);
@@ -218,7 +218,7 @@ mod tests {
         all.iter().map(message).collect()
     }
 
-    fn made(messages: &[Message]) -> Made {
+    fn made(messages: &[Message]) -> EventOutputs {
         let mut decision = Decision {
             subscription: SubscriptionId(1),
             outcome: Verdict::Delivered,
@@ -229,7 +229,7 @@ mod tests {
             reason: None,
         };
         decision.set_messages(messages);
-        Made {
+        EventOutputs {
             decision,
             entries: messages.iter().map(|it| (it.queue, it.sequence)).collect(),
             parked: None,
@@ -273,7 +273,7 @@ mod tests {
             delay_ms: Some(1),
             byte_hash,
         });
-        let missing = |made: &Made| {
+        let missing = |made: &EventOutputs| {
             let mut wanted = messages(&outputs.map(|it| (1, it.content)));
             let record = made.messages();
             align(&Original::new(&event), &record, &outputs, &mut wanted);

@@ -6,5 +6,6 @@
 pub mod batch;
 pub mod command;
 pub mod delivered;
+pub(crate) mod named;
 pub mod outcome;
 pub mod query;

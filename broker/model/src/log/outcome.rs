@@ -16,7 +16,7 @@ use crate::catalog::{
 use crate::config::plugin::PluginVersion;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::{RedriveProgress, RedriveTask};
-use crate::messaging::dead_letter::Letter;
+use crate::messaging::dead_letter::DeadLetterOrigin;
 use crate::messaging::receipt::Receipt;
 use crate::messaging::stamp::{Stamp, Stamped};
 use crate::rollout::redo::RedoTask;
@@ -299,7 +299,7 @@ pub struct Lease {
     /// When the lease ends.
     pub visible_at: Timestamp,
     /// Where it comes from, if it is a dead letter.
-    pub dead_letter: Option<Box<Letter>>,
+    pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// The stored event.
     pub payload: PayloadRef,
     /// Makes the id of the message unique.
@@ -312,7 +312,7 @@ struct EncodedLease {
     enqueued_at: Timestamp,
     first_received_at: Timestamp,
     visible_at: Timestamp,
-    dead_letter: Stamped<Box<Letter>>,
+    dead_letter: Stamped<Box<DeadLetterOrigin>>,
     payload: PayloadRef,
 }
 

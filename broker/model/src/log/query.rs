@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::auth::audit::Linked;
+use crate::auth::audit::ChainedRecord;
 use crate::base::digest::Digest;
 use crate::base::id::{
     DeduplicationKey, KeyScope, PayloadRef, QueueId, Revision, SubscriptionId, TopicId,
@@ -13,8 +13,8 @@ use crate::config::queue::QueueCounters;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::RedriveTask;
 use crate::log::outcome::{Accepted, Lease};
-use crate::messaging::dead_letter::Letter;
-use crate::messaging::decision::{Decisions, Made};
+use crate::messaging::dead_letter::DeadLetterOrigin;
+use crate::messaging::decision::{Decisions, EventOutputs};
 use crate::messaging::intake::Vacancy;
 use crate::messaging::partition::Handover;
 use crate::messaging::receipt::Receipt;
@@ -122,7 +122,7 @@ pub enum Query {
         /// one.
         of_next: bool,
         /// Which part.
-        wanted: state::Wanted,
+        wanted: state::StateSelection,
     },
     /// The last redo of a subscription; without one, every redo that runs.
     Redos(Option<SubscriptionId>),
@@ -264,7 +264,7 @@ pub enum Answer {
     /// When somebody received last; the start of 1970 if nobody has.
     LastUse(Timestamp),
     /// The records asked for.
-    Trail(Vec<Linked>),
+    Trail(Vec<ChainedRecord>),
     /// How far a subscription is, and the sequence of the last event of its topic.
     Cursor(Cursor, u64),
     /// Keys with their values, in order: those that there are.
@@ -285,7 +285,7 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MadeEvents {
     /// The events that it took, oldest first.
-    pub events: Vec<(KeptEvent, Made)>,
+    pub events: Vec<(KeptEvent, EventOutputs)>,
     /// The first event that was not looked at.
     pub next: u64,
 }
@@ -330,7 +330,7 @@ pub struct Peeked {
     /// When its lease or delay ends.
     pub visible_at: Option<Timestamp>,
     /// Where it comes from, if it is a dead letter.
-    pub dead_letter: Option<Box<Letter>>,
+    pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// The stored event.
     pub payload: PayloadRef,
     /// Its stamp. It is not sent between nodes, so only a read at the leader has it.

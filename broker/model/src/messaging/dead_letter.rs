@@ -1,4 +1,4 @@
-//! [`Letter`]: where a dead letter comes from, and why it is dead.
+//! [`DeadLetterOrigin`]: where a dead letter comes from, and why it is dead.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -9,7 +9,8 @@ use crate::time::Timestamp;
 /// Why a message became a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Death {
+#[schema(as = Death)]
+pub enum DeadLetterReason {
     /// It reached the queue's maximum number of receives.
     Receives,
     /// A consumer rejected it.
@@ -20,7 +21,7 @@ pub enum Death {
 
 /// The history of a dead letter before it came to the dead-letter queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Letter {
+pub struct DeadLetterOrigin {
     /// The queue that the entry was in. A redrive moves the entry back there.
     pub queue: QueueId,
     /// The name of that queue, for people.
@@ -34,7 +35,7 @@ pub struct Letter {
     /// When it became a dead letter.
     pub dead_at: Timestamp,
     /// Why the entry became a dead letter.
-    pub death: Death,
+    pub death: DeadLetterReason,
     /// The reason that the consumer gave when it rejected the message.
     pub reason: Option<String>,
 }

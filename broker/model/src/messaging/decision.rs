@@ -204,7 +204,7 @@ pub struct Decisions {
 
 /// What one subscription made of an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Made {
+pub struct EventOutputs {
     /// The decision.
     pub decision: Decision,
     /// Its deliveries, as in [`Decisions::entries`].
@@ -234,10 +234,10 @@ impl Decisions {
 
     /// What one subscription made of the event, if it took it.
     #[must_use]
-    pub fn made_by(&self, subscription: SubscriptionId) -> Option<Made> {
+    pub fn made_by(&self, subscription: SubscriptionId) -> Option<EventOutputs> {
         let mut each = self.each();
         let found = each.find(|(made, ..)| made.subscription == subscription);
-        found.map(|(decision, entries, parked)| Made {
+        found.map(|(decision, entries, parked)| EventOutputs {
             decision: decision.clone(),
             entries: entries.to_vec(),
             parked,

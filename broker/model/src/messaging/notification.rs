@@ -107,7 +107,7 @@ fn sqs() -> String {
 /// A notification as consumers read it, in the order of SNS.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Told<'a> {
+struct Envelope<'a> {
     r#type: &'a str,
     message_id: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -217,7 +217,7 @@ impl Notification {
             (attribute.name, typed)
         });
         let sequence = event.extension(SEQUENCE).map(Attribute::text);
-        let told = Told {
+        let told = Envelope {
             r#type: "Notification",
             message_id: &event.id,
             sequence_number: sequence.as_deref(),

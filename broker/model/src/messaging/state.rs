@@ -63,7 +63,7 @@ pub struct Migration {
 
 /// Which part of a state is wanted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wanted {
+pub enum StateSelection {
     /// The values of these keys.
     Keys(Vec<String>),
     /// Keys that begin so, in order.

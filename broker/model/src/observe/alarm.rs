@@ -17,7 +17,10 @@ use crate::problem::{Problem, out_of_range};
 use crate::with_figures;
 
 pub use email::{Email, MailAddress};
-pub use log::{Fired, Firing, Kind as NewsKind, News, Note, Record, Seen, Standing, Telling};
+pub use log::{
+    AlarmChanges, AlarmDelivery, AlarmEvaluation, AlarmStatus, Fired, Firing, Kind as NewsKind,
+    ObjectValue, Record,
+};
 pub use notifier::{HiddenUrl, NotifierConfig, Slack, Target, Webhook};
 pub use shipped::shipped;
 pub use silence::SilenceConfig;

@@ -22,14 +22,14 @@ pub use block::{Block, BlockVersion};
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
-pub enum Thing {
+pub enum StatsKey {
     /// A queue, with [`crate::observe::metric::QueueFigures`].
     Queue(QueueId),
     /// A topic, with [`crate::observe::metric::TopicFigures`].
     Topic(TopicId),
     /// A subscription, with [`crate::observe::metric::SubscriptionFigures`].
     Subscription(SubscriptionId),
-    /// A version of a plugin, with [`crate::observe::metric::PluginFigures`]: [`Thing::plugin`].
+    /// A version of a plugin, with [`crate::observe::metric::PluginFigures`]: [`StatsKey::plugin`].
     Plugin(u64),
     /// A group, with [`crate::observe::metric::GroupFigures`].
     Group(GroupId),
@@ -43,7 +43,7 @@ pub enum Thing {
     Link(u64),
 }
 
-impl Thing {
+impl StatsKey {
     /// The version of a plugin that is called `NAME@VERSION`: a digest stands for it.
     #[must_use]
     pub fn plugin(name: &str) -> Self {
@@ -83,7 +83,7 @@ const SOME: usize = 1_024;
 /// The figures of all things of a group, as its replica on this node has them.
 #[derive(Debug, Default)]
 pub struct Board {
-    cells: Mutex<BTreeMap<Thing, Option<Cells>>>,
+    cells: Mutex<BTreeMap<StatsKey, Option<Cells>>>,
     changes: Mutex<Changes>,
 }
 
@@ -93,18 +93,22 @@ type Changes = BTreeMap<Block, Arc<AtomicU64>>;
 impl Board {
     /// The figures of a thing, if this group has it.
     #[must_use]
-    pub fn get(&self, thing: Thing) -> Option<Vec<u64>> {
+    pub fn get(&self, thing: StatsKey) -> Option<Vec<u64>> {
         let cells = self.lock().get(&thing).cloned()?;
         Some(cells.map_or_else(|| vec![0; thing.count()], |it| read(&it).collect()))
     }
 
     /// Looks at the figures of every thing, in order.
-    pub fn each(&self, look: impl FnMut(Thing, &[u64])) {
+    pub fn each(&self, look: impl FnMut(StatsKey, &[u64])) {
         self.each_in(.., look);
     }
 
     /// Visits the resources of a range, in order.
-    pub fn each_in(&self, range: impl RangeBounds<Thing>, mut look: impl FnMut(Thing, &[u64])) {
+    pub fn each_in(
+        &self,
+        range: impl RangeBounds<StatsKey>,
+        mut look: impl FnMut(StatsKey, &[u64]),
+    ) {
         let mut rest = (range.start_bound().cloned(), range.end_bound().cloned());
         while let Some(last) = self.page_in(rest, &mut look) {
             rest.0 = Bound::Excluded(last);
@@ -121,16 +125,20 @@ impl Board {
     }
 
     /// Visits the next resources behind `after`, and returns the last one; `None` at the end.
-    pub fn page(&self, after: Option<Thing>, look: impl FnMut(Thing, &[u64])) -> Option<Thing> {
+    pub fn page(
+        &self,
+        after: Option<StatsKey>,
+        look: impl FnMut(StatsKey, &[u64]),
+    ) -> Option<StatsKey> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.page_in((from, Bound::Unbounded), look)
     }
 
     fn page_in(
         &self,
-        range: impl RangeBounds<Thing>,
-        mut look: impl FnMut(Thing, &[u64]),
-    ) -> Option<Thing> {
+        range: impl RangeBounds<StatsKey>,
+        mut look: impl FnMut(StatsKey, &[u64]),
+    ) -> Option<StatsKey> {
         // Copied, because the visitor may be slow and new queues must not wait for the lock.
         let some: Vec<_> = (self.lock().range(range))
             .take(SOME)
@@ -149,7 +157,7 @@ impl Board {
         some.last().map(|(last, _)| *last)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Thing, Option<Cells>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<StatsKey, Option<Cells>>> {
         // The map is whole between any two statements, so a panic elsewhere leaves it usable.
         self.cells.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -176,7 +184,7 @@ pub fn is_blank(values: &[u64]) -> bool {
 pub struct BoardWriter {
     board: Arc<Board>,
     /// The cells that are in use.
-    known: BTreeMap<Thing, Cells>,
+    known: BTreeMap<StatsKey, Cells>,
     changes: Changes,
 }
 
@@ -192,7 +200,7 @@ impl BoardWriter {
     }
 
     /// Writes the figures of a thing; `None` when the thing is gone.
-    pub fn write<F: Figures>(&mut self, thing: Thing, figures: Option<&F>) {
+    pub fn write<F: Figures>(&mut self, thing: StatsKey, figures: Option<&F>) {
         let Some(figures) = figures else {
             return self.remove(thing);
         };
@@ -203,7 +211,7 @@ impl BoardWriter {
     }
 
     /// Removes a resource from the board.
-    pub fn remove(&mut self, thing: Thing) {
+    pub fn remove(&mut self, thing: StatsKey) {
         self.known.remove(&thing);
         if self.board.lock().remove(&thing).is_some()
             && let Some(block) = Block::of(thing)
@@ -216,7 +224,7 @@ impl BoardWriter {
         }
     }
 
-    fn count_change(&mut self, resource: Thing) {
+    fn count_change(&mut self, resource: StatsKey) {
         if let Some(block) = Block::of(resource) {
             let shared = || Arc::clone(self.board.changes().entry(block).or_default());
             self.changes
@@ -226,8 +234,8 @@ impl BoardWriter {
         }
     }
 
-    /// Writes the [`Thing::count`] values of a resource, as [`Board::get`] returns them.
-    pub fn write_values(&mut self, thing: Thing, values: &[u64]) {
+    /// Writes the [`StatsKey::count`] values of a resource, as [`Board::get`] returns them.
+    pub fn write_values(&mut self, thing: StatsKey, values: &[u64]) {
         if let Some(cells) = self.known.get(&thing) {
             if read(cells).eq(values.iter().copied()) {
                 return;
@@ -270,7 +278,7 @@ mod tests {
     fn what_is_written_is_seen_until_the_thing_is_gone() {
         let board = Arc::new(Board::default());
         let mut writer = BoardWriter::new(Arc::clone(&board));
-        let thing = Thing::Queue(QueueId(7));
+        let thing = StatsKey::Queue(QueueId(7));
         assert_eq!(board.get(thing), None);
         for ready in [0, 3, 0, 5] {
             let state = QueueState {

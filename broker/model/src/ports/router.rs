@@ -21,7 +21,7 @@ use crate::messaging::output::Output;
 use crate::messaging::state::{Entry, Write};
 use crate::problem::Problem;
 use crate::rollout::score::Both;
-use crate::rollout::trial::{TrialRequest, Tried};
+use crate::rollout::trial::{TrialOutcome, TrialRequest};
 use crate::time::Timestamp;
 
 /// Decides where events go. Implemented by `plugins/host`; asked by the gateway; runs above Raft,
@@ -88,12 +88,12 @@ pub trait Router: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Wishes, ConfigureError>>;
 
     /// Runs a plugin version on events, all at once and again one by one from the last to the
-    /// first, and says what it answered: one [`Tried`] an event. The plugin has taken the
+    /// first, and says what it answered: one [`TrialOutcome`] an event. The plugin has taken the
     /// configuration before.
     ///
     /// # Errors
     /// As [`Router::plan`].
-    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<Tried>, PlanError>>;
+    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>>;
 
     /// Runs one step of a migration: hands a part of a subscription's state to the plugin that is
     /// to take over. The inner error is why that plugin failed.

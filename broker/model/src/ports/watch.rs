@@ -1,32 +1,32 @@
 //! The seam between the service and what a node remembers of queues, topics and the like.
 
-use crate::observe::board::Thing;
+use crate::observe::board::StatsKey;
 
 /// The past and the present of whatever has figures. Implemented by `broker/watch`.
 ///
 /// Figures are lists as [`crate::observe::metric::Figures::write`] gives them.
 pub trait Watch: Send + Sync + 'static {
     /// The figures of a thing as this node has them, if it has any.
-    fn now(&self, thing: Thing) -> Option<Vec<u64>>;
+    fn now(&self, thing: StatsKey) -> Option<Vec<u64>>;
 
     /// The last figures of a thing that this node remembers, from before its start if there are no
     /// newer ones.
-    fn last(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn last(&self, thing: StatsKey) -> Option<Vec<u64>> {
         self.now(thing)
     }
 
     /// The history of a thing, for a user. The node drops the histories that nobody asked for
     /// first.
-    fn past(&self, thing: Thing, range: Range) -> Past;
+    fn past(&self, thing: StatsKey, range: Range) -> TimeSeries;
 
     /// The same for the broker itself, which looks at everything.
-    fn glance(&self, thing: Thing, range: Range) -> Past {
+    fn glance(&self, thing: StatsKey, range: Range) -> TimeSeries {
         self.past(thing, range)
     }
 
     /// Whether a thing had only zeros at a time in the last hour. The history cannot show that: it
     /// begins with a thing's first use.
-    fn was_unused(&self, _thing: Thing, _at: u64) -> bool {
+    fn was_unused(&self, _thing: StatsKey, _at: u64) -> bool {
         false
     }
 }
@@ -44,7 +44,7 @@ pub struct Range {
 
 /// Points in time, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Past {
+pub struct TimeSeries {
     /// When the first point is, in seconds since 1970.
     pub from: u64,
     /// Seconds between two points.
@@ -53,7 +53,7 @@ pub struct Past {
     pub points: Vec<Option<Vec<u64>>>,
 }
 
-impl Past {
+impl TimeSeries {
     /// The figures at a time, or at the last point before it.
     #[must_use]
     pub fn at(&self, time: u64) -> Option<&[u64]> {

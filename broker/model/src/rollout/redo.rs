@@ -35,7 +35,7 @@ pub struct RedoTask {
     /// The next event.
     pub next: u64,
     /// The results so far.
-    pub found: Found,
+    pub found: RedoCounts,
     /// Why the next event is not done yet; of a redo that has failed, why it ended.
     pub obstacle: Option<Obstacle>,
     /// When it began.
@@ -86,7 +86,7 @@ impl RedoMode {
 
 /// What a redo has found and done; of a dry one, what it would have done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Found {
+pub struct RedoCounts {
     /// Events of which something has changed.
     pub changed: u64,
     /// Sequences of the first of them.
@@ -119,7 +119,7 @@ pub struct Corrected {
 
 long_job!(RedoTask);
 
-impl Found {
+impl RedoCounts {
     /// Counts an event of which something changes.
     pub fn change(&mut self, sequence: u64) {
         self.changed += 1;

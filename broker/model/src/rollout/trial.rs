@@ -92,7 +92,7 @@ pub struct TrialRequest {
 
 /// What a plugin made of one event.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Tried {
+pub struct TrialOutcome {
     /// The answer when all events were given at once.
     pub answer: PluginAnswer,
     /// The answer when the event was given alone, if that is another one: then the plugin is not

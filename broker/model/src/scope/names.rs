@@ -6,7 +6,9 @@ use crate::auth::access::{PolicyConfig, PolicyOwner, shipped};
 use crate::auth::user::{AccountConfig, CollaboratorConfig, Key, TeamConfig, UserConfig};
 use crate::base::account::Account;
 use crate::base::name::Name;
-use crate::catalog::{Former, Named, Queue, Subscription, Topic, TopicRoute};
+use crate::catalog::{
+    FormerSubscription, Named, Ownership, Queue, Subscription, Topic, TopicRoute,
+};
 use crate::config::link::LinkConfig;
 use crate::config::plugin::PluginVersion;
 use crate::config::queue::QueueConfig;
@@ -17,8 +19,9 @@ use crate::config::subscription::{
 use crate::config::topic::TopicConfig;
 use crate::log::command::CatalogCommand;
 use crate::log::outcome::Outcome;
-use crate::observe::alarm::{AlarmConfig, NotifierConfig, Record, SilenceConfig, Standing};
+use crate::observe::alarm::{AlarmConfig, AlarmStatus, NotifierConfig, Record, SilenceConfig};
 use crate::rollout::deployment::Deployment;
+use crate::{NamedConfig, for_each_named};
 
 /// What a name stands for, which decides whose it may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +94,7 @@ macro_rules! nameless {
 // Patterns say themselves whose names they mean.
 nameless!(AccountConfig, PolicyConfig, SilenceConfig);
 // Alarms give things the names that their account does.
-nameless!(Standing);
+nameless!(AlarmStatus);
 
 impl Names for AlarmConfig {
     fn names(&mut self, change: Change<'_>) {
@@ -246,7 +249,7 @@ impl Names for Subscription {
     }
 }
 
-impl Names for Former {
+impl Names for FormerSubscription {
     fn names(&mut self, change: Change<'_>) {
         self.subscription.names(change);
     }
@@ -399,21 +402,17 @@ impl Names for Outcome {
             Self::Subscription { subscription, .. } => show!(subscription),
             Self::Queue { queue, .. } => show!(queue),
             Self::Plugin { version, .. } => show!(version),
-            Self::Schedule { schedule, .. } => show!(schedule),
-            Self::Link { link, .. } => show!(link),
-            Self::Alarm { alarm, .. } => show!(alarm),
-            Self::Notifier { notifier, .. } => show!(notifier),
-            Self::Silence { silence, .. } => show!(silence),
-            Self::User { user, .. } => show!(user),
-            Self::Team { team, .. } => show!(team),
-            Self::Policy { policy, .. } => show!(policy),
-            Self::Collaborator { collaborator, .. } => show!(collaborator),
             Self::Key { key } => show!(key),
             Self::ResourcePolicy { policy, .. } => {
                 change(Role::Own, &mut Arc::make_mut(policy).name);
             }
-            // The others have no names, or are of the default account.
-            _ => {}
+            _ => {
+                for_each_named!(C => if let Some(named) = C::in_outcome(self)
+                    && C::OWNERSHIP != Ownership::Broker
+                {
+                    show!(named);
+                });
+            }
         }
     }
 }

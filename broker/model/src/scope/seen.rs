@@ -7,7 +7,8 @@ use imbl::ordmap::DiffItem;
 use super::Names;
 use crate::base::account::Account;
 use crate::base::name::Name;
-use crate::catalog::{Catalog, SharedMap, Whole};
+use crate::catalog::{Catalog, FullCatalog, Ownership, SharedMap};
+use crate::{NamedConfig, for_each_named};
 
 /// The same map before and after a change.
 type Change<'m, K, V> = (&'m SharedMap<K, Arc<V>>, &'m SharedMap<K, Arc<V>>);
@@ -21,25 +22,10 @@ impl Catalog {
         let past = before.whole.as_ref().map_or(&nothing, |it| &*it.catalog);
         let mut seen = before.clone();
         let view = View(account);
-        macro_rules! follow {
-            ($($map:ident),*) => {
-                $(view.follow(&mut seen.$map, (&past.$map, &whole.$map), |name, _| view.key(name));)*
-            };
-        }
-        follow!(
-            topics,
-            queues,
-            schedules,
-            links,
-            alarms,
-            standing,
-            notifiers,
-            silences,
-            users,
-            teams,
-            policies,
-            collaborators
-        );
+        view.follow_by_name(&mut seen.topics, (&past.topics, &whole.topics));
+        view.follow_by_name(&mut seen.queues, (&past.queues, &whole.queues));
+        view.follow_by_name(&mut seen.standing, (&past.standing, &whole.standing));
+        for_each_named!(C => view.follow_named::<C>(&mut seen, past, whole));
         let plugins = (&past.plugins, &whole.plugins);
         view.follow(&mut seen.plugins, plugins, |(name, version), _| {
             Some((view.key(name)?, version.clone()))
@@ -59,11 +45,8 @@ impl Catalog {
         seen.version = whole.version;
         seen.placement = whole.placement.clone();
         seen.queue_names = whole.queue_names.clone();
-        if account.is_default() {
-            seen.accounts = whole.accounts.clone();
-        }
         let catalog = Arc::clone(whole);
-        seen.whole = Some(Whole { account, catalog });
+        seen.whole = Some(FullCatalog { account, catalog });
         seen
     }
 }
@@ -77,6 +60,27 @@ impl View {
     fn key(self, full: &Name) -> Option<Name> {
         let is_own = full.account().unwrap_or_default() == self.0;
         is_own.then(|| full.short(self.0))
+    }
+
+    fn follow_named<C: NamedConfig + Names>(
+        self,
+        seen: &mut Catalog,
+        past: &Catalog,
+        now: &Catalog,
+    ) {
+        if C::OWNERSHIP != Ownership::Broker {
+            self.follow_by_name(C::all_mut(seen), (C::all(past), C::all(now)));
+        } else if self.0.is_default() {
+            C::all_mut(seen).clone_from(C::all(now));
+        }
+    }
+
+    fn follow_by_name<V: Names + Clone + Eq>(
+        self,
+        seen: &mut SharedMap<Name, Arc<V>>,
+        change: Change<'_, Name, V>,
+    ) {
+        self.follow(seen, change, |name, _| self.key(name));
     }
 
     /// Brings what the account sees of a map up to date.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::observe::alarm::{Fired, News, NewsKind, Record, Seen};
+use millrace_model::observe::alarm::{AlarmChanges, Fired, NewsKind, ObjectValue, Record};
 use millrace_model::{Name, Timestamp};
 use millrace_service::Service;
 use tokio::time::Instant;
@@ -38,7 +38,7 @@ impl Alone {
         let before = self.looked_at.replace(now).unwrap_or(now);
         let beats = service.observe().heartbeats(before, now).into_iter();
         let beats = beats.map(|(notifier, beat)| {
-            let news = News::new(NewsKind::Heartbeat, false, Vec::new());
+            let news = AlarmChanges::new(NewsKind::Heartbeat, false, Vec::new());
             let record = Record::unlogged(notifier.clone(), beat, now, news);
             (notifier, Arc::new(record))
         });
@@ -67,7 +67,7 @@ impl Alone {
             value: 0.into(),
             told_at: None,
         };
-        let news = News::new(NewsKind::Firing, false, vec![Seen::new("0", &fired)]);
+        let news = AlarmChanges::new(NewsKind::Firing, false, vec![ObjectValue::new("0", &fired)]);
         let alarm = Name::new("no-majority").expect("letters and a hyphen");
         self.told = Some(Record::unlogged(alarm, last, now, news));
         self.told.clone()

@@ -6,7 +6,7 @@ use lettre::Message;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use millrace_model::Account;
-use millrace_model::observe::alarm::{Email, NewsKind, Record, Seen};
+use millrace_model::observe::alarm::{Email, NewsKind, ObjectValue, Record};
 use millrace_model::observe::metric::Object;
 use serde_json::{Value, json};
 
@@ -137,14 +137,14 @@ fn lines_of(record: &Record) -> Vec<String> {
 }
 
 /// The name of an object. Groups and nodes have only a number, so their kind is put in front.
-fn called(record: &Record, seen: &Seen) -> String {
+fn called(record: &Record, seen: &ObjectValue) -> String {
     match record.rule.object() {
         Some(kind @ (Object::Group | Object::Node)) => format!("{} {}", kind.word(), seen.name),
         _ => seen.name.clone(),
     }
 }
 
-fn line(record: &Record, seen: &Seen) -> String {
+fn line(record: &Record, seen: &ObjectValue) -> String {
     let (name, value, since) = (called(record, seen), &seen.value, seen.since);
     match record.news.kind {
         NewsKind::Cleared => format!("• {name}: {value} now; was firing since {since}"),

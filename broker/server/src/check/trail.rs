@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use millrace_cli::output::Output;
-use millrace_model::auth::audit::{Actor, Linked, Record};
+use millrace_model::auth::audit::{Actor, ChainedRecord, Record};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::id::{KeyId, Revision};
 use millrace_model::{Name, Timestamp};
@@ -57,7 +57,7 @@ pub(super) fn run(file: &Path, out: Output) -> anyhow::Result<()> {
 }
 
 impl Saved {
-    fn linked(self) -> Option<Linked> {
+    fn linked(self) -> Option<ChainedRecord> {
         let actor = Actor {
             user: self.user,
             key: self.key.map(KeyId),
@@ -75,7 +75,7 @@ impl Saved {
             revision: Revision(self.version),
         };
         let hash = digest(&self.hash)?;
-        Some(Linked { record, hash })
+        Some(ChainedRecord { record, hash })
     }
 }
 

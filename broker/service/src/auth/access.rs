@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use millrace_model::auth::access::{
-    Asker, Deed, PolicyConfig, allows, decide, decide_across, shipped,
+    AccessRequest, PolicyConfig, Requester, allows, decide, decide_across, shipped,
 };
 use millrace_model::auth::user::{CollaboratorConfig, Key};
 use millrace_model::base::id::KeyId;
@@ -111,11 +111,11 @@ impl Principal {
         Self { is_tls, ..self }
     }
 
-    /// `deed` with what policies can ask about the caller's connection.
-    fn context(self, deed: Deed<'_>) -> Deed<'_> {
-        Deed {
+    /// `access` with what policies can ask about the caller's connection.
+    fn context(self, access: AccessRequest<'_>) -> AccessRequest<'_> {
+        AccessRequest {
             is_tls: self.is_tls,
-            ..deed.from(self.from)
+            ..access.from(self.from)
         }
     }
 
@@ -255,32 +255,32 @@ impl<'a> Auth<'a> {
         if !who.is_user() && link.is_none() {
             return None;
         }
-        let deed = principal.context(Deed::new(action, resource));
-        let deed = deed.within(self.context.account());
+        let access = principal.context(AccessRequest::new(action, resource));
+        let access = access.within(self.context.account());
         if let Some(link) = link {
             return Some(Box::pin(self.authorize_buffer(
                 principal,
-                (deed, resource),
+                (access, resource),
                 link,
             )));
         }
-        if self.may(who, &deed) && self.state.lease.is_current() {
+        if self.may(who, &access) && self.state.lease.is_current() {
             return None;
         }
-        Some(Box::pin(self.authorize_again(principal, deed)))
+        Some(Box::pin(self.authorize_again(principal, access)))
     }
 
     /// Asks a catalog that has every change that was acknowledged before.
     async fn authorize_again(
         self,
         principal: Principal,
-        deed: Deed<'_>,
+        access: AccessRequest<'_>,
     ) -> Result<(), ServiceError> {
         self.renew_lease().await?;
-        if self.may(principal.who, &deed) {
+        if self.may(principal.who, &access) {
             return Ok(());
         }
-        Err(self.forbidden(principal, &deed))
+        Err(self.forbidden(principal, &access))
     }
 
     /// Refuses only what a statement explicitly denies to `principal`. For the side effects of a
@@ -294,29 +294,29 @@ impl<'a> Auth<'a> {
         action: Action,
         resource: Resource<'_>,
     ) -> Result<(), ServiceError> {
-        self.check_deed_not_denied(principal, Deed::new(action, resource))
+        self.check_access_not_denied(principal, AccessRequest::new(action, resource))
     }
 
-    fn check_deed_not_denied(
+    fn check_access_not_denied(
         self,
         principal: Principal,
-        deed: Deed<'_>,
+        access: AccessRequest<'_>,
     ) -> Result<(), ServiceError> {
-        let deed = principal.context(deed);
-        let (who, deed) = (principal.acting(), deed.within(self.context.account()));
-        if !who.is_user() || self.may_with(who, &deed, ForeignDecision::Invites) {
+        let access = principal.context(access);
+        let (who, access) = (principal.acting(), access.within(self.context.account()));
+        if !who.is_user() || self.may_with(who, &access, ForeignDecision::Invites) {
             return Ok(());
         }
-        Err(self.forbidden(principal, &deed))
+        Err(self.forbidden(principal, &access))
     }
 
-    fn forbidden(self, principal: Principal, deed: &Deed<'_>) -> ServiceError {
+    fn forbidden(self, principal: Principal, access: &AccessRequest<'_>) -> ServiceError {
         let me = self.me(principal);
-        let deed = deed.read_by(self.home(principal));
+        let access = access.read_by(self.home(principal));
         // The console reads the action and the resource that follow "it needs".
         let detail = match (me.user, me.subject) {
-            (Some(user), _) => format!("user {:?} lacks permission: it needs {deed}", user.name),
-            (_, Some(subject)) => format!("{} lacks permission: it needs {deed}", subject.name),
+            (Some(user), _) => format!("user {:?} lacks permission: it needs {access}", user.name),
+            (_, Some(subject)) => format!("{} lacks permission: it needs {access}", subject.name),
             _ => "the key was deleted".to_owned(),
         };
         ServiceError::problem("", "forbidden", detail)
@@ -325,27 +325,27 @@ impl<'a> Auth<'a> {
     /// Whether `principal` may see something, as far as this node knows: for the parts of an answer
     /// that was authorized before.
     pub(crate) fn may_get(self, principal: Principal, resource: Resource<'_>) -> bool {
-        self.may_do(principal, Deed::new(Action::Get, resource))
+        self.may_do(principal, AccessRequest::new(Action::Get, resource))
     }
 
     /// The same for any action.
-    pub(crate) fn may_do(self, principal: Principal, deed: Deed<'_>) -> bool {
-        let deed = principal.context(deed).within(self.context.account());
-        self.may(principal.acting(), &deed)
+    pub(crate) fn may_do(self, principal: Principal, access: AccessRequest<'_>) -> bool {
+        let access = principal.context(access).within(self.context.account());
+        self.may(principal.acting(), &access)
     }
 
-    fn may(self, who: Who, deed: &Deed<'_>) -> bool {
-        self.may_with(who, deed, ForeignDecision::IsAsked)
+    fn may(self, who: Who, access: &AccessRequest<'_>) -> bool {
+        self.may_with(who, access, ForeignDecision::IsAsked)
     }
 
-    fn may_with(self, who: Who, deed: &Deed<'_>, there: ForeignDecision) -> bool {
+    fn may_with(self, who: Who, access: &AccessRequest<'_>, there: ForeignDecision) -> bool {
         let catalog = self.context.full_catalog();
         match who {
             Who::Key(key) => {
                 let key = self.valid_key(&catalog, key);
-                key.is_some_and(|key| may(&catalog, key, deed, there))
+                key.is_some_and(|key| may(&catalog, key, access, there))
             }
-            Who::Login(login) => self.may_login(&catalog, login, deed, there),
+            Who::Login(login) => self.may_login(&catalog, login, access, there),
             Who::Anybody | Who::Operator(_) | Who::Broker => true,
             Who::Nobody => false,
         }
@@ -384,16 +384,21 @@ impl ForeignDecision {
 }
 
 /// Whether the user of a key may do something with it: a restriction takes away, and never gives.
-pub(crate) fn may(catalog: &Catalog, key: &Key, deed: &Deed<'_>, there: ForeignDecision) -> bool {
+pub(crate) fn may(
+    catalog: &Catalog,
+    key: &Key,
+    access: &AccessRequest<'_>,
+    there: ForeignDecision,
+) -> bool {
     let home = key.user.account().unwrap_or_default();
     let restriction = &key.config.restriction;
     let is_allowed =
-        |it: &PolicyConfig| allows(once(it).chain(there.assumed()), &deed.read_by(home));
+        |it: &PolicyConfig| allows(once(it).chain(there.assumed()), &access.read_by(home));
     if !restriction.as_ref().is_none_or(is_allowed) {
         return false;
     }
     let user = catalog.users.get(&key.user);
-    user.is_some_and(|user| may_user(catalog, user, deed, there))
+    user.is_some_and(|user| may_user(catalog, user, access, there))
 }
 
 /// The user of an account who may do everything there, except in the default account: there those
@@ -404,26 +409,26 @@ const ROOT: &str = "root";
 pub(crate) fn may_user(
     catalog: &Catalog,
     user: &User,
-    deed: &Deed<'_>,
+    access: &AccessRequest<'_>,
     there: ForeignDecision,
 ) -> bool {
     let (account, name) = Account::split(user.name.as_str());
-    let asker = Asker::User {
+    let requester = Requester::User {
         account: account.unwrap_or_default(),
         name,
         teams: &user.settings.config.teams,
     };
     if account.is_none() || name != ROOT {
         let policies = catalog.policies_of(&user.settings.config);
-        return may_by(catalog, asker, policies, deed, there);
+        return may_by(catalog, requester, policies, access, there);
     }
     // A policy of a queue or topic cannot lock everybody out of it.
     let opens = matches!(
-        deed.action,
+        access.action,
         Action::Get | Action::PutPolicy | Action::Delete
     );
-    let is_own = account == Some(deed.owner) && catalog.policy_for(deed).is_some();
-    opens && is_own || may_by(catalog, asker, [&*ALL].into_iter(), deed, there)
+    let is_own = account == Some(access.owner) && catalog.policy_for(access).is_some();
+    opens && is_own || may_by(catalog, requester, [&*ALL].into_iter(), access, there)
 }
 
 /// The policy that allows everything.
@@ -434,30 +439,30 @@ static ALL: LazyLock<Name> =
 /// or topic. In another account they are not enough: that must allow it, too.
 pub(crate) fn may_by<'a>(
     catalog: &Catalog,
-    asker: Asker<'_>,
+    requester: Requester<'_>,
     policies: impl Iterator<Item = &'a Name>,
-    deed: &Deed<'_>,
+    access: &AccessRequest<'_>,
     there: ForeignDecision,
 ) -> bool {
     let named = |name: &Name| policy(catalog, name.as_str());
     let policies = policies.filter_map(named).chain(there.assumed());
-    let own = catalog.policy_for(deed);
-    if asker.account() == deed.owner {
-        return decide(asker, policies, own, deed);
+    let own = catalog.policy_for(access);
+    if requester.account() == access.owner {
+        return decide(requester, policies, own, access);
     }
     if there == ForeignDecision::Agrees {
-        return allows(policies, &deed.read_by(asker.account()));
+        return allows(policies, &access.read_by(requester.account()));
     }
-    if catalog.account(deed.owner).is_some_and(|it| it.disabled) {
+    if catalog.account(access.owner).is_some_and(|it| it.disabled) {
         return false;
     }
-    let entry = collaborator(catalog, asker, deed.owner);
+    let entry = collaborator(catalog, requester, access.owner);
     let entry = entry.map(|entry| &entry.settings.config.0);
     if entry.is_some_and(|entry| entry.disabled) {
         return false;
     }
-    let asker = match asker {
-        Asker::User { account, name, .. } => Asker::User {
+    let requester = match requester {
+        Requester::User { account, name, .. } => Requester::User {
             account,
             name,
             teams: entry.map_or(&[], |entry| &entry.teams),
@@ -468,16 +473,16 @@ pub(crate) fn may_by<'a>(
         .into_iter()
         .flat_map(|entry| catalog.policies_of(entry));
     let here = here.filter_map(named).chain(there.assumed());
-    decide_across(asker, policies, here, own, deed)
+    decide_across(requester, policies, here, own, access)
 }
 
 /// What an account says of a user of another one.
 fn collaborator<'t>(
     catalog: &'t Catalog,
-    asker: Asker<'_>,
+    requester: Requester<'_>,
     owner: Account,
 ) -> Option<&'t Arc<Collaborator>> {
-    let Asker::User { account, name, .. } = asker else {
+    let Requester::User { account, name, .. } = requester else {
         return None;
     };
     let name = CollaboratorConfig::name_of(account, name);

@@ -1,7 +1,7 @@
 //! The audit log, which records each change and the principal who made it.
 
-use millrace_model::auth::access::Deed;
-use millrace_model::auth::audit::{Actor, Linked};
+use millrace_model::auth::access::AccessRequest;
+use millrace_model::auth::audit::{Actor, ChainedRecord};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Account, Command, GroupId, Proposal, Query};
 
@@ -19,7 +19,7 @@ impl Auth<'_> {
         principal: Principal,
         before: Option<u64>,
         limit: u32,
-    ) -> Result<Vec<Linked>, ServiceError> {
+    ) -> Result<Vec<ChainedRecord>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::Audit)
             .await?;
         let query = Query::Trail { before, limit };
@@ -54,12 +54,12 @@ impl Auth<'_> {
         }
         self.check_exists(resource).await?;
         // The trail is that of all accounts.
-        let deed = Deed::new(action, resource).within(self.context.account());
-        let deed = deed.read_by(Account::DEFAULT);
+        let access = AccessRequest::new(action, resource).within(self.context.account());
+        let access = access.read_by(Account::DEFAULT);
         let note = CatalogCommand::Note {
             actor: self.actor(principal),
-            action: deed.action_text(),
-            resource: deed.thing_text(),
+            action: access.action_text(),
+            resource: access.thing_text(),
         };
         let proposal = Proposal::bare(Command::from(note));
         self.context

@@ -105,7 +105,7 @@ impl Auth<'_> {
         command: CatalogCommand,
     ) -> Result<(), ServiceError> {
         self.check_spelling(&command)?;
-        let target = command.deed().map(|deed| deed.thing_text());
+        let target = command.access_request().map(|access| access.thing_text());
         let proposal = Proposal::bare(self.by(principal, command));
         let read = |outcome| matches!(outcome, Outcome::Deleted).then_some(());
         match self
@@ -124,16 +124,16 @@ impl Auth<'_> {
     /// Refuses a command whose target has the number of the own account in front. The account's
     /// view has only the short name, so every check that looked the target up has missed it.
     fn check_spelling(self, command: &CatalogCommand) -> Result<(), ServiceError> {
-        let Some(deed) = command.deed() else {
+        let Some(access) = command.access_request() else {
             return Ok(());
         };
-        let (account, _) = millrace_model::Account::split(&deed.name);
+        let (account, _) = millrace_model::Account::split(&access.name);
         if account != Some(self.context.account()) {
             return Ok(());
         }
         let detail = "write the name without its account number";
         Err(ServiceError::problem(
-            deed.kind.word(),
+            access.kind.word(),
             "invalid_name",
             detail,
         ))
@@ -158,9 +158,8 @@ impl CatalogEntry for Key {
 /// Implements [`CatalogEntry`] for types whose outcome has the entry in one field, and `created`.
 macro_rules! catalog_entries {
     ($($entry:ty => $variant:ident.$field:ident,)*) => {$(
-        impl $crate::auth::changes::CatalogEntry for $entry {
-            fn read(outcome: millrace_model::Outcome) -> Option<(Arc<Self>, bool)> {
-                use millrace_model::Outcome;
+        impl CatalogEntry for $entry {
+            fn read(outcome: Outcome) -> Option<(Arc<Self>, bool)> {
                 match outcome {
                     Outcome::$variant { $field, created } => Some(($field, created)),
                     _ => None,
@@ -170,7 +169,13 @@ macro_rules! catalog_entries {
     )*};
 }
 
-pub(crate) use catalog_entries;
+macro_rules! named_entries {
+    ([] $($(#[$doc:meta])* $name:ident $config:tt: $field:ident, $($rest:expr),+;)*) => {
+        catalog_entries! { $(millrace_model::catalog::$name => $name.$field,)* }
+    };
+}
+
+millrace_model::named_resources!([] named_entries);
 
 catalog_entries! {
     Topic => Topic.topic,

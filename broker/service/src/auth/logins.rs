@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
-use millrace_model::auth::access::{Asker, Deed};
+use millrace_model::auth::access::{AccessRequest, Requester};
 use millrace_model::{Catalog, Name, Timestamp};
 use tokio::sync::watch;
 
@@ -170,7 +170,7 @@ impl Auth<'_> {
         self,
         catalog: &Catalog,
         id: LoginId,
-        deed: &Deed<'_>,
+        access: &AccessRequest<'_>,
         there: ForeignDecision,
     ) -> bool {
         let login = self
@@ -179,13 +179,13 @@ impl Auth<'_> {
         match login.as_ref().map(|login| &login.identity) {
             None => false,
             Some(Identity::User(name)) => {
-                enabled(catalog, name).is_some_and(|user| may_user(catalog, user, deed, there))
+                enabled(catalog, name).is_some_and(|user| may_user(catalog, user, access, there))
             }
             Some(Identity::Subject(subject)) => may_by(
                 catalog,
-                Asker::Subject,
+                Requester::Subject,
                 subject.policies.iter(),
-                deed,
+                access,
                 there,
             ),
         }

@@ -1,6 +1,6 @@
 //! Removes from responses what the caller may not `get`.
 
-use millrace_model::auth::access::Deed;
+use millrace_model::auth::access::AccessRequest;
 use millrace_model::{Account, Name};
 
 use crate::auth::access::{Action, Resource};
@@ -25,8 +25,8 @@ impl Auth<'_> {
     #[must_use]
     pub fn visible_queues(self, principal: Principal, mut names: Vec<Name>) -> Vec<Name> {
         names.retain(|name| {
-            let deed = Deed::new(Action::Get, Resource::Queue(name.as_str()));
-            self.may_see(principal, deed)
+            let access = AccessRequest::new(Action::Get, Resource::Queue(name.as_str()));
+            self.may_see(principal, access)
         });
         names
     }
@@ -50,8 +50,8 @@ impl Auth<'_> {
             let (_, short) = Account::split(name);
             let resource = format!("{kind}/{name}");
             let is_visible = target == Some(format!("{kind}/{short}").as_str())
-                || Deed::parse(&format!("{kind}:get"), &resource)
-                    .is_ok_and(|deed| self.may_see(principal, deed));
+                || AccessRequest::parse(&format!("{kind}:get"), &resource)
+                    .is_ok_and(|access| self.may_see(principal, access));
             if !is_visible {
                 parts[at] = HIDDEN;
             }
@@ -60,8 +60,8 @@ impl Auth<'_> {
     }
 
     /// Whether the caller may know the name of the resource in `get`.
-    fn may_see(self, principal: Principal, get: Deed<'_>) -> bool {
-        let list = Deed {
+    fn may_see(self, principal: Principal, get: AccessRequest<'_>) -> bool {
+        let list = AccessRequest {
             action: Action::List,
             name: format!("{}*", get.name).into(),
             ..get.clone()

@@ -8,7 +8,7 @@ mod tests;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use millrace_model::auth::access::Deed;
+use millrace_model::auth::access::AccessRequest;
 use millrace_model::auth::user::{Key, KeyConfig};
 use millrace_model::base::id::KeyId;
 use millrace_model::catalog::User;
@@ -94,15 +94,15 @@ impl Auth<'_> {
         from: Option<IpAddr>,
     ) -> Result<bool, ServiceError> {
         let user = self.user(principal, name).await?;
-        let deed = Deed::parse(action, thing)
+        let access = AccessRequest::parse(action, thing)
             .map_err(|why| ServiceError::problem("action", "invalid_parameter", why))?;
-        let deed = deed.from(from).within(self.context.account());
+        let access = access.from(from).within(self.context.account());
         let (whole, name) = (
             self.context.full_catalog(),
             user.name.full(self.context.account()),
         );
         let user = enabled(&whole, &name);
-        Ok(user.is_some_and(|user| may_user(&whole, user, &deed, ForeignDecision::IsAsked)))
+        Ok(user.is_some_and(|user| may_user(&whole, user, &access, ForeignDecision::IsAsked)))
     }
 
     /// The keys of a user, the oldest first.

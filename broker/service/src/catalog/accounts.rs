@@ -6,13 +6,8 @@ use millrace_model::auth::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::catalog::{Account, Collaborator};
 use millrace_model::{Name, Refusal, base::account};
 
-use crate::catalog::resource::{Change, NamedResource, stored};
+use crate::catalog::resource::{Change, NamedResource};
 use crate::{Context, ServiceError};
-
-stored! {
-    Account(AccountConfig) as account in |catalog| catalog.accounts;
-    PutAccount, DeleteAccount, AccountNotFound
-}
 
 /// The default account is not in the catalog, so it is not listed.
 impl NamedResource for Account {
@@ -27,11 +22,6 @@ impl NamedResource for Account {
     fn not_found(number: &str) -> ServiceError {
         Refusal::AccountNotFound(number.to_owned()).into()
     }
-}
-
-stored! {
-    Collaborator(CollaboratorConfig) as collaborator in |catalog| catalog.collaborators;
-    PutCollaborator, DeleteCollaborator, CollaboratorNotFound
 }
 
 /// Clients use the user's full name, such as `123456789012:ann`. The catalog stores another form.

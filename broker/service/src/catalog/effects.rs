@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::auth::access::Deed;
+use millrace_model::auth::access::AccessRequest;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::link::{Direction, LinkConfig};
 use millrace_model::config::queue::Overflow;
@@ -163,7 +163,7 @@ impl CatalogApi<'_> {
         let topic = Resource::Topic(route.topic.name.as_str());
         if self
             .auth()
-            .may_do(principal, Deed::new(Action::Peek, topic))
+            .may_do(principal, AccessRequest::new(Action::Peek, topic))
         {
             return Ok(());
         }

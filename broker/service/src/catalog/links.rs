@@ -7,20 +7,14 @@ use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Feature, Name, limit};
 
 use super::pipeline::check_feature;
-use super::resource::{Change, NamedResource, stored};
+use super::resource::{Change, NamedResource};
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
 use crate::base::precondition::Precondition;
 use crate::context::Context;
 
-stored! {
-    Link(LinkConfig) as link in |catalog| catalog.links;
-    PutLink, DeleteLink, LinkNotFound
-}
-
 impl NamedResource for Link {
-    fn stored_name(context: &Context, name: Name) -> Result<Name, ServiceError> {
-        check_feature(&context.full_catalog(), Feature::Links, "a link")?;
+    fn stored_name(_: &Context, name: Name) -> Result<Name, ServiceError> {
         let most = limit::NAME_BYTES_MAX - PREFIX.len();
         if name.as_str().len() > most {
             return Err(ServiceError::problem(

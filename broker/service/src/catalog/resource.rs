@@ -1,16 +1,18 @@
 //! List, get, put and delete, implemented once for all resources that have a name and a
 //! configuration.
 //!
-//! A kind of resource implements two traits. [`Stored`] maps it to the catalog and its commands,
-//! usually by the macro `stored!`. [`NamedResource`] holds its validation and other rules.
+//! A kind of resource implements two traits. [`Stored`] maps it to the catalog and its commands;
+//! every row of `named_resources!` has it. [`NamedResource`] holds its validation and other rules.
 
 use std::future::{Future, ready};
 use std::sync::Arc;
 
+use millrace_model::catalog::Named;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::{Catalog, Name, Refusal, Versioned};
+use millrace_model::{Catalog, Feature, Name, NamedConfig, Refusal, Versioned};
 
 use super::CatalogApi;
+use super::pipeline::check_feature;
 use crate::auth::access::{Action, Resource};
 use crate::auth::changes::CatalogEntry;
 use crate::base::lookup;
@@ -27,6 +29,8 @@ pub trait Stored: CatalogEntry + Send + Sync + 'static {
     const KIND: &'static str;
     /// The refusal for an unknown name.
     const NOT_FOUND: fn(String) -> Refusal;
+    /// The format feature that a put or delete needs.
+    const FEATURE: Option<Feature> = None;
 
     /// The resource as policies name it.
     fn resource(name: &str) -> Resource<'_>;
@@ -277,6 +281,10 @@ impl CatalogApi<'_> {
         action: Action,
         name: Name,
     ) -> Result<Name, ServiceError> {
+        if let Some(feature) = R::FEATURE {
+            let kind = format!("a {}", R::KIND);
+            check_feature(&self.context.full_catalog(), feature, &kind)?;
+        }
         let name = R::stored_name(self.context, name)?;
         let (auth, resource) = (self.auth(), R::resource(name.as_str()));
         if R::GRANTS_RIGHTS {
@@ -320,69 +328,45 @@ pub(super) fn expect<R: Stored>(
     precondition.expect(present.map(|it| it.settings().version))
 }
 
-/// Implements [`Stored`] for a `Named<Config>`. The type must have the name of its variants in
-/// `Resource` and `Outcome`, and `$kind` is the field of that outcome.
-macro_rules! stored {
-    (
-        $entry:ident($config:ty) as $kind:ident in |$catalog:ident| $map:expr;
-        $put:ident, $delete:ident, $not_found:ident
-    ) => {
-        const _: () = {
-            use std::sync::Arc;
+impl<C: NamedConfig> Stored for Named<C>
+where
+    Self: CatalogEntry,
+{
+    type Config = C;
+    const KIND: &'static str = C::KIND;
+    const NOT_FOUND: fn(String) -> Refusal = C::NOT_FOUND;
+    const FEATURE: Option<Feature> = C::FEATURE;
 
-            use millrace_model::auth::access::Resource;
-            use millrace_model::log::command::{CatalogCommand, Expect};
-            use millrace_model::{Catalog, Name, Refusal, Versioned};
-            use $crate::catalog::resource::{Change, Stored};
-            use $crate::{ServiceError, Span};
+    fn resource(name: &str) -> Resource<'_> {
+        C::resource(name)
+    }
 
-    $crate::auth::changes::catalog_entries!($entry => $entry.$kind,);
+    fn name(&self) -> &Name {
+        &self.name
+    }
 
-            impl Stored for $entry {
-                type Config = $config;
-                const KIND: &'static str = stringify!($kind);
-                const NOT_FOUND: fn(String) -> Refusal = Refusal::$not_found;
+    fn settings(&self) -> &Versioned<C> {
+        &self.settings
+    }
 
-                fn resource(name: &str) -> Resource<'_> {
-                    Resource::$entry(name)
-                }
+    fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>> {
+        C::listed(catalog).get(name).cloned()
+    }
 
-                fn name(&self) -> &Name {
-                    &self.name
-                }
+    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
+        span.of(&C::listed(catalog))
+    }
 
-                fn settings(&self) -> &Versioned<$config> {
-                    &self.settings
-                }
+    fn put_command(
+        change: Change<'_>,
+        _: &Catalog,
+        config: C,
+        expect: Expect,
+    ) -> Result<CatalogCommand, ServiceError> {
+        Ok(config.put(change.name.clone(), expect))
+    }
 
-                fn find($catalog: &Catalog, name: &str) -> Option<Arc<Self>> {
-                    $map.get(name).cloned()
-                }
-
-                fn page($catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
-                    span.of(&$map)
-                }
-
-                fn put_command(
-                    change: Change<'_>,
-                    _: &Catalog,
-                    config: $config,
-                    expect: Expect,
-                ) -> Result<CatalogCommand, ServiceError> {
-                    let name = change.name.clone();
-                    Ok(CatalogCommand::$put {
-                        name,
-                        config,
-                        expect,
-                    })
-                }
-
-                fn delete_command(name: Name, expect: Expect) -> CatalogCommand {
-                    CatalogCommand::$delete { name, expect }
-                }
-            }
-        };
-    };
+    fn delete_command(name: Name, expect: Expect) -> CatalogCommand {
+        C::delete(name, expect)
+    }
 }
-
-pub(crate) use stored;

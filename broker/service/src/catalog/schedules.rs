@@ -7,15 +7,10 @@ use millrace_model::catalog::Schedule;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{Catalog, Feature, Timestamp};
 
-use crate::catalog::resource::{Change, NamedResource, stored};
+use crate::catalog::resource::{Change, NamedResource};
 use crate::messaging::transactions::checked;
 use crate::{CatalogApi, Incoming, ServiceError};
 use times::Times;
-
-stored! {
-    Schedule(ScheduleConfig) as schedule in |catalog| catalog.schedules;
-    PutSchedule, DeleteSchedule, ScheduleNotFound
-}
 
 impl NamedResource for Schedule {
     async fn validate(change: Change<'_>, config: &mut ScheduleConfig) -> Result<(), ServiceError> {

@@ -1,19 +1,12 @@
 //! Users, teams and policies as named resources.
 
-use std::sync::Arc;
-
 use millrace_model::auth::access::{Effect, PolicyConfig, shipped};
 use millrace_model::auth::user::{TeamConfig, UserConfig};
-use millrace_model::catalog::{Policy, SharedMap, Team, User};
-use millrace_model::{Catalog, Name, Refusal, Revision, Timestamp, Versioned};
+use millrace_model::catalog::{Policy, Team, User};
+use millrace_model::{Catalog, Name, Refusal};
 
 use crate::ServiceError;
-use crate::catalog::resource::{Change, NamedResource, stored};
-
-stored! {
-    User(UserConfig) as user in |catalog| catalog.users;
-    PutUser, DeleteUser, UserNotFound
-}
+use crate::catalog::resource::{Change, NamedResource};
 
 impl NamedResource for User {
     const GRANTS_RIGHTS: bool = true;
@@ -21,11 +14,6 @@ impl NamedResource for User {
     async fn validate(_: Change<'_>, config: &mut UserConfig) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())
     }
-}
-
-stored! {
-    Team(TeamConfig) as team in |catalog| catalog.teams;
-    PutTeam, DeleteTeam, TeamNotFound
 }
 
 impl NamedResource for Team {
@@ -36,11 +24,6 @@ impl NamedResource for Team {
     async fn validate(_: Change<'_>, config: &mut TeamConfig) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())
     }
-}
-
-stored! {
-    Policy(PolicyConfig) as policy in |catalog| all_policies(catalog);
-    PutPolicy, DeletePolicy, PolicyNotFound
 }
 
 /// A subject of an identity provider can name a policy that does not exist. So creating a policy,
@@ -77,20 +60,4 @@ impl NamedResource for Policy {
         let statements = &self.settings.config.statements;
         statements.iter().any(|it| it.effect == Effect::Deny)
     }
-}
-
-/// The stored policies together with the built-in ones.
-fn all_policies(catalog: &Catalog) -> SharedMap<Name, Arc<Policy>> {
-    let mut all = catalog.policies.clone();
-    all.extend(shipped().iter().filter_map(|(name, config)| {
-        let settings = Versioned {
-            version: Revision::default(),
-            created_at: Timestamp::default(),
-            updated_at: Timestamp::default(),
-            config: config.clone(),
-        };
-        let name = Name::new(name).ok()?;
-        Some((name.clone(), Arc::new(Policy { name, settings })))
-    }));
-    all
 }

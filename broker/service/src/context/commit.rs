@@ -1,6 +1,6 @@
 //! Commits commands and runs queries, with typed results.
 
-use millrace_model::auth::audit::Linked;
+use millrace_model::auth::audit::ChainedRecord;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::jobs::redrive::RedriveTask;
@@ -147,7 +147,7 @@ query_results! {
     Redrives => Vec<RedriveTask>,
     Remembered => Option<Vec<Result<Accepted, Refusal>>>,
     State => Vec<state::Entry>,
-    Trail => Vec<Linked>,
+    Trail => Vec<ChainedRecord>,
     Vacancy => millrace_model::messaging::intake::Vacancy,
 }
 

@@ -2,7 +2,7 @@
 
 use millrace_model::base::digest::Digester;
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::log::command::{Keyed, Once, Paired};
+use millrace_model::log::command::{EventDeduplication, Keyed, Paired};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{
     Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal, Query, Refusal,
@@ -52,7 +52,7 @@ pub(crate) struct Target {
     group: GroupId,
     scope: KeyScope,
     /// `None` without a key, without a window, and in a cluster whose format lacks the command.
-    once: Option<Once>,
+    once: Option<EventDeduplication>,
     /// The group that a moving queue has left. It hands its keys over last.
     old_group: Option<GroupId>,
 }
@@ -112,9 +112,9 @@ impl Context {
         }
     }
 
-    fn once(&self, key: Option<IdempotencyKey>, seconds: u64) -> Option<Once> {
+    fn once(&self, key: Option<IdempotencyKey>, seconds: u64) -> Option<EventDeduplication> {
         let key = key.filter(|_| seconds > 0 && self.full_catalog().has(Feature::KeyedRequests))?;
-        Some(Once {
+        Some(EventDeduplication {
             key: key.digests(),
             window_ms: seconds * 1_000,
         })

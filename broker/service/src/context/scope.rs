@@ -15,10 +15,10 @@ use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::log::command::Settle;
 use millrace_model::log::command::{CatalogCommand, Receive};
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::{ByNode, CatalogCopy, Message, Relay, Status};
-use millrace_model::rollout::trial::{TrialRequest, Tried};
+use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
     InvalidComponent, MigrateRequest, Migrated, PlanError, Scope, TopicRules,
@@ -66,7 +66,7 @@ impl AccountScope {
         *text = self.account.short(text).into_owned();
     }
 
-    fn shorten_letter(&self, letter: &mut Option<Box<Letter>>) {
+    fn shorten_letter(&self, letter: &mut Option<Box<DeadLetterOrigin>>) {
         if let Some(letter) = letter {
             self.shorten(&mut letter.name);
         }
@@ -370,7 +370,10 @@ impl Router for AccountScope {
         self.router.configure(version, binding, destinations)
     }
 
-    fn trial(&self, mut request: TrialRequest) -> BoxFuture<'_, Result<Vec<Tried>, PlanError>> {
+    fn trial(
+        &self,
+        mut request: TrialRequest,
+    ) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
         request.version = self.full_version(request.version);
         self.router.trial(request)
     }

@@ -1,7 +1,7 @@
 //! Named receive attempts: a retry after a lost response gets the same leased messages.
 
 use millrace_model::catalog::Queue;
-use millrace_model::log::command::{Receive, Settle, Verb};
+use millrace_model::log::command::{Receive, Settle, SettleVerb};
 use millrace_model::log::outcome::Lease;
 use millrace_model::ports::Message;
 use millrace_model::{Query, limit};
@@ -59,7 +59,7 @@ impl Messaging<'_> {
         let own = u64::from(queue.settings.config.visibility_seconds) * 1_000;
         let visibility_ms = receive.visibility_ms.unwrap_or(own);
         let receipts = leases.iter().map(|lease| lease.receipt);
-        let extend = Settle::all(queue.id, receipts, Verb::Extend { visibility_ms });
+        let extend = Settle::all(queue.id, receipts, SettleVerb::Extend { visibility_ms });
         if let Err(refusal) = self.context.commit_bare(queue.group, extend).await? {
             return Ok(Err(refusal));
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_model::catalog::Queue;
 use millrace_model::event::Attribute;
 use millrace_model::event::message::{NOTIFICATION, PATH};
-use millrace_model::log::command::{EventOptions, Once};
+use millrace_model::log::command::{EventDeduplication, EventOptions};
 use millrace_model::{
     Data, DeduplicationKey, Event, QueueConfig, QueueKind, Timestamp, TopicConfig, base::digest,
     limit,
@@ -102,7 +102,7 @@ impl Options {
         let key = known.key(event).filter(|_| self.window_ms.is_none());
         EventOptions {
             delay_ms: self.delay_ms,
-            once: key.map(|key| Once { key, window_ms }),
+            once: key.map(|key| EventDeduplication { key, window_ms }),
             deliver_at: event.deliver_at(),
         }
     }

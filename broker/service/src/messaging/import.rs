@@ -12,7 +12,7 @@ use millrace_model::log::command::{
     CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, Park,
 };
 use millrace_model::log::outcome::Imported;
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::{
     Account, Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, config::link,
     limit,
@@ -48,7 +48,7 @@ pub struct MessageState {
     /// When its lease ends.
     pub leased_until: Option<Timestamp>,
     /// Where it died, if it is a dead letter. The service looks up `queue` by `name`.
-    pub letter: Option<Letter>,
+    pub letter: Option<DeadLetterOrigin>,
 }
 
 /// Why and when the origin parked an event.
@@ -312,7 +312,7 @@ impl Messaging<'_> {
         if let Some(error) = outlives(queue, state.deliver_at.map(|at| at.since(now))) {
             return Err(error);
         }
-        let letter = state.letter.as_ref().map(|letter| Letter {
+        let letter = state.letter.as_ref().map(|letter| DeadLetterOrigin {
             queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),
             name: self.context.account().full(&letter.name).into_owned(),
             reason: (letter.reason.as_deref()).map(|it| cut(it, limit::REJECT_REASON_BYTES_MAX)),

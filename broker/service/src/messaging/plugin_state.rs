@@ -11,7 +11,9 @@ use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::config::plugin::World;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::messaging::memory::{Memory, Moved, Scanned};
-use millrace_model::messaging::state::{Entry, Migration, Refusal, Size, Value, Wanted, Write};
+use millrace_model::messaging::state::{
+    Entry, Migration, Refusal, Size, StateSelection, Value, Write,
+};
 use millrace_model::{
     Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };
@@ -202,7 +204,7 @@ impl StepMemory {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn read(&self, wanted: Wanted) -> Result<Vec<Entry>, Moved> {
+    async fn read(&self, wanted: StateSelection) -> Result<Vec<Entry>, Moved> {
         let Some(committed) = &self.committed else {
             return Ok(Vec::new());
         };
@@ -235,7 +237,7 @@ impl StepMemory {
             .collect();
         let mut committed = BTreeMap::new();
         if !unknown.is_empty() {
-            committed.extend(self.read(Wanted::Keys(unknown)).await?);
+            committed.extend(self.read(StateSelection::Keys(unknown)).await?);
         }
         let values = keys.iter().zip(left);
         let values = values.map(|(key, left)| left.unwrap_or_else(|| committed.get(key).cloned()));
@@ -289,7 +291,7 @@ impl StepMemory {
         let known = expired().get(prefix).cloned();
         let known = known.and_then(|(since, key)| (since <= at).then_some(key));
         let is_front = after <= known;
-        let wanted = Wanted::Prefix {
+        let wanted = StateSelection::Prefix {
             prefix: prefix.to_owned(),
             after: after.max(known),
             limit,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::Either;
 use millrace_model::QueueId;
 use millrace_model::catalog::Queue;
-use millrace_model::log::command::{Receive, Settle, Verb};
+use millrace_model::log::command::{Receive, Settle, SettleVerb};
 use millrace_model::ports::Message;
 use millrace_model::{GroupId, Refusal, limit};
 use tokio::runtime::Handle;
@@ -344,7 +344,7 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 async fn return_leases(context: &Context, group: GroupId, queue: QueueId, messages: &[Message]) {
     let receipts = messages.iter().map(|one| one.lease.receipt);
     let queue = messages.first().map_or(queue, |it| it.lease.receipt.queue);
-    let settle = Settle::all(queue, receipts, Verb::unseen(context.format()));
+    let settle = Settle::all(queue, receipts, SettleVerb::unseen(context.format()));
     if let Err(error) = context.commit_bare(group, settle).await {
         tracing::debug!(code = error.code(), "cannot release leases");
     }

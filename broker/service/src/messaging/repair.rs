@@ -7,7 +7,7 @@ use futures::future::join_all;
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::log::command::{Purge, RedriveSelected};
 use millrace_model::log::query::Peeked;
-use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::{Feature, Name, QueueId, QueueKind, Refusal, limit};
 
 use super::Messaging;
@@ -23,7 +23,7 @@ pub struct LetterCause {
     /// The queue that they come from.
     pub source: String,
     /// Why they became dead letters.
-    pub reason: Death,
+    pub reason: DeadLetterReason,
     /// The text of the rejection; empty without one.
     pub detail: String,
 }

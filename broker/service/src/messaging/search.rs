@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::filter::{Budget, FilterConfig, Places};
 use millrace_model::log::query::{KeptEvent, Peeked};
-use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::{Event, Filter, PayloadRef, Timestamp, limit};
 use tokio::time::Instant;
 
@@ -37,7 +37,7 @@ pub struct LetterSelection {
     /// The queue that they come from.
     pub source: Option<String>,
     /// Why they became dead letters.
-    pub reason: Option<Death>,
+    pub reason: Option<DeadLetterReason>,
     /// The exact text of the rejection; empty for those without one.
     pub detail: Option<String>,
     /// Their sequences in the dead-letter queue.

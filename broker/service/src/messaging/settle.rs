@@ -1,7 +1,7 @@
 //! Settles leases: ack, nack, extend and reject.
 
 use futures::future::join_all;
-use millrace_model::log::command::{Settle, Settlement, Verb};
+use millrace_model::log::command::{Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::Settled;
 use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit, messaging::partition};
 use std::collections::BTreeMap;
@@ -94,19 +94,19 @@ impl SettleAction {
         }
     }
 
-    pub(super) fn verb(&self, format: FormatVersion) -> Verb {
+    pub(super) fn verb(&self, format: FormatVersion) -> SettleVerb {
         match self {
-            Self::Ack { .. } => Verb::Ack,
-            Self::Nack(seconds) => Verb::Nack {
+            Self::Ack { .. } => SettleVerb::Ack,
+            Self::Nack(seconds) => SettleVerb::Nack {
                 delay_ms: seconds.map(|seconds| seconds * 1_000),
             },
-            Self::Reject(_) => Verb::Reject,
-            Self::Extend { seconds, .. } => Verb::Extend {
+            Self::Reject(_) => SettleVerb::Reject,
+            Self::Extend { seconds, .. } => SettleVerb::Extend {
                 visibility_ms: u64::from(*seconds) * 1_000,
             },
-            Self::Return | Self::Release => Verb::unseen(format),
-            Self::Succeed => Verb::Succeed,
-            Self::Fail { rest_seconds, .. } => Verb::Fail {
+            Self::Return | Self::Release => SettleVerb::unseen(format),
+            Self::Succeed => SettleVerb::Succeed,
+            Self::Fail { rest_seconds, .. } => SettleVerb::Fail {
                 delay_ms: rest_seconds.saturating_mul(1_000),
             },
         }

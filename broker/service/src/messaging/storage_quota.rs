@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::jobs::cursor::Obstacle;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::{Account, Name};
 use tokio::time::Instant;
@@ -98,17 +98,17 @@ impl Messaging<'_> {
     fn stored_bytes(self) -> Usage {
         let catalog = self.context.log().catalog();
         let queues = catalog.queues.values();
-        let queues = queues.filter_map(|it| self.present::<QueueFigures>(Thing::Queue(it.id)));
+        let queues = queues.filter_map(|it| self.present::<QueueFigures>(StatsKey::Queue(it.id)));
         let topics = catalog.topics.values();
         let topics =
-            topics.filter_map(|it| self.present::<TopicFigures>(Thing::Topic(it.topic.id)));
+            topics.filter_map(|it| self.present::<TopicFigures>(StatsKey::Topic(it.topic.id)));
         let queued: u64 = queues.map(|it| it.state.bytes).sum();
         let kept: u64 = topics.map(|it| it.state.retained_bytes).sum();
         let total = queued + kept;
         Usage { queued, total }
     }
 
-    fn present<F: Figures>(self, thing: Thing) -> Option<F> {
+    fn present<F: Figures>(self, thing: StatsKey) -> Option<F> {
         F::read(&self.state.watch.now(thing)?)
     }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic};
 use millrace_model::config::subscription::Destination;
-use millrace_model::log::command::{Conclude, Concluded, Delivery, Once, Routed};
+use millrace_model::log::command::{Conclude, Concluded, Delivery, EventDeduplication, Routed};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::ports::Relay;
 use millrace_model::router::Rejection;
@@ -418,7 +418,7 @@ fn proposal(
     let command = Conclude {
         queue: queue.id,
         sequence,
-        once: Once {
+        once: EventDeduplication {
             key: key(sequence, is_commit),
             window_ms: limit::TRANSACTION_MS,
         },

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_model::config::link::BatchHead;
 use millrace_model::log::command::{
-    EventOptions, Once, Paired, Publish, Pull, PullOrigin, Transfer, Transferred,
+    EventDeduplication, EventOptions, Paired, Publish, Pull, PullOrigin, Transfer, Transferred,
 };
 use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestamp};
 
@@ -36,7 +36,7 @@ pub(crate) struct Pulls {
 
 #[derive(Debug)]
 pub(crate) struct PulledItem {
-    pub(crate) once: Once,
+    pub(crate) once: EventDeduplication,
     pub(crate) origin: PullOrigin,
     /// Its earlier receives, if they count here.
     pub(crate) receives: u32,

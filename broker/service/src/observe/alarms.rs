@@ -16,7 +16,7 @@ use millrace_model::{Account, Feature, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::pipeline::check_feature;
-use crate::catalog::resource::{Change, NamedResource, stored};
+use crate::catalog::resource::{Change, NamedResource};
 use crate::{Auth, Observe, Principal, ServiceError};
 use targets::Targets;
 use view::View;
@@ -39,11 +39,6 @@ pub struct AlarmTrial {
     pub step_seconds: u64,
 }
 
-stored! {
-    Alarm(AlarmConfig) as alarm in |catalog| catalog.alarms;
-    PutAlarm, DeleteAlarm, AlarmNotFound
-}
-
 impl NamedResource for Alarm {
     async fn validate(change: Change<'_>, config: &mut AlarmConfig) -> Result<(), ServiceError> {
         validate(change.api.auth(), change.principal, config).await?;
@@ -53,11 +48,6 @@ impl NamedResource for Alarm {
         }
         Ok(())
     }
-}
-
-stored! {
-    Silence(SilenceConfig) as silence in |catalog| catalog.silences;
-    PutSilence, DeleteSilence, SilenceNotFound
 }
 
 impl NamedResource for Silence {

@@ -23,8 +23,9 @@ use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::log::query::{Peeked, States};
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Finding, Severity};
+use millrace_model::observe::metric::{Figures, QueueFigures};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Catalog, Name, Query, TopicId};
 
@@ -107,7 +108,7 @@ impl Observe<'_> {
     ) -> Vec<Finding> {
         let catalog = self.context.log().catalog();
         let now = self.context.clock().now().0 / 1_000;
-        let flow = Throughput::read(&*self.state.watch, Thing::Queue(queue.id), now);
+        let flow = Throughput::read(&*self.state.watch, StatsKey::Queue(queue.id), now);
         let (mut counters, mut partitions) = (QueueCounters::default(), Vec::new());
         for index in 0..queue.partition_count() {
             let partition = queue.partition(index);
@@ -135,7 +136,7 @@ impl Observe<'_> {
         };
         let refusing = feeds.iter().filter(|feed| feed.waits_for_queue);
         let jumped = feeds.iter().filter(|feed| {
-            let flow = Throughput::read(&*self.state.watch, Thing::Topic(feed.topic), now);
+            let flow = Throughput::read(&*self.state.watch, StatsKey::Topic(feed.topic), now);
             flow.has_jumped()
         });
         let pushes = match queue.settings.config.push {
@@ -150,6 +151,7 @@ impl Observe<'_> {
             partitions,
             receives: self.receives_of_first(queue).await,
             has_letters,
+            has_others: self.has_had_other_messages(queue),
             letters_of,
             jumped: jumped.flat_map(|feed| feed.subscriptions.clone()).collect(),
             stalled,
@@ -182,6 +184,13 @@ impl Observe<'_> {
         let has_backlog = cursor.lag(last) > 0;
         let obstacle = cursor.obstacle.filter(|_| has_backlog)?;
         Some((format!("{topic}/{name}"), obstacle))
+    }
+
+    /// Whether a queue has ever had messages that were not dead letters.
+    fn has_had_other_messages(self, queue: &Queue) -> bool {
+        let stats = self.state.watch.now(StatsKey::Queue(queue.id));
+        let stats = stats.and_then(|it| QueueFigures::read(&it));
+        stats.is_some_and(|it| it.totals.sent + it.totals.delivered > 0)
     }
 
     /// The receive count of the first message that is not acked.
@@ -226,7 +235,8 @@ impl Observe<'_> {
                 feeds.push(Feed {
                     topic: route.topic.id,
                     name: topic.to_string(),
-                    waits_for_queue: own.iter().any(|it| !it.is_follower()),
+                    waits_for_queue: own.iter().any(|it| !it.is_follower())
+                        && queue.partitions().all(|it| it.group == route.topic.group),
                     followers: own
                         .iter()
                         .filter(|it| it.is_follower() && !it.settings.config.paused)
@@ -247,7 +257,7 @@ impl Observe<'_> {
 struct Feed {
     topic: TopicId,
     name: String,
-    /// Whether the topic refuses events that the queue refuses.
+    /// Whether the topic refuses events that the queue refuses. One in another group does not.
     waits_for_queue: bool,
     /// The subscriptions that bring them, as `TOPIC/NAME`.
     subscriptions: Vec<String>,

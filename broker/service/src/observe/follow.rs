@@ -9,11 +9,11 @@ use millrace_model::catalog::Queue;
 use millrace_model::log::delivered::Message;
 use millrace_model::log::query::{KeptEvent, Peeked};
 use millrace_model::messaging::output::{self, UNTOUCHED};
-use millrace_model::{Event, GroupId, Name, PayloadRef, Timestamp};
+use millrace_model::{Catalog, Event, GroupId, Name, PayloadRef, Timestamp};
 use tokio::time::Instant;
 
 use super::Observe;
-use super::explanation::{DeliveryState, SubscriptionDecision};
+use super::explanation::{DeliveryState, DeliveryStatus, SubscriptionDecision};
 use crate::messaging::scan::{QueueScan, SCAN_TIME};
 use crate::messaging::search::stop_if;
 use crate::{Messaging, Principal, ServiceError};
@@ -37,6 +37,8 @@ struct Trace {
     /// Whether the message has the event's own data: no plugin, envelope or earlier topic changed it.
     is_unedited: bool,
     records: Vec<Message>,
+    /// The messages that were found for other deliveries of the event, which look the same.
+    claimed: Vec<(Name, u64)>,
 }
 
 impl Observe<'_> {
@@ -55,74 +57,102 @@ impl Observe<'_> {
         else {
             return;
         };
-        let (catalog, mut budget) = (self.context.log().catalog(), QUEUES_MAX);
-        let end = Instant::now() + 4 * SCAN_TIME;
+        let catalog = self.context.log().catalog();
+        let mut search = Search {
+            observe: self,
+            principal,
+            queues_left: QUEUES_MAX,
+            end: Instant::now() + 4 * SCAN_TIME,
+        };
+        let mut claimed = Vec::new();
         for decision in decisions {
-            let is_shared = decision.edited_bytes == 0 && decision.topic.is_none();
+            let is_unedited = decision.edited_bytes == 0 && decision.topic.is_none();
             for place in &mut decision.to {
                 let Some(first) = place.queue.as_ref().and_then(|it| catalog.queues.get(it)) else {
                     continue;
                 };
                 let is_gone = place.state == Some(DeliveryState::Gone);
+                let is_carried = place.state == Some(DeliveryState::Carried);
                 // The queue may have had another dead-letter queue, of which no record remains.
                 place.is_search_incomplete = first.settings.updated_at > kept.accepted_at
                     && !place.is_superseded
-                    && (is_gone || place.state == Some(DeliveryState::Carried));
+                    && (is_gone || is_carried);
                 let can_return = is_gone && first.settings.config.dead_letter.is_some();
-                if !can_return && place.state != Some(DeliveryState::Carried) {
+                if !can_return && !is_carried {
                     continue;
                 }
-                let payload = home
-                    .filter(|_| {
-                        is_shared && can_return && first.left.is_empty() && !first.is_partitioned()
-                    })
-                    .map(|it| (it, kept.payload));
+                let has_stayed = first.left.is_empty() && !first.is_partitioned();
+                let home = home.filter(|_| is_unedited && can_return && has_stayed);
                 let own = Trace {
                     queue: Arc::clone(first),
                     origin: None,
                     accepted_at: kept.accepted_at,
-                    payload,
+                    payload: home.map(|it| (it, kept.payload)),
                     event: Arc::clone(&event),
-                    is_unedited: is_shared,
+                    is_unedited,
                     records: place.records.clone(),
+                    claimed: claimed.clone(),
                 };
-                let letters = std::iter::successors(Some(own.clone()), |it| {
-                    let next = catalog
-                        .queues
-                        .get(&it.queue.settings.config.dead_letter.as_ref()?.queue)?;
-                    let sequence = place.sequence.filter(|_| it.origin.is_none());
-                    Some(Trace {
-                        queue: Arc::clone(next),
-                        origin: Some((it.queue.name.clone(), sequence)),
-                        ..it.clone()
-                    })
-                });
-                for trace in Vec::from_iter(letters.skip(1).take(QUEUES_MAX as usize).chain([own]))
-                {
-                    let (name, auth) = (trace.queue.name.clone(), self.auth());
-                    let peek =
-                        auth.authorize(principal, Action::Peek, Resource::Queue(name.as_str()));
-                    let may_search = budget > 0 && Instant::now() < end && peek.await.is_ok();
-                    budget = budget.saturating_sub(1);
-                    let search = self
-                        .messaging()
-                        .in_scan_lane(async move |it| trace.find(it, end).await);
-                    match if may_search { search.await.ok() } else { None } {
-                        Some((Some(entry), _)) => {
-                            (place.found, place.is_search_incomplete) =
-                                (Some((name.clone(), entry)), place.records.len() > 1);
-                            break;
-                        }
-                        Some((None, true)) => {}
-                        _ => place.is_search_incomplete = true,
-                    }
+                search
+                    .run(own.with_letters(&catalog, place.sequence), place)
+                    .await;
+                let found = place.found.as_ref().filter(|_| !place.is_superseded);
+                claimed.extend(found.map(|(queue, entry)| (queue.clone(), entry.sequence)));
+            }
+        }
+    }
+}
+
+/// The searches of one explanation, with what is left of their limits.
+struct Search<'a> {
+    observe: Observe<'a>,
+    principal: Principal,
+    queues_left: u32,
+    end: Instant,
+}
+
+impl Search<'_> {
+    /// Searches the queues of `traces` in order, until one has the message.
+    async fn run(&mut self, traces: Vec<Trace>, place: &mut DeliveryStatus) {
+        for trace in traces {
+            let (name, auth, end) = (trace.queue.name.clone(), self.observe.auth(), self.end);
+            let peek = auth.authorize(self.principal, Action::Peek, Resource::Queue(name.as_str()));
+            let may_search = self.queues_left > 0 && Instant::now() < end && peek.await.is_ok();
+            self.queues_left = self.queues_left.saturating_sub(1);
+            let messaging = self.observe.messaging();
+            let search = messaging.in_scan_lane(async move |it| trace.find(it, end).await);
+            match if may_search { search.await.ok() } else { None } {
+                Some((Some(entry), _)) => {
+                    place.found = Some((name.clone(), entry));
+                    place.is_search_incomplete = place.records.len() > 1;
+                    return;
                 }
+                Some((None, true)) => {}
+                _ => place.is_search_incomplete = true,
             }
         }
     }
 }
 
 impl Trace {
+    /// The traces in the chain of dead-letter queues, and then this one.
+    fn with_letters(self, catalog: &Catalog, sequence: Option<u64>) -> Vec<Self> {
+        let letters = std::iter::successors(Some(self.clone()), |it| {
+            let next = &it.queue.settings.config.dead_letter.as_ref()?.queue;
+            let sequence = sequence.filter(|_| it.origin.is_none());
+            Some(Self {
+                queue: Arc::clone(catalog.queues.get(next)?),
+                origin: Some((it.queue.name.clone(), sequence)),
+                ..it.clone()
+            })
+        });
+        letters
+            .skip(1)
+            .take(QUEUES_MAX as usize)
+            .chain([self])
+            .collect()
+    }
+
     /// Whether a stored event is this delivery. Ids can repeat, and a plugin can change everything
     /// else, so the recorded hash of an edited event decides.
     fn is_message(&self, stored: &Bytes) -> bool {
@@ -172,6 +202,9 @@ impl Trace {
             selects: &|entry| {
                 entry.dead_letter.as_ref().map(|it| it.name.as_str())
                     == self.origin.as_ref().map(|it| it.0.as_str())
+                    && !self
+                        .claimed
+                        .contains(&(self.queue.name.clone(), entry.sequence))
                     && entry.enqueued_at.0 + SKEW_MS >= self.accepted_at.0
                     && (is_letter(entry) || payload.is_none_or(|it| it == entry.payload))
             },

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use millrace_model::base::name::fits;
 use millrace_model::catalog::Link;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Metric, Object};
-use millrace_model::watch::{Past, Range};
+use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
 
 use crate::auth::access::{Action, Resource};
@@ -184,15 +184,18 @@ impl Observe<'_> {
                 && (self.context.full_catalog().accounts.is_empty()
                     || self.auth().may_get(principal, Resource::Cluster))
         };
-        if !matches!(thing, Thing::Queues | Thing::Topics) || sees_all() {
+        if !matches!(thing, StatsKey::Queues | StatsKey::Topics) || sees_all() {
             return Ok(Subject { thing, parts: None });
         }
         let catalog = self.context.log().catalog();
-        let queues = catalog.queues.values().map(|it| Thing::Queue(it.id));
-        let topics = catalog.topics.values().map(|it| Thing::Topic(it.topic.id));
+        let queues = catalog.queues.values().map(|it| StatsKey::Queue(it.id));
+        let topics = catalog
+            .topics
+            .values()
+            .map(|it| StatsKey::Topic(it.topic.id));
         let most = limit::ACCOUNT_SUMS_MAX;
         let parts: Vec<_> = match thing {
-            Thing::Queues => queues.take(most + 1).collect(),
+            StatsKey::Queues => queues.take(most + 1).collect(),
             _ => topics.take(most + 1).collect(),
         };
         if parts.len() > most {
@@ -204,32 +207,32 @@ impl Observe<'_> {
     }
 
     /// The thing of a name like `queue:orders`, for whoever may see it.
-    async fn thing(self, principal: Principal, object: &str) -> Result<Thing, ServiceError> {
+    async fn thing(self, principal: Principal, object: &str) -> Result<StatsKey, ServiceError> {
         let authorize = |resource| self.auth().authorize(principal, Action::Get, resource);
         match object.split_once(':').unwrap_or((object, "")) {
             ("queues", "") => {
                 authorize(Resource::Queue("*")).await?;
-                Ok(Thing::Queues)
+                Ok(StatsKey::Queues)
             }
             ("topics", "") => {
                 authorize(Resource::Topic("*")).await?;
-                Ok(Thing::Topics)
+                Ok(StatsKey::Topics)
             }
             ("queue", name) => {
                 authorize(Resource::Queue(name)).await?;
-                Ok(Thing::Queue(self.context.queue(name).await?.id))
+                Ok(StatsKey::Queue(self.context.queue(name).await?.id))
             }
             ("topic", name) => {
                 authorize(Resource::Topic(name)).await?;
-                Ok(Thing::Topic(self.context.topic(name).await?.id))
+                Ok(StatsKey::Topic(self.context.topic(name).await?.id))
             }
             ("subscription", path) if !path.is_empty() => {
                 let (topic, name) = path.split_once('/').unwrap_or((path, ""));
                 authorize(Resource::Subscription(topic, name)).await?;
                 let subscription = self.context.subscription(topic, name).await?;
-                Ok(Thing::Subscription(subscription.id))
+                Ok(StatsKey::Subscription(subscription.id))
             }
-            ("link", name) => Ok(Thing::Link(
+            ("link", name) => Ok(StatsKey::Link(
                 self.catalog()
                     .get::<Link>(principal, name)
                     .await?
@@ -244,7 +247,7 @@ impl Observe<'_> {
                 if !is_known(&*self.context.catalog_with(is_known).await?) {
                     return Err(Refusal::PluginNotFound(path.to_owned()).into());
                 }
-                Ok(Thing::plugin(&self.context.account().full(path)))
+                Ok(StatsKey::plugin(&self.context.account().full(path)))
             }
             (kind @ ("group" | "node"), number) if !number.is_empty() => {
                 authorize(Resource::Cluster).await?;
@@ -319,42 +322,44 @@ fn objects_of<'a>(
     observe: Observe<'a>,
     kind: Object,
     catalog: &'a Catalog,
-) -> Box<dyn Iterator<Item = (Cow<'a, str>, GroupId, Thing)> + 'a> {
+) -> Box<dyn Iterator<Item = (Cow<'a, str>, GroupId, StatsKey)> + 'a> {
     let (account, topics) = (observe.context.account(), catalog.topics.iter());
     let of_cluster = |name: String, thing| (Cow::from(name), GroupId::CATALOG, thing);
     match kind {
         Object::Queue => {
             let queues = catalog.queues.iter();
-            Box::new(queues.map(|(name, it)| (name.as_str().into(), it.group, Thing::Queue(it.id))))
+            Box::new(
+                queues.map(|(name, it)| (name.as_str().into(), it.group, StatsKey::Queue(it.id))),
+            )
         }
         Object::Topic => Box::new(topics.map(|(name, route)| {
             let topic = &route.topic;
-            (name.as_str().into(), topic.group, Thing::Topic(topic.id))
+            (name.as_str().into(), topic.group, StatsKey::Topic(topic.id))
         })),
         Object::Subscription => Box::new(topics.flat_map(|(topic, route)| {
             route.subscriptions.iter().map(move |(name, it)| {
                 let name = format!("{topic}/{name}").into();
-                (name, route.topic.group, Thing::Subscription(it.id))
+                (name, route.topic.group, StatsKey::Subscription(it.id))
             })
         })),
         Object::Plugin => Box::new(catalog.plugins.keys().map(move |(name, version)| {
             let name = format!("{name}@{version}");
-            let thing = Thing::plugin(&account.full(&name));
+            let thing = StatsKey::plugin(&account.full(&name));
             of_cluster(name, thing)
         })),
         Object::Link => Box::new(
             catalog
                 .links
                 .values()
-                .map(move |it| of_cluster(it.name.to_string(), Thing::Link(it.id(account)))),
+                .map(move |it| of_cluster(it.name.to_string(), StatsKey::Link(it.id(account)))),
         ),
         Object::Group => {
             let groups = observe.groups();
-            Box::new(groups.map(move |id| of_cluster(id.to_string(), Thing::Group(id))))
+            Box::new(groups.map(move |id| of_cluster(id.to_string(), StatsKey::Group(id))))
         }
         Object::Node => {
             let nodes = observe.nodes().into_iter();
-            Box::new(nodes.map(move |id| of_cluster(id.to_string(), Thing::Node(id))))
+            Box::new(nodes.map(move |id| of_cluster(id.to_string(), StatsKey::Node(id))))
         }
     }
 }
@@ -375,7 +380,7 @@ fn values<F: Figures>(figures: &F, at: u64) -> CurrentStats {
 }
 
 /// The lines of some series, or of all.
-fn lines<F: Figures>(wanted: &[&str], past: &Past) -> Result<Vec<Line>, ServiceError> {
+fn lines<F: Figures>(wanted: &[&str], past: &TimeSeries) -> Result<Vec<Line>, ServiceError> {
     let series: Vec<_> = match wanted {
         [] => named::<F>().collect(),
         _ => wanted

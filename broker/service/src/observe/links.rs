@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::auth::access::{Action, Deed, Resource};
+use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::catalog::Link;
 use millrace_model::config::link::{
     Activity, Cause, Direction, LinkCounters, LinkState, Progress, Record, RemoteKind, Tally,
 };
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::jobs::cursor::Cursor;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, LinkFigures, SubscriptionFigures};
 use millrace_model::{Account, Feature, Timestamp};
 use tokio::time::timeout;
@@ -70,7 +70,7 @@ impl Observe<'_> {
         activity: Option<&Activity>,
     ) -> LinkCounters {
         let (config, now) = (&link.settings.config, self.context.clock().now());
-        let figures = self.state.watch.now(Thing::Link(id));
+        let figures = self.state.watch.now(StatsKey::Link(id));
         let figures = figures
             .and_then(|it| LinkFigures::read(&it))
             .unwrap_or_default();
@@ -113,7 +113,7 @@ impl Observe<'_> {
         };
         let may_peek = self
             .auth()
-            .may_do(principal, Deed::new(Action::Peek, local));
+            .may_do(principal, AccessRequest::new(Action::Peek, local));
         let causes = counters.error.iter_mut().chain(&mut counters.incidents);
         causes.for_each(|it| it.reveal(may_peek));
         counters
@@ -166,7 +166,10 @@ impl Observe<'_> {
                 ..Cause::new(code, detail)
             });
         };
-        let figures = self.state.watch.now(Thing::Subscription(subscription.id));
+        let figures = self
+            .state
+            .watch
+            .now(StatsKey::Subscription(subscription.id));
         if let Some(parked @ 1..) = figures
             .and_then(|it| SubscriptionFigures::read(&it))
             .map(|it| it.parked_events)

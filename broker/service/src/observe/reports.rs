@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::observe::board::{Board, BoardWriter, Thing};
+use millrace_model::observe::board::{Board, BoardWriter, StatsKey};
 use millrace_model::observe::metric::{
     Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
 };
@@ -131,10 +131,11 @@ impl Aggregator {
             self.forget(catalog);
         }
         for (id, figures) in &self.subscriptions {
-            self.writer.write(Thing::Subscription(*id), Some(figures));
+            self.writer
+                .write(StatsKey::Subscription(*id), Some(figures));
         }
         for (name, figures) in &self.plugins {
-            self.writer.write(Thing::plugin(name), Some(figures));
+            self.writer.write(StatsKey::plugin(name), Some(figures));
         }
         self.receivers.write(at, watch, &mut self.writer);
         self.topics.write(&mut self.writer);
@@ -143,12 +144,12 @@ impl Aggregator {
     /// Goes on from what this node knew before it started.
     fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in subscriptions(catalog) {
-            if let Some(known) = last(watch, Thing::Subscription(id)) {
+            if let Some(known) = last(watch, StatsKey::Subscription(id)) {
                 self.subscriptions.insert(id, known);
             }
         }
         for name in plugins(catalog) {
-            if let Some(known) = last(watch, Thing::plugin(&name)) {
+            if let Some(known) = last(watch, StatsKey::plugin(&name)) {
                 self.plugins.insert(name, known);
             }
         }
@@ -162,10 +163,10 @@ impl Aggregator {
         let gone: Vec<_> = self.last_reports.keys().copied().collect();
         for node in gone.into_iter().filter(|node| !members.contains(node)) {
             self.last_reports.remove(&node);
-            self.writer.write::<NodeFigures>(Thing::Node(node), None);
+            self.writer.write::<NodeFigures>(StatsKey::Node(node), None);
         }
         for (node, report) in reports {
-            let thing = Thing::Node(*node);
+            let thing = StatsKey::Node(*node);
             let figures = match report {
                 Some(report) => lately(report, self.last_reports.get(node)),
                 None => NodeFigures {
@@ -187,11 +188,11 @@ impl Aggregator {
     fn write_groups(&mut self, reports: &[(u64, Report)], groups: &[GroupId], watch: &dyn Watch) {
         for group in std::mem::replace(&mut self.groups, groups.to_vec()) {
             if !groups.contains(&group) {
-                self.writer.remove(Thing::Group(group));
+                self.writer.remove(StatsKey::Group(group));
             }
         }
         for group in groups {
-            let thing = Thing::Group(*group);
+            let thing = StatsKey::Group(*group);
             let mut reports = reports.iter();
             let reported =
                 reports.find_map(|(node, it)| led(*group, it, self.last_reports.get(node)));
@@ -278,7 +279,7 @@ impl Aggregator {
         self.subscriptions.retain(|id, _| {
             let is_live = live.contains(id);
             if !is_live {
-                writer.write::<SubscriptionFigures>(Thing::Subscription(*id), None);
+                writer.write::<SubscriptionFigures>(StatsKey::Subscription(*id), None);
             }
             is_live
         });
@@ -286,7 +287,7 @@ impl Aggregator {
         self.plugins.retain(|name, _| {
             let is_live = live.contains(name);
             if !is_live {
-                writer.write::<PluginFigures>(Thing::plugin(name), None);
+                writer.write::<PluginFigures>(StatsKey::plugin(name), None);
             }
             is_live
         });
@@ -306,12 +307,12 @@ fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
 }
 
 /// The last figures of a thing that this node remembers.
-fn last<F: Figures>(watch: &dyn Watch, thing: Thing) -> Option<F> {
+fn last<F: Figures>(watch: &dyn Watch, thing: StatsKey) -> Option<F> {
     F::read(&watch.last(thing)?)
 }
 
 /// The present figures of a thing.
-fn now<F: Figures>(watch: &dyn Watch, thing: Thing) -> Option<F> {
+fn now<F: Figures>(watch: &dyn Watch, thing: StatsKey) -> Option<F> {
     F::read(&watch.now(thing)?)
 }
 

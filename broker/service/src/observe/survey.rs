@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
-use millrace_model::observe::board::{Thing, is_blank};
+use millrace_model::observe::board::{StatsKey, is_blank};
 use millrace_model::observe::metric::{Figures, QueueFigures, SubscriptionFigures, TopicFigures};
 use millrace_model::watch::Range;
 use millrace_model::{Account, Catalog, Name, QueueId, TopicId, Watch};
@@ -117,7 +117,7 @@ impl Survey {
         }
         for (topic, route) in &catalog.topics {
             let mut row = TopicRow::default();
-            let figures = recent::<TopicFigures>(watch, Thing::Topic(route.topic.id), now);
+            let figures = recent::<TopicFigures>(watch, StatsKey::Topic(route.topic.id), now);
             if let Some((before, now)) = figures {
                 (row.published, row.retained) = (now.state.published, now.state.retained);
                 row.recent = row.published.saturating_sub(before.state.published);
@@ -125,7 +125,7 @@ impl Survey {
                 row.name = (row.refused > 0).then(|| topic.clone());
             }
             for one in route.subscriptions.values() {
-                let figures = watch.now(Thing::Subscription(one.id));
+                let figures = watch.now(StatsKey::Subscription(one.id));
                 let figures = figures.and_then(|it| SubscriptionFigures::read(&it));
                 let (parked, lag) = figures.map_or((0, 0), |it| (it.parked_events, it.lag));
                 let is_paused = one.settings.config.paused;
@@ -150,7 +150,7 @@ impl Survey {
 
 impl QueueRow {
     fn read(queue: &Arc<Queue>, watch: &dyn Watch, now: u64) -> Option<Self> {
-        let (before, now) = recent::<QueueFigures>(watch, Thing::Queue(queue.id), now)?;
+        let (before, now) = recent::<QueueFigures>(watch, StatsKey::Queue(queue.id), now)?;
         let (first, last) = (before.totals, now.totals);
         Some(Self {
             queue: Arc::clone(queue),
@@ -166,7 +166,7 @@ impl QueueRow {
 }
 
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
-fn recent<F: Figures>(watch: &dyn Watch, thing: Thing, now: u64) -> Option<(F, F)> {
+fn recent<F: Figures>(watch: &dyn Watch, thing: StatsKey, now: u64) -> Option<(F, F)> {
     let last = watch.now(thing).filter(|it| !is_blank(it))?;
     let range = Range {
         from: now.saturating_sub(RECENT),

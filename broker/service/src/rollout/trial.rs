@@ -10,7 +10,7 @@ use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
 use millrace_model::exact::lossless;
 use millrace_model::messaging::state::{self, Entry};
-use millrace_model::rollout::trial::{StoredEvents, Trial, TrialCase, TrialRequest, Tried};
+use millrace_model::rollout::trial::{StoredEvents, Trial, TrialCase, TrialOutcome, TrialRequest};
 use millrace_model::router::ConfigureError;
 use millrace_model::{Event, Name, Problem, Timestamp, limit, problem};
 use serde_json::value::{RawValue, to_raw_value};
@@ -31,7 +31,7 @@ pub struct TrialResult {
     /// The id of the event.
     pub event: String,
     /// The answer.
-    pub tried: Tried,
+    pub tried: TrialOutcome,
     /// Whether the answer is what the case expects; `None` when it expects nothing.
     pub is_expected: Option<bool>,
 }
@@ -221,7 +221,7 @@ fn read_case((at, case): (usize, TrialCase)) -> Result<(Event, Option<TrialCase>
     Ok((event, Some(case)))
 }
 
-fn judge(tried: Tried, event: Event, case: Option<TrialCase>) -> TrialResult {
+fn judge(tried: TrialOutcome, event: Event, case: Option<TrialCase>) -> TrialResult {
     let (name, expect) = case.map_or((None, None), |case| (case.name, case.expect));
     let is_met = |expect: Box<RawValue>| {
         let answer = serde_json::to_vec(&tried.answer).unwrap_or_default();

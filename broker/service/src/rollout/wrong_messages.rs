@@ -13,7 +13,7 @@ use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::command::Located;
 use millrace_model::log::delivered::{Difference, Message};
 use millrace_model::log::query::{EntryState, KeptEvent, Peeked, States};
-use millrace_model::messaging::decision::Made;
+use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
     Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, limit, messaging::partition,
@@ -62,7 +62,7 @@ pub(super) struct Search {
 pub(super) struct Comparison<'c> {
     pub(super) kept: &'c KeptEvent,
     pub(super) event: &'c Event,
-    pub(super) made: &'c Made,
+    pub(super) made: &'c EventOutputs,
     pub(super) record: Vec<Message>,
     pub(super) wanted: Vec<Message>,
     pub(super) difference: Difference,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use millrace_model::observe::board::{Block, BlockVersion, Board, Thing};
+use millrace_model::observe::board::{Block, BlockVersion, Board, StatsKey};
 use millrace_model::{QueueId, Watch as _};
 
 use super::{Watcher, together};
@@ -18,23 +18,23 @@ impl Watcher {
     pub(super) fn scan(
         &self,
         cache: &mut BlockSums,
-        mut visit: impl FnMut(Thing, &[u64]),
+        mut visit: impl FnMut(StatsKey, &[u64]),
     ) -> Vec<(Block, Sums)> {
         // Two groups can have a queue or topic while it moves.
         let (mut seen, mut uncached) = (Seen::default(), BTreeSet::new());
         for (id, others) in &(self.partitions)() {
-            for partition in others.iter().chain([id]).copied().map(Thing::Queue) {
+            for partition in others.iter().chain([id]).copied().map(StatsKey::Queue) {
                 seen.insert(partition);
                 uncached.extend(Block::of(partition));
             }
-            if let Some(figures) = self.now(Thing::Queue(*id)) {
-                visit(Thing::Queue(*id), &figures);
+            if let Some(figures) = self.now(StatsKey::Queue(*id)) {
+                visit(StatsKey::Queue(*id), &figures);
             }
         }
         let (boards, mut blocks) = ((self.boards)(), BTreeMap::<Block, Vec<BlockVersion>>::new());
         // Before the queues, which can use up the memory for histories.
         let others = (
-            Bound::Excluded(Thing::Queue(QueueId(u32::MAX))),
+            Bound::Excluded(StatsKey::Queue(QueueId(u32::MAX))),
             Bound::Unbounded,
         );
         self.scan_range(&boards, others, &mut seen, &mut visit);
@@ -65,16 +65,16 @@ impl Watcher {
     fn scan_range(
         &self,
         boards: &[Arc<Board>],
-        range: impl RangeBounds<Thing> + Clone,
+        range: impl RangeBounds<StatsKey> + Clone,
         seen: &mut Seen,
-        mut visit: impl FnMut(Thing, &[u64]),
+        mut visit: impl FnMut(StatsKey, &[u64]),
     ) {
         let mut reported = BTreeMap::new();
         self.told
             .each_in(range.clone(), |resource, figures| match resource {
                 // A topic without events is on no group's board.
-                Thing::Topic(_) if self.known(resource).is_none() => visit(resource, figures),
-                Thing::Queue(_) | Thing::Topic(_) => {
+                StatsKey::Topic(_) if self.known(resource).is_none() => visit(resource, figures),
+                StatsKey::Queue(_) | StatsKey::Topic(_) => {
                     reported.insert(resource, figures.to_vec());
                 }
                 _ => visit(resource, figures),
@@ -97,13 +97,13 @@ impl Watcher {
 #[derive(Default)]
 struct Seen {
     queues: BTreeMap<u32, Box<[u64; 1 << 10]>>,
-    others: BTreeSet<Thing>,
+    others: BTreeSet<StatsKey>,
 }
 
 impl Seen {
     /// Returns whether the resource is new.
-    fn insert(&mut self, resource: Thing) -> bool {
-        let Thing::Queue(QueueId(id)) = resource else {
+    fn insert(&mut self, resource: StatsKey) -> bool {
+        let StatsKey::Queue(QueueId(id)) = resource else {
             return self.others.insert(resource);
         };
         let words = self
@@ -149,7 +149,7 @@ mod tests {
                 .0
                 .map(usize::from);
             let (queue, writer) = (
-                Thing::Queue(ids[random[0] % 6]),
+                StatsKey::Queue(ids[random[0] % 6]),
                 &mut writers[random[1] % 3],
             );
             match random[2] % 40 {
@@ -181,7 +181,7 @@ mod tests {
         );
         let mut cache = BlockSums::new();
         for (ids, value, expected) in [(0..3_000, 1, 3_000), (0..3_000, 1, 0), (7..8, 2, 1_024)] {
-            for queue in ids.map(QueueId).map(Thing::Queue) {
+            for queue in ids.map(QueueId).map(StatsKey::Queue) {
                 writer.write_values(queue, &vec![value; queue.count()]);
             }
             let mut visits = 0;

@@ -83,14 +83,14 @@ impl Audit {
     /// The `id` of an event that gets another answer from `other` when it is alone. It ends
     /// early when the audited binding is dropped.
     async fn differing(self, audited: &Weak<Binding>, other: &Binding) -> Option<String> {
-        let (room, began) = (other.shared.room(), Instant::now());
+        let (budget, began) = (other.shared.plan_budget(), Instant::now());
         for (done, (event, said)) in self.events.iter().zip(&self.said).enumerate() {
             if audited.strong_count() == 0 || (done >= 2 && began.elapsed() > TIME_MAX) {
                 break;
             }
             // A failure has been judged by a new instance already.
             let Some(said) = said else { continue };
-            let mut verdicts = other.run(&[event], self.accepted_at, &room).await.ok()?;
+            let mut verdicts = other.run(&[event], self.accepted_at, &budget).await.ok()?;
             let alone = verdicts.pop().and_then(|verdict| verdict.said.ok());
             let tells = |one: &Decision| !matches!(one, Decision::NoRoom);
             if tells(said) && alone.is_some_and(|alone| tells(&alone) && alone != *said) {

@@ -18,9 +18,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::call::batching::Batching;
 use crate::call::isolation::Isolation;
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
-use crate::observe::fuel_account::Account;
+use crate::observe::fuel_account::FuelAccount;
 use crate::observe::log_ring::Source;
 use crate::observe::log_writer::LogWriter;
 use crate::observe::owner::Owner;
@@ -86,7 +86,7 @@ pub(crate) struct Binding {
     /// Runs so far.
     runs: AtomicU64,
     /// The fuel account of the subscription.
-    account: Arc<Account>,
+    account: Arc<FuelAccount>,
     /// Whose share of the slow lane and of the memory budget it uses.
     pub(crate) tenant: Tenant,
     /// The memory that a new instance reserves, in bytes: what earlier ones needed.
@@ -123,7 +123,7 @@ impl Binding {
             None => Arc::default(),
         };
         let account = owner.as_ref().map(|owner| Arc::clone(&owner.account));
-        let account = account.unwrap_or_else(|| Arc::new(Account::new(None)));
+        let account = account.unwrap_or_else(|| Arc::new(FuelAccount::new(None)));
         // The plugins of a subscription share its fuel account.
         let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
         let source = Source {
@@ -163,7 +163,7 @@ impl Binding {
         &self,
         events: &[&Event],
         accepted_at: Timestamp,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let _place = self
             .places
@@ -174,7 +174,7 @@ impl Binding {
         let mut verdicts = Vec::with_capacity(events.len());
         let mut restarts = 0;
         let ran = loop {
-            let attempt = self.run_in_turn(events, accepted_at, room, &mut verdicts);
+            let attempt = self.run_in_turn(events, accepted_at, budget, &mut verdicts);
             let attempt = attempt.await;
             if !self.restarts(&attempt, &mut restarts) {
                 break attempt;
@@ -183,9 +183,9 @@ impl Binding {
         if let Err(not_ready) = ran {
             // The plugin cannot be started: all remaining events get this failure.
             let (failure, left) = (self.failure(not_ready)?, events.len() - verdicts.len());
-            fail_all(room, left, (&failure, 0), &mut verdicts)?;
+            fail_all(budget, left, (&failure, 0), &mut verdicts)?;
         }
-        self.try_again(events, accepted_at, room, &mut verdicts)
+        self.try_again(events, accepted_at, budget, &mut verdicts)
             .await?;
         assert_eq!(verdicts.len(), events.len(), "one verdict for each event");
         self.count(&verdicts);
@@ -196,7 +196,7 @@ impl Binding {
         &self,
         events: &[&Event],
         accepted_at: Timestamp,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
         verdicts: &mut Vec<Verdict>,
     ) -> Result<(), NotReady> {
         let mut instance = self.instance().await?;
@@ -224,7 +224,7 @@ impl Binding {
                 Ok(results) => {
                     batching.succeeded(count, ran, instance.fuel() / u64::from(instance.units()));
                     for verdict in results {
-                        verdicts.push(kept(room, verdict).map_err(NotReady::Now)?);
+                        verdicts.push(kept(budget, verdict).map_err(NotReady::Now)?);
                     }
                 }
                 // State from earlier batches may have caused the failure: repeat the call in a
@@ -234,7 +234,7 @@ impl Binding {
                     if !batching.splits(count, ran) {
                         let failure = if count > 1 { failure.shared() } else { failure };
                         let failed = (&failure, instance.fuel() / count as u64);
-                        fail_all(room, count, failed, verdicts).map_err(NotReady::Now)?;
+                        fail_all(budget, count, failed, verdicts).map_err(NotReady::Now)?;
                     }
                 }
             }
@@ -258,7 +258,7 @@ impl Binding {
         &self,
         events: &[&Event],
         accepted_at: Timestamp,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
         verdicts: &mut [Verdict],
     ) -> Result<(), PlanError> {
         let mut isolation = Isolation::new(self.shared.sandbox.limits.isolation_time_max);
@@ -275,7 +275,7 @@ impl Binding {
                 }
             };
             match again {
-                Ok(Ok(mut results)) => *verdict = kept(room, results.swap_remove(0))?,
+                Ok(Ok(mut results)) => *verdict = kept(budget, results.swap_remove(0))?,
                 Ok(Err(failure)) => verdict.said = Err(failure),
                 // If the plugin cannot be started, what it said the first time holds.
                 Err(not_ready) => return self.failure(not_ready).map(drop),
@@ -452,10 +452,10 @@ impl Binding {
 }
 
 /// The verdict, if there is room for it.
-pub(crate) fn kept(room: &Room<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
+pub(crate) fn kept(budget: &PlanBudget<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
     let said = verdict.said.as_ref();
     let bytes = said.map_or_else(Failure::bytes, Decision::bytes);
-    if room.take(size_of::<Verdict>() + bytes)? {
+    if budget.take(size_of::<Verdict>() + bytes)? {
         return Ok(verdict);
     }
     Ok(Verdict {
@@ -466,14 +466,14 @@ pub(crate) fn kept(room: &Room<'_>, verdict: Verdict) -> Result<Verdict, PlanErr
 
 /// Gives each of `count` events the same failure, with the fuel of one event.
 fn fail_all(
-    room: &Room<'_>,
+    budget: &PlanBudget<'_>,
     count: usize,
     (failure, fuel): (&Failure, u64),
     verdicts: &mut Vec<Verdict>,
 ) -> Result<(), PlanError> {
     for _ in 0..count {
         let failed = Verdict::of(Err(failure.clone()));
-        verdicts.push(kept(room, Verdict { fuel, ..failed })?);
+        verdicts.push(kept(budget, Verdict { fuel, ..failed })?);
     }
     Ok(())
 }

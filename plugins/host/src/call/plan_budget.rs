@@ -1,4 +1,4 @@
-//! [`Room`]: how many bytes the plans of one request may hold while they are made.
+//! [`PlanBudget`]: how many bytes the plans of one request may hold while they are made.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -10,7 +10,7 @@ const PART_BYTES: usize = 64 * 1024;
 
 /// What the plans of all requests of the node may hold.
 #[derive(Debug)]
-pub(crate) struct NodeRoom {
+pub(crate) struct NodePlanBudget {
     bytes_max: usize,
     taken: AtomicUsize,
 }
@@ -18,15 +18,15 @@ pub(crate) struct NodeRoom {
 /// What the plans of one request may hold. The plugins of a stop run at the same time but on one
 /// task, so that nothing happens between a look at a counter and its change.
 #[derive(Debug)]
-pub(crate) struct Room<'n> {
-    node: &'n NodeRoom,
+pub(crate) struct PlanBudget<'n> {
+    node: &'n NodePlanBudget,
     bytes_max: usize,
     taken: AtomicUsize,
     /// The part of `taken` that is reserved from the node, a multiple of [`PART_BYTES`].
     counted: AtomicUsize,
 }
 
-impl NodeRoom {
+impl NodePlanBudget {
     /// Room for `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
@@ -45,9 +45,9 @@ impl NodeRoom {
     }
 }
 
-impl<'n> Room<'n> {
+impl<'n> PlanBudget<'n> {
     /// Room for a request: `bytes_max` bytes, as long as the node has them.
-    pub(crate) fn new(node: &'n NodeRoom, bytes_max: usize) -> Self {
+    pub(crate) fn new(node: &'n NodePlanBudget, bytes_max: usize) -> Self {
         Self {
             node,
             bytes_max,
@@ -88,7 +88,7 @@ impl<'n> Room<'n> {
     }
 }
 
-impl Drop for Room<'_> {
+impl Drop for PlanBudget<'_> {
     fn drop(&mut self) {
         let counted = self.counted.load(Relaxed);
         if counted > 0 {
@@ -103,14 +103,14 @@ mod tests {
 
     #[test]
     fn a_request_has_its_own_limit_and_the_node_has_one_for_all() -> Result<(), PlanError> {
-        let node = NodeRoom::new(4 * PART_BYTES);
-        let one = Room::new(&node, 3 * PART_BYTES);
+        let node = NodePlanBudget::new(4 * PART_BYTES);
+        let one = PlanBudget::new(&node, 3 * PART_BYTES);
         assert!(one.take(PART_BYTES)?, "the first part is free");
         assert_eq!(node.taken.load(Relaxed), 0);
         assert!(one.take(2 * PART_BYTES)?);
         assert_eq!(node.taken.load(Relaxed), 2 * PART_BYTES);
         assert!(!one.take(1)?, "the request has no more");
-        let two = Room::new(&node, 9 * PART_BYTES);
+        let two = PlanBudget::new(&node, 9 * PART_BYTES);
         assert!(two.take(3 * PART_BYTES)?);
         assert!(matches!(two.take(1), Err(PlanError::Overloaded)));
         drop(one);

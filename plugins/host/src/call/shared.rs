@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use millrace_lane::{Tenant, Turns};
 use millrace_model::limit;
 
-use crate::call::plan_budget::{NodeRoom, Room};
+use crate::call::plan_budget::{NodePlanBudget, PlanBudget};
 use crate::call::side_lane::SideLane;
 use crate::compile::compiler::Compiler;
 use crate::observe::log_writer::LogWriter;
@@ -16,7 +16,7 @@ use crate::runtime::compiled::Compiled;
 use crate::runtime::failure::CallError;
 use crate::runtime::idle::Idle;
 use crate::runtime::instance::Instance;
-use crate::runtime::memory_budget::{Budget, Claim};
+use crate::runtime::memory_budget::{Claim, MemoryBudget};
 use crate::runtime::sandbox::Sandbox;
 
 /// Audits that run at a time. An account has one of them at most.
@@ -26,14 +26,14 @@ const AUDITS_MAX: usize = 4;
 pub(crate) struct Shared {
     pub(crate) sandbox: Arc<Sandbox>,
     pub(crate) idle: Arc<Idle>,
-    pub(crate) budget: Arc<Budget>,
+    pub(crate) budget: Arc<MemoryBudget>,
     pub(crate) stats: Arc<AllStats>,
     pub(crate) compiler: Arc<Compiler>,
     pub(crate) scores: Arc<ScoreBoard>,
     pub(crate) side_lane: SideLane,
     pub(crate) audits: Turns,
     bindings: AtomicU64,
-    room: NodeRoom,
+    plan_budget: NodePlanBudget,
 }
 
 impl Shared {
@@ -43,9 +43,9 @@ impl Shared {
         let evict = move || evictable.upgrade().is_some_and(|idle| idle.make_room());
         Self {
             idle,
-            budget: Arc::new(Budget::new(&sandbox.limits, evict)),
+            budget: Arc::new(MemoryBudget::new(&sandbox.limits, evict)),
             compiler: Arc::new(compiler),
-            room: NodeRoom::new(sandbox.limits.node_plans_bytes_max),
+            plan_budget: NodePlanBudget::new(sandbox.limits.node_plans_bytes_max),
             sandbox,
             stats: Arc::clone(&scores.plugins),
             scores,
@@ -56,8 +56,8 @@ impl Shared {
     }
 
     /// Room for the plans of one request, or for what plugins answer at one stop.
-    pub(crate) fn room(&self) -> Room<'_> {
-        Room::new(&self.room, limit::REQUEST_PLANS_BYTES_MAX)
+    pub(crate) fn plan_budget(&self) -> PlanBudget<'_> {
+        PlanBudget::new(&self.plan_budget, limit::REQUEST_PLANS_BYTES_MAX)
     }
 
     /// A number for a new binding.

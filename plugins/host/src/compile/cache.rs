@@ -43,7 +43,7 @@ pub(crate) struct Cache {
 }
 
 /// The result of looking up a digest in the folder.
-pub(crate) enum Found {
+pub(crate) enum CacheLookup {
     /// The component, as it was compiled.
     Component(Component),
     /// The component exceeds the limits of the engine; the text says why.
@@ -94,11 +94,11 @@ impl Cache {
 
     /// The compiled component with this digest. Reads and checks the whole file: milliseconds of
     /// disk and processor.
-    pub(crate) fn load(&self, engine: &Engine, digest: &str) -> Found {
+    pub(crate) fn load(&self, engine: &Engine, digest: &str) -> CacheLookup {
         let path = self.path(digest);
         let file = match read(&path, self.artifact_bytes_max + TAG_BYTES as u64) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nothing,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return CacheLookup::Nothing,
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error,
                     "failed to read a compiled component");
@@ -106,16 +106,16 @@ impl Cache {
             }
         };
         match self.seal.load(engine, &self.name(digest), &file) {
-            Some(Ok(component)) => Found::Component(component),
-            Some(Err(error)) => Found::Refused(format!("exceeds the limits: {error:#}")),
+            Some(Ok(component)) => CacheLookup::Component(component),
+            Some(Err(error)) => CacheLookup::Refused(format!("exceeds the limits: {error:#}")),
             None => self.damaged(&path),
         }
     }
 
-    fn damaged(&self, path: &Path) -> Found {
+    fn damaged(&self, path: &Path) -> CacheLookup {
         tracing::warn!(path = %path.display(), "a compiled component is corrupt; recompiling it");
         delete(path);
-        Found::Damaged
+        CacheLookup::Damaged
     }
 
     /// Where the compiler may write a component.

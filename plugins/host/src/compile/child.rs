@@ -11,7 +11,7 @@ use std::sync::mpsc;
 
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 
-use crate::compile::request::{ORDER_BYTES_MAX, Order, code};
+use crate::compile::request::{CompileRequest, ORDER_BYTES_MAX, code};
 use crate::runtime::engine;
 
 /// Gives the compiler a quarter of a core that a busy thread also wants. At the lowest priority it
@@ -67,7 +67,7 @@ fn work() -> io::Result<Result<(), String>> {
     Ok(Ok(()))
 }
 
-fn order() -> io::Result<Order> {
+fn order() -> io::Result<CompileRequest> {
     let mut length = [0; 4];
     io::stdin().read_exact(&mut length)?;
     let length = u32::from_le_bytes(length) as usize;
@@ -103,7 +103,7 @@ fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
 }
 
 /// Sets hard resource limits for this process, and lowers its priority.
-fn restrain(order: &Order) -> io::Result<()> {
+fn restrain(order: &CompileRequest) -> io::Result<()> {
     let limit = |resource, most| {
         let both = Rlimit {
             current: Some(most),

@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::compile::cache::{Cache, Found};
+use crate::compile::cache::{Cache, CacheLookup};
 use crate::compile::components::Components;
 use crate::compile::jobs::{CompileError, Jobs, Outcome};
 use crate::compile::loaded::Loaded;
-use crate::compile::priority::Lane;
+use crate::compile::priority::CompileQueue;
 use crate::compile::process::{Compilation, CompilerProcess, ProcessError};
 use crate::compile::shape::Shape;
 use crate::observe::stats::CompilerStats;
@@ -44,8 +44,8 @@ pub(crate) struct Compiler {
     reading: Semaphore,
     /// Places of uploads that are compiled or wait for it.
     uploads: Arc<Semaphore>,
-    small: Lane,
-    large: Lane,
+    small: CompileQueue,
+    large: CompileQueue,
     pub(crate) stats: CompilerStats,
 }
 
@@ -68,8 +68,8 @@ impl Compiler {
             reading: Semaphore::new(1),
             // One more for each of the two that are compiled at a time.
             uploads: Arc::new(Semaphore::new(limits.compile_waiting_max + 2)),
-            small: Lane::default(),
-            large: Lane::default(),
+            small: CompileQueue::default(),
+            large: CompileQueue::default(),
             stats: CompilerStats::default(),
             sandbox,
             components,
@@ -216,7 +216,7 @@ impl Compiler {
         let (sandbox, cache) = (Arc::clone(&self.sandbox), Arc::clone(&self.cache));
         let wanted = digest.to_owned();
         let found = elsewhere(move || match cache.load(&sandbox.engine, &wanted) {
-            Found::Component(component) => Ok(Compiled::new(&sandbox, &component)),
+            CacheLookup::Component(component) => Ok(Compiled::new(&sandbox, &component)),
             missing => Err(missing),
         });
         match found.await? {
@@ -224,8 +224,8 @@ impl Compiler {
                 self.stats.loaded();
                 Ok(Some(compiled))
             }
-            Ok(Err(why)) | Err(Found::Refused(why)) => Err(CompileError::Invalid(why)),
-            Err(Found::Damaged) => {
+            Ok(Err(why)) | Err(CacheLookup::Refused(why)) => Err(CompileError::Invalid(why)),
+            Err(CacheLookup::Damaged) => {
                 self.stats.damaged();
                 Ok(None)
             }
@@ -285,7 +285,7 @@ impl Compiler {
 
     async fn in_lane(
         &self,
-        lane: &Lane,
+        lane: &CompileQueue,
         digest: &str,
         source: &Source,
         time: Duration,

@@ -1,11 +1,11 @@
-//! [`Lane`]: whose turn it is to be compiled.
+//! [`CompileQueue`]: whose turn it is to be compiled.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// One compilation at a time, in the order of arrival. Only one upload is in the queue at a time,
 /// so a stored version waits for one upload at most. Compiling a large component takes a core for
 /// half a minute; there are two lanes, so that it holds up no small one.
-pub(crate) struct Lane {
+pub(crate) struct CompileQueue {
     turn: Semaphore,
     upload: Semaphore,
 }
@@ -16,7 +16,7 @@ pub(crate) struct Turn<'l> {
     _upload: Option<SemaphorePermit<'l>>,
 }
 
-impl Default for Lane {
+impl Default for CompileQueue {
     fn default() -> Self {
         Self {
             turn: Semaphore::new(1),
@@ -25,7 +25,7 @@ impl Default for Lane {
     }
 }
 
-impl Lane {
+impl CompileQueue {
     /// Waits for a turn.
     pub(crate) async fn turn(&self, is_upload: bool) -> Turn<'_> {
         let _upload = if is_upload {

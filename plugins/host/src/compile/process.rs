@@ -10,7 +10,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::compile::cgroup::Cgroup;
-use crate::compile::request::{Order, code};
+use crate::compile::request::{CompileRequest, code};
 use crate::limits::Limits;
 use crate::runtime::engine::Form;
 
@@ -124,7 +124,7 @@ impl CompilerProcess {
         if budget < COMPILER_BYTES_MIN {
             return Err(self.out_of_memory(budget));
         }
-        let order = Order {
+        let order = CompileRequest {
             form: self.form.clone(),
             output: output.to_owned(),
             output_bytes_max: self.artifact_bytes_max,
@@ -218,7 +218,7 @@ fn processor_time(id: u32) -> Option<Duration> {
 /// Hands over the order and waits for the end: how it ended, and what it said.
 async fn run(
     child: &mut Child,
-    order: &Order,
+    order: &CompileRequest,
     component: &[u8],
 ) -> std::io::Result<(ExitStatus, String)> {
     let mut input = child.stdin.take().expect("it was asked for");
@@ -238,7 +238,11 @@ async fn run(
     Ok((status, String::from_utf8_lossy(&sentence).into_owned()))
 }
 
-async fn hand_over(input: &mut ChildStdin, order: &Order, component: &[u8]) -> std::io::Result<()> {
+async fn hand_over(
+    input: &mut ChildStdin,
+    order: &CompileRequest,
+    component: &[u8],
+) -> std::io::Result<()> {
     let order = serde_json::to_vec(order)?;
     let length = u32::try_from(order.len()).map_err(std::io::Error::other)?;
     input.write_all(&length.to_le_bytes()).await?;

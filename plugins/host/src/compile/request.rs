@@ -1,4 +1,4 @@
-//! [`Order`]: what the broker tells the process that compiles a component for it.
+//! [`CompileRequest`]: what the broker tells the process that compiles a component for it.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ pub(crate) const ORDER_BYTES_MAX: usize = 64 << 10;
 /// then this as JSON. Behind it come eight bytes of length and the component. The input stays open:
 /// its end means that the broker is gone.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct CompileRequest {
     /// For which engine.
     pub(crate) form: Form,
     /// Where to write the compiled component; there is no such file yet.

@@ -33,14 +33,14 @@ pub(crate) struct Shape {
 }
 
 /// Why a component has no shape that is taken.
-enum Unfit {
+enum ShapeError {
     /// The bytes are not a valid component.
     Malformed(BinaryReaderError),
     /// A limit; the sentence names it.
     Over(String),
 }
 
-impl From<BinaryReaderError> for Unfit {
+impl From<BinaryReaderError> for ShapeError {
     fn from(error: BinaryReaderError) -> Self {
         Self::Malformed(error)
     }
@@ -58,8 +58,10 @@ impl Shape {
         let mut reader = Reader::new(limits);
         match reader.read(bytes) {
             Ok(()) => {}
-            Err(Unfit::Malformed(error)) => return Err(format!("not a valid component: {error}")),
-            Err(Unfit::Over(why)) => return Err(why),
+            Err(ShapeError::Malformed(error)) => {
+                return Err(format!("not a valid component: {error}"));
+            }
+            Err(ShapeError::Over(why)) => return Err(why),
         }
         check_imports(&reader.imports)?;
         if reader.core_instances > limits.core_instances_max {
@@ -119,7 +121,7 @@ fn check_imports(names: &[String]) -> Result<(), String> {
 
 /// A core module or component that is being read.
 #[derive(Default)]
-struct Open {
+struct OpenModule {
     /// Parameters of each function type.
     parameters: Vec<u64>,
     /// The type of each function with a body.
@@ -130,7 +132,7 @@ struct Open {
 
 struct Reader<'l> {
     limits: &'l Limits,
-    open: Vec<Open>,
+    open: Vec<OpenModule>,
     imports: Vec<String>,
     exports: Vec<String>,
     core_instances: usize,
@@ -147,14 +149,14 @@ impl<'l> Reader<'l> {
         }
     }
 
-    fn read(&mut self, bytes: &[u8]) -> Result<(), Unfit> {
+    fn read(&mut self, bytes: &[u8]) -> Result<(), ShapeError> {
         for payload in Parser::new(0).parse_all(bytes) {
             self.payload(payload?)?;
         }
         Ok(())
     }
 
-    fn payload(&mut self, payload: Payload<'_>) -> Result<(), Unfit> {
+    fn payload(&mut self, payload: Payload<'_>) -> Result<(), ShapeError> {
         match payload {
             Payload::Version { encoding, .. } => self.enter(encoding)?,
             Payload::End(_) => {
@@ -185,16 +187,18 @@ impl<'l> Reader<'l> {
         Ok(())
     }
 
-    fn enter(&mut self, encoding: Encoding) -> Result<(), Unfit> {
+    fn enter(&mut self, encoding: Encoding) -> Result<(), ShapeError> {
         if self.open.is_empty() && encoding != Encoding::Component {
-            return Err(Unfit::Over("this is not a WebAssembly component".into()));
+            return Err(ShapeError::Over(
+                "this is not a WebAssembly component".into(),
+            ));
         }
-        self.open.push(Open::default());
+        self.open.push(OpenModule::default());
         Ok(())
     }
 
     /// What core modules hold.
-    fn core(&mut self, payload: Payload<'_>) -> Result<(), Unfit> {
+    fn core(&mut self, payload: Payload<'_>) -> Result<(), ShapeError> {
         let Some(open) = self.open.last_mut() else {
             return Ok(());
         };
@@ -240,21 +244,21 @@ impl<'l> Reader<'l> {
     }
 }
 
-fn check_memory(pages: u64, limits: &Limits) -> Result<(), Unfit> {
+fn check_memory(pages: u64, limits: &Limits) -> Result<(), ShapeError> {
     if pages.saturating_mul(PAGE_BYTES) <= limits.memory_bytes_max as u64 {
         return Ok(());
     }
-    Err(Unfit::Over(format!(
+    Err(ShapeError::Over(format!(
         "a memory has an initial size of {pages} pages; the limit is {} MiB",
         limits.memory_bytes_max >> 20
     )))
 }
 
-fn check_table(elements: u64, limits: &Limits) -> Result<(), Unfit> {
+fn check_table(elements: u64, limits: &Limits) -> Result<(), ShapeError> {
     if elements <= limits.table_elements_max as u64 {
         return Ok(());
     }
-    Err(Unfit::Over(format!(
+    Err(ShapeError::Over(format!(
         "a table has an initial size of {elements} elements; the limit is {}",
         limits.table_elements_max
     )))
@@ -267,7 +271,7 @@ fn check_function(
     number: usize,
     parameters: u64,
     limits: &Limits,
-) -> Result<(), Unfit> {
+) -> Result<(), ShapeError> {
     let mut locals = parameters;
     for group in body.get_locals_reader()? {
         locals = locals.saturating_add(u64::from(group?.0));
@@ -288,7 +292,7 @@ fn check_function(
     if locals.saturating_mul(branches) <= limits.function_flow_max {
         return Ok(());
     }
-    Err(Unfit::Over(format!(
+    Err(ShapeError::Over(format!(
         "function body {number} of a core module has {locals} locals and {branches} branches, \
          whose product exceeds {}: split the function, or optimise it (`wasm-opt -O`)",
         limits.function_flow_max

@@ -1,4 +1,4 @@
-//! [`Account`]: how many instructions the plugins of a subscription use, and how it is throttled.
+//! [`FuelAccount`]: how many instructions the plugins of a subscription use, and how it is throttled.
 //!
 //! A plugin that uses many instructions runs in the slow lane, however short its calls are, so it
 //! does not slow down light plugins. A subscription may also have a limit of its own.
@@ -12,14 +12,14 @@ const LIGHT_PER_SECOND: u64 = 1_000_000_000;
 
 /// The fuel budgets of one subscription on this node.
 #[derive(Debug)]
-pub(crate) struct Account {
-    books: Mutex<Books>,
+pub(crate) struct FuelAccount {
+    books: Mutex<Balances>,
     /// Whether the subscription has a cursor, whose plans are throttled as a whole.
     pub(crate) has_cursor: bool,
 }
 
 #[derive(Debug)]
-struct Books {
+struct Balances {
     light: Allowance,
     /// What [`millrace_model::SubscriptionConfig::fuel_per_second`] grants.
     limited: Option<Allowance>,
@@ -34,11 +34,11 @@ struct Allowance {
     at: Instant,
 }
 
-impl Account {
+impl FuelAccount {
     /// The account of a subscription that may use so many instructions a second.
     pub(crate) fn new(per_second: Option<u64>) -> Self {
         let now = Instant::now();
-        let books = Mutex::new(Books {
+        let books = Mutex::new(Balances {
             light: Allowance::new(LIGHT_PER_SECOND, now),
             limited: per_second.map(|it| Allowance::new(it, now)),
         });
@@ -79,7 +79,7 @@ impl Account {
         limited.map_or(Duration::ZERO, |limited| limited.debt(Instant::now()))
     }
 
-    fn books(&self) -> MutexGuard<'_, Books> {
+    fn books(&self) -> MutexGuard<'_, Balances> {
         self.books.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -133,12 +133,12 @@ mod tests {
 
     #[test]
     fn an_account_without_a_limit_owes_nothing_and_tells_who_is_heavy() {
-        let account = Account::new(None);
+        let account = FuelAccount::new(None);
         assert!(!account.is_heavy());
         account.charge(3 * LIGHT_PER_SECOND);
         assert!(account.is_heavy());
         assert_eq!(account.debt(), Duration::ZERO);
-        let limited = Account::new(Some(1_000_000));
+        let limited = FuelAccount::new(Some(1_000_000));
         limited.charge(3_000_000);
         assert!(!limited.is_heavy());
         assert!(limited.debt() > Duration::from_millis(1_900));

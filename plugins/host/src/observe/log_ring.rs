@@ -55,7 +55,7 @@ impl Source {
 
 /// The events that a plugin was called with.
 #[derive(Debug, Default)]
-pub(crate) struct Called {
+pub(crate) struct CallEvents {
     /// A hash of each event's id.
     ids: Vec<u32>,
     /// A hash of the id of each event that an earlier stage has split into these.
@@ -64,7 +64,7 @@ pub(crate) struct Called {
     only: Option<String>,
 }
 
-impl Called {
+impl CallEvents {
     pub(crate) fn with(events: &[&Event], source: &Source) -> Self {
         let origins = events.iter().filter_map(|event| {
             let (topic, subscription) = source.subscription.as_ref()?;
@@ -97,7 +97,7 @@ struct Line {
     source: Arc<Source>,
     level: Level,
     text: String,
-    called: Arc<Called>,
+    called: Arc<CallEvents>,
 }
 
 impl Line {
@@ -118,14 +118,14 @@ struct Ring {
     /// All lines, by their time in microseconds.
     lines: BTreeMap<u64, Line>,
     /// The lines of each source, oldest first.
-    sources: HashMap<Arc<Source>, Own>,
+    sources: HashMap<Arc<Source>, SourceLines>,
     bytes: usize,
     last_us: u64,
 }
 
 /// The lines of one source.
 #[derive(Debug, Default)]
-struct Own {
+struct SourceLines {
     times: VecDeque<u64>,
     bytes: usize,
 }
@@ -136,7 +136,7 @@ impl LogRing {
         &self,
         source: &Arc<Source>,
         (level, text): (Level, String),
-        called: &Arc<Called>,
+        called: &Arc<CallEvents>,
     ) {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = now.map_or(0, |now| u64::try_from(now.as_micros()).unwrap_or(u64::MAX));

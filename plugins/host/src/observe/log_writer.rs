@@ -7,7 +7,7 @@ use std::time::Instant;
 use millrace_model::Event;
 use millrace_model::observe::plugin_log::Level;
 
-use crate::observe::log_ring::{Called, LogRing, Source};
+use crate::observe::log_ring::{CallEvents, LogRing, Source};
 use crate::observe::stats::Stats;
 
 /// Lines a second that a plugin may write for one subscription.
@@ -58,7 +58,7 @@ impl LogWriter {
     /// line of its own.
     pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
         let Some(ring) = &self.ring else { return };
-        let called = Arc::new(Called::with(events, &self.source));
+        let called = Arc::new(CallEvents::with(events, &self.source));
         let wanted = lines.len();
         let (taken, lost_before, loses) = {
             let allowance = self.allowance.lock();
@@ -86,7 +86,7 @@ impl LogWriter {
         self.stats.logged(taken as u64, lost);
     }
 
-    fn add(&self, ring: &LogRing, level: Level, text: String, called: &Arc<Called>) {
+    fn add(&self, ring: &LogRing, level: Level, text: String, called: &Arc<CallEvents>) {
         let plugin = &self.source;
         match level {
             Level::Trace => tracing::trace!(%plugin, "{text}"),

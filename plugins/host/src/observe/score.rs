@@ -18,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// The score of one deployment.
 #[derive(Clone, Debug)]
-pub(crate) struct Counted(Arc<Mutex<Counter>>);
+pub(crate) struct SharedScore(Arc<Mutex<Counter>>);
 
 #[derive(Debug, Default)]
 struct Counter {
@@ -33,14 +33,14 @@ struct Counter {
 
 /// Events that wait for the other version. If it is dropped before the end, they count as skipped.
 pub(crate) struct Pending {
-    counted: Counted,
+    counted: SharedScore,
     events: u64,
     failures: u64,
     /// Whether the new version's first failure is among them.
     pub(crate) has_first_failure: bool,
 }
 
-impl Counted {
+impl SharedScore {
     /// Changes the score.
     pub(crate) fn count(&self, count: impl FnOnce(&mut Score)) {
         count(&mut self.lock().score);
@@ -128,11 +128,11 @@ pub struct ScoreBoard {
 
 impl ScoreBoard {
     /// The score of a deployment, which is shared with its present users, if there are any.
-    pub(crate) fn of(&self, deployment: DeploymentId, guard: &Guard) -> Counted {
+    pub(crate) fn of(&self, deployment: DeploymentId, guard: &Guard) -> SharedScore {
         let mut all = self.scores.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, score| score.strong_count() > 0);
         let known = all.get(&deployment).and_then(Weak::upgrade);
-        let counted = Counted(known.unwrap_or_default());
+        let counted = SharedScore(known.unwrap_or_default());
         all.insert(deployment, Arc::downgrade(&counted.0));
         counted.lock().guard = guard.clone();
         counted
@@ -145,7 +145,7 @@ impl Scores for ScoreBoard {
         let counter = all.get(&deployment).and_then(Weak::upgrade);
         drop(all);
         counter.map_or_else(Score::default, |counter| {
-            Counted(counter).lock().report(Instant::now())
+            SharedScore(counter).lock().report(Instant::now())
         })
     }
 
@@ -182,7 +182,7 @@ mod tests {
     /// The events and new failures that are reported, when 100 failures wait for the previous
     /// version, and so many failures of both versions were compared.
     fn reported((from, to): (u64, u64), waited: Duration) -> (u64, u64) {
-        let counted = Counted(Arc::default());
+        let counted = SharedScore(Arc::default());
         let _pending = counted.pending(100, 100);
         counted.count(|it| (it.events, it.from.failed, it.to.failed) = (to, from, to));
         counted.count(|it| it.newly_failed = to - from);

@@ -315,7 +315,7 @@ fn family<N: EncodeCounterValue>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::fuel_account::Account;
+    use crate::observe::fuel_account::FuelAccount;
 
     #[test]
     fn there_are_so_many_sets_of_labels_and_then_others() {
@@ -323,7 +323,7 @@ mod tests {
         let owner = |at: usize| Owner {
             topic: "t".to_owned(),
             subscription: at.to_string(),
-            account: Arc::new(Account::new(None)),
+            account: Arc::new(FuelAccount::new(None)),
         };
         let kept: Vec<_> = (0..SETS_MAX).map(|at| all.of("p@1", &owner(at))).collect();
         all.of("p@1", &owner(SETS_MAX)).decided(Verdict::Parked);

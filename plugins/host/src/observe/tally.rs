@@ -11,7 +11,7 @@ use millrace_model::observe::metric::{ArrivalFigures, SubscriptionFigures};
 use millrace_model::{SubscriptionId, TopicId};
 
 /// How many events came to a topic.
-pub(crate) type Seen = Arc<AtomicU64>;
+pub(crate) type EventCount = Arc<AtomicU64>;
 
 /// What a subscription did since somebody first published to its topic. The filtered events are
 /// computed as the remainder, so an event that the index skips needs no counting.
@@ -21,7 +21,7 @@ pub(crate) struct Tally {
     dropped: AtomicU64,
     parked: AtomicU64,
     rejected: AtomicU64,
-    seen: Seen,
+    seen: EventCount,
     /// How many events had come to the topic before.
     before: u64,
 }
@@ -86,9 +86,9 @@ impl Arrivals {
 /// Counters by id, which are reported to the other nodes. Counters beyond `REPORT_COUNTS_MAX` are
 /// not reported.
 #[derive(Debug, Default)]
-struct Told<K, C>(Mutex<BTreeMap<K, Arc<C>>>);
+struct Counters<K, C>(Mutex<BTreeMap<K, Arc<C>>>);
 
-impl<K: Copy + Ord, C> Told<K, C> {
+impl<K: Copy + Ord, C> Counters<K, C> {
     /// The counters of `id`: the existing ones, or else new ones.
     fn of(&self, id: K, fresh: impl FnOnce() -> C) -> Arc<C> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -116,21 +116,21 @@ impl<K: Copy + Ord, C> Told<K, C> {
 #[derive(Debug, Default)]
 pub(crate) struct Tallies {
     seen: Mutex<BTreeMap<TopicId, Weak<AtomicU64>>>,
-    arrivals: Told<TopicId, Arrivals>,
-    subscriptions: Told<SubscriptionId, Tally>,
+    arrivals: Counters<TopicId, Arrivals>,
+    subscriptions: Counters<SubscriptionId, Tally>,
     /// The tallies of subscriptions that run over the events of their topic on this node.
-    followers: Told<SubscriptionId, Tally>,
+    followers: Counters<SubscriptionId, Tally>,
 }
 
 impl Tallies {
     /// How many events came to a topic: the existing counter, if it is still in use.
-    pub(crate) fn seen(&self, id: TopicId) -> Seen {
+    pub(crate) fn seen(&self, id: TopicId) -> EventCount {
         let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(seen) = all.get(&id).and_then(Weak::upgrade) {
             return seen;
         }
         all.retain(|_, seen| seen.strong_count() > 0);
-        let seen = Seen::default();
+        let seen = EventCount::default();
         all.insert(id, Arc::downgrade(&seen));
         seen
     }
@@ -141,7 +141,7 @@ impl Tallies {
     }
 
     /// The tally of a subscription: the existing one, or else a new one.
-    pub(crate) fn of(&self, id: SubscriptionId, seen: &Seen) -> Arc<Tally> {
+    pub(crate) fn of(&self, id: SubscriptionId, seen: &EventCount) -> Arc<Tally> {
         self.subscriptions.of(id, || Tally {
             before: seen.load(Ordering::Relaxed),
             seen: Arc::clone(seen),
@@ -151,7 +151,7 @@ impl Tallies {
 
     /// The tally of a subscription that runs over events, with the count of the events that it has
     /// read.
-    pub(crate) fn follower(&self, id: SubscriptionId) -> (Seen, Arc<Tally>) {
+    pub(crate) fn follower(&self, id: SubscriptionId) -> (EventCount, Arc<Tally>) {
         let tally = self.followers.of(id, Tally::default);
         (Arc::clone(&tally.seen), tally)
     }

@@ -14,7 +14,7 @@ use millrace_model::messaging::state::Write;
 use millrace_model::router::{Explained, Plan, PlanError, Rejection};
 use millrace_model::time::Timestamp;
 
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::runtime::instance::writes_bytes;
 
 /// The `deliverat` that a plugin gave an event; `None` if it removed the attribute.
@@ -23,7 +23,7 @@ pub(crate) struct Due(pub(crate) Option<Timestamp>);
 
 /// An event on its way: as published, or as a plugin changed it.
 #[derive(Clone, Debug)]
-pub(crate) struct Traveller {
+pub(crate) struct RoutedEvent {
     /// Which event of the request.
     pub(crate) index: usize,
     /// The changed form, if it was changed.
@@ -36,7 +36,7 @@ pub(crate) struct Traveller {
     pub(crate) due: Option<Due>,
 }
 
-impl Traveller {
+impl RoutedEvent {
     /// An event of the request as it was published.
     pub(crate) fn published(index: usize) -> Self {
         Self {
@@ -67,7 +67,7 @@ impl Traveller {
 
 /// The plan of one event in the making.
 ///
-/// Invariant: its memory is charged to the `Room` of its request.
+/// Invariant: its memory is charged to the `PlanBudget` of its request.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
     plan: Plan,
@@ -93,10 +93,10 @@ impl Draft {
 
     /// Counts the subscriptions of a topic that the event comes to: each of them decides about it.
     /// `false` when the event has passed a limit.
-    pub(crate) fn is_decided(&mut self, room: &Room<'_>, subscriptions: usize) -> bool {
+    pub(crate) fn is_decided(&mut self, budget: &PlanBudget<'_>, subscriptions: usize) -> bool {
         self.decisions += subscriptions;
         if self.decisions > EVENT_DECISIONS_MAX {
-            self.end(room, Rejection::TooManyDeliveries);
+            self.end(budget, Rejection::TooManyDeliveries);
         }
         !self.is_over
     }
@@ -106,31 +106,39 @@ impl Draft {
     ///
     /// # Errors
     /// [`PlanError`] when the node has no room.
-    pub(crate) fn steps(&mut self, room: &Room<'_>, bytes: usize) -> Result<bool, PlanError> {
+    pub(crate) fn steps(
+        &mut self,
+        budget: &PlanBudget<'_>,
+        bytes: usize,
+    ) -> Result<bool, PlanError> {
         if self.is_over {
             return Ok(false);
         }
         if self.steps >= EVENT_DELIVERIES_MAX {
-            self.end(room, Rejection::TooManyDeliveries);
+            self.end(budget, Rejection::TooManyDeliveries);
             return Ok(false);
         }
         self.steps += 1;
-        self.hold(room, bytes)
+        self.hold(budget, bytes)
     }
 
     /// Whether the request has room for `bytes` more of this event. If not, the event is refused.
     ///
     /// # Errors
     /// [`PlanError`] when the node has no room.
-    pub(crate) fn hold(&mut self, room: &Room<'_>, bytes: usize) -> Result<bool, PlanError> {
+    pub(crate) fn hold(
+        &mut self,
+        budget: &PlanBudget<'_>,
+        bytes: usize,
+    ) -> Result<bool, PlanError> {
         if self.is_over {
             return Ok(false);
         }
-        if room.take(bytes)? {
+        if budget.take(bytes)? {
             self.bytes += bytes;
             return Ok(true);
         }
-        self.end(room, Rejection::PlansTooLarge);
+        self.end(budget, Rejection::PlansTooLarge);
         Ok(false)
     }
 
@@ -140,10 +148,10 @@ impl Draft {
     /// As [`Draft::hold`].
     pub(crate) fn remember(
         &mut self,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
         writes: Vec<Write>,
     ) -> Result<(), PlanError> {
-        if self.hold(room, writes_bytes(&writes))? {
+        if self.hold(budget, writes_bytes(&writes))? {
             self.plan.writes = writes;
         }
         Ok(())
@@ -156,12 +164,12 @@ impl Draft {
     }
 
     /// Rejects the event, and frees the plan's room for other events.
-    pub(crate) fn end(&mut self, room: &Room<'_>, rejection: Rejection) {
+    pub(crate) fn end(&mut self, budget: &PlanBudget<'_>, rejection: Rejection) {
         if self.is_over {
             return;
         }
         self.is_over = true;
-        room.give_back(std::mem::take(&mut self.bytes));
+        budget.give_back(std::mem::take(&mut self.bytes));
         self.plan = Plan {
             rejection: Some(rejection),
             ..Plan::default()
@@ -297,7 +305,7 @@ mod tests {
     use millrace_model::QueueId;
 
     use super::*;
-    use crate::call::plan_budget::NodeRoom;
+    use crate::call::plan_budget::NodePlanBudget;
 
     fn delivery(payload: u32) -> Delivery {
         Delivery {
@@ -347,21 +355,24 @@ mod tests {
 
     #[test]
     fn an_event_past_a_limit_gives_back_its_room_and_takes_none() -> Result<(), PlanError> {
-        let node = NodeRoom::new(0);
-        let room = Room::new(&node, 100);
+        let node = NodePlanBudget::new(0);
+        let budget = PlanBudget::new(&node, 100);
         let (mut large, mut small) = (Draft::default(), Draft::default());
-        assert!(large.steps(&room, 60)? && !large.steps(&room, 60)?);
-        assert!(large.is_over() && !large.hold(&room, 1)?);
-        assert!(small.steps(&room, 100)?, "the other event has the room now");
+        assert!(large.steps(&budget, 60)? && !large.steps(&budget, 60)?);
+        assert!(large.is_over() && !large.hold(&budget, 1)?);
+        assert!(
+            small.steps(&budget, 100)?,
+            "the other event has the room now"
+        );
         let refused = large.finish().rejection;
         assert_eq!(refused, Some(Rejection::PlansTooLarge));
         for _ in 1..EVENT_DELIVERIES_MAX {
-            assert!(small.steps(&room, 0)?);
+            assert!(small.steps(&budget, 0)?);
         }
-        assert!(!small.steps(&room, 0)?);
+        assert!(!small.steps(&budget, 0)?);
         let refused = small.finish().rejection;
         assert_eq!(refused, Some(Rejection::TooManyDeliveries));
-        assert_eq!(room.taken(), 0);
+        assert_eq!(budget.taken(), 0);
         Ok(())
     }
 }

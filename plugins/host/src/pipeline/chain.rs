@@ -17,7 +17,7 @@ use millrace_model::{Account, Catalog, Timestamp};
 use self::flow::Flow;
 pub(crate) use self::piece::Site;
 use crate::call::binding::{Binding, Verdict};
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::observe::owner::Owner;
 use crate::runtime::failure::{Failure, QUEUE_GONE};
@@ -79,14 +79,14 @@ impl Chain {
         &self,
         events: &[&Event],
         accepted_at: Timestamp,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let run = Run {
             accepted_at,
             memory: None,
             audits: false,
         };
-        self.decide(events, run, room).await
+        self.decide(events, run, budget).await
     }
 
     /// Runs any version. One with a stateful stage answers as [`Binding::handle`] does.
@@ -98,14 +98,14 @@ impl Chain {
         events: &[&Event],
         accepted_at: Timestamp,
         memory: &Arc<dyn Memory>,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let run = Run {
             accepted_at,
             memory: Some(memory),
             audits: false,
         };
-        self.decide(events, run, room).await
+        self.decide(events, run, budget).await
     }
 
     /// Returns one verdict for each event.
@@ -116,13 +116,13 @@ impl Chain {
         &self,
         events: &[&Event],
         run: Run<'_>,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         match &self.stages[..] {
             [] => Ok(vec![Verdict::of(Ok(Decision::Keep(true))); events.len()]),
-            [only] => run.stage(only, events, room).await,
+            [only] => run.stage(only, events, budget).await,
             // Boxed: a single plugin pays nothing for it.
-            _ => Box::pin(self.pipe(events, run, room)).await,
+            _ => Box::pin(self.pipe(events, run, budget)).await,
         }
     }
 
@@ -131,25 +131,25 @@ impl Chain {
         &self,
         events: &[&Event],
         run: Run<'_>,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let is_stateful = run.memory.is_some() && self.is_stateful();
         let mut flow = Flow::new(events, &self.site, self.stages.len(), is_stateful);
         // The outputs between two stages have a budget of their own, which is then released.
-        let mut held = self.shared.room();
+        let mut held = self.shared.plan_budget();
         for (index, stage) in self.stages.iter().enumerate() {
-            let answers = self.shared.room();
+            let answers = self.shared.plan_budget();
             let inputs = flow.inputs();
             if inputs.is_empty() {
                 break;
             }
             let costs = Vec::from_iter(flow.costs());
             let verdicts = cost::run_within(run, stage, (&inputs, &costs), &answers).await?;
-            let next = self.shared.room();
+            let next = self.shared.plan_budget();
             flow.advance((index, stage), verdicts, &next).await?;
             drop(std::mem::replace(&mut held, next));
         }
-        flow.finish(room)
+        flow.finish(budget)
     }
 
     /// The stateful stage.
@@ -225,12 +225,12 @@ impl Run<'_> {
         self,
         stage: &Arc<Binding>,
         events: &[&Event],
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         if let Some(memory) = self.memory.filter(|_| stage.is_stateful()) {
-            return stage.handle(events, self.accepted_at, memory, room).await;
+            return stage.handle(events, self.accepted_at, memory, budget).await;
         }
-        let verdicts = stage.run(events, self.accepted_at, room).await?;
+        let verdicts = stage.run(events, self.accepted_at, budget).await?;
         if self.audits {
             stage.audit(events, self.accepted_at, &verdicts);
         }

@@ -14,7 +14,7 @@ use millrace_model::{Event, Timestamp};
 
 use crate::call::binding::Verdict;
 use crate::call::side_lane::Backlog;
-use crate::observe::score::{Counted, Pending};
+use crate::observe::score::{Pending, SharedScore};
 use crate::output::check::OutputCheck;
 use crate::pipeline::admitted::AdmissionCheck;
 use crate::pipeline::chain::Chain;
@@ -26,21 +26,21 @@ const STEP_EVENTS: usize = 128;
 
 /// The two versions of a deployment. Dropping it ends the work in the background.
 pub(crate) struct Comparison {
-    judge: Arc<Judge>,
+    judge: Arc<Scorer>,
     backlog: Backlog,
 }
 
 /// The part of a [`Comparison`] that its background tasks share.
-struct Judge {
+struct Scorer {
     /// The version that runs second, only for comparison.
     other: Arc<Chain>,
     /// Whether `other` is the new version, which is then a shadow and decides no events.
     is_shadow: bool,
-    score: Counted,
+    score: SharedScore,
 }
 
 /// A run of the version that decided.
-struct Decided {
+struct DecidingRun {
     events: Vec<Event>,
     verdicts: Vec<Verdict>,
     check: Arc<Check>,
@@ -75,7 +75,7 @@ impl Comparison {
             key: deployment.subscription.0.into(),
             ..stage.map(|stage| stage.tenant).unwrap_or_default()
         };
-        let judge = Judge {
+        let judge = Scorer {
             score: shared.scores.of(deployment, guard),
             other: match is_shadow {
                 true => Arc::clone(new),
@@ -117,7 +117,7 @@ impl Comparison {
             let Some(reservation) = reservation else {
                 continue;
             };
-            let decided = Decided {
+            let decided = DecidingRun {
                 events: events[..taken].iter().copied().cloned().collect(),
                 verdicts: verdicts[..taken].to_vec(),
                 check: Arc::clone(&check),
@@ -150,17 +150,19 @@ impl Comparison {
     }
 }
 
-impl Judge {
-    async fn run(self: Arc<Self>, decider: Arc<Chain>, decided: Decided, pending: Pending) {
+impl Scorer {
+    async fn run(self: Arc<Self>, decider: Arc<Chain>, decided: DecidingRun, pending: Pending) {
         let events: Vec<&Event> = decided.events.iter().collect();
-        let room = self.other.shared.room();
-        let run = self.other.run(&events, decided.check.accepted_at(), &room);
+        let budget = self.other.shared.plan_budget();
+        let run = self
+            .other
+            .run(&events, decided.check.accepted_at(), &budget);
         if let Ok(verdicts) = run.await {
             pending.end(&self.judge(&decider, &decided, &verdicts).await);
         }
     }
 
-    async fn judge(&self, decider: &Chain, decided: &Decided, others: &[Verdict]) -> Score {
+    async fn judge(&self, decider: &Chain, decided: &DecidingRun, others: &[Verdict]) -> Score {
         let mut run = Score::default();
         for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
             let both = if self.is_shadow {

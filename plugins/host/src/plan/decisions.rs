@@ -12,23 +12,27 @@ use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
 use millrace_model::router::{PlanError, Rejection, Scope};
 use millrace_model::{Feature, Name, config::digest};
 
-use self::note::{Note, bytes};
+use self::note::{DecisionNote, bytes};
 use crate::call::binding::{Binding, Verdict};
 use crate::output::check::{Hashes, Prepared, TOO_LATE, check_due};
-use crate::output::draft::Traveller;
+use crate::output::draft::RoutedEvent;
 use crate::output::edit;
 use crate::output::targets::Target;
 use crate::piece_id::piece_id;
 use crate::pipeline::chain::Chain;
-use crate::plan::matches::Sight;
-use crate::plan::planner::{Here, Planner};
+use crate::plan::matches::FilterInput;
+use crate::plan::planner::{EventAtSubscription, Planner};
 use crate::runtime::contract::Output;
 use crate::runtime::failure::{Failure, QUEUE_GONE};
 use crate::runtime::instance::Decision;
 
 impl Planner<'_> {
     /// A subscription without a plugin, or one that is paused.
-    pub(crate) fn forward(&mut self, here: Here<'_>, sight: &Sight<'_>) -> Result<(), PlanError> {
+    pub(crate) fn forward(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        sight: &FilterInput<'_>,
+    ) -> Result<(), PlanError> {
         if !sight.is_taken_by(here.ready) {
             self.filtered(here, sight)
         } else if here.ready.subscription.settings.config.paused {
@@ -40,17 +44,28 @@ impl Planner<'_> {
     }
 
     /// A subscription whose filter does not take the event.
-    pub(crate) fn filtered(&mut self, here: Here<'_>, sight: &Sight<'_>) -> Result<(), PlanError> {
+    pub(crate) fn filtered(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        sight: &FilterInput<'_>,
+    ) -> Result<(), PlanError> {
         if !self.request.explain {
             return Ok(());
         }
-        self.note(here, Note::of(Word::Filtered, sight.reason(here.ready)))
+        self.note(
+            here,
+            DecisionNote::of(Word::Filtered, sight.reason(here.ready)),
+        )
     }
 
     /// A subscription whose plugin ran.
-    pub(crate) fn follow(&mut self, here: Here<'_>, verdict: Verdict) -> Result<(), PlanError> {
+    pub(crate) fn follow(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        verdict: Verdict,
+    ) -> Result<(), PlanError> {
         let (fuel, stage) = (verdict.fuel, verdict.stage);
-        let here = Here {
+        let here = EventAtSubscription {
             fuel,
             stage,
             ..here
@@ -62,27 +77,27 @@ impl Planner<'_> {
                 self.send_outputs(here, outputs)
             }
             Ok(Decision::Handled(outputs, writes)) => {
-                self.drafts[here.traveller.index].remember(&self.room, writes)?;
+                self.drafts[here.routed.index].remember(&self.budget, writes)?;
                 let said = Ok(Decision::Outputs(outputs));
                 self.follow(here, Verdict { said, ..verdict })
             }
             Ok(Decision::NoRoom) => {
-                self.drafts[here.traveller.index].end(&self.room, Rejection::PlansTooLarge);
+                self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
                 Ok(())
             }
             Ok(_) => {
                 let chain = here.chain(&self.request.events);
                 let stage = chain.and_then(|chain| chain.stage_name(stage));
                 let reason = stage.map(|stage| format!("{stage} dropped it"));
-                self.note(here, Note::of(Word::Dropped, reason.as_deref()))
+                self.note(here, DecisionNote::of(Word::Dropped, reason.as_deref()))
             }
             Err(failure) => self.fail(here, failure),
         }
     }
 
     /// Delivers the event to the targets with these names, or to all if there are no names.
-    fn send(&mut self, here: Here<'_>, names: Vec<String>) -> Result<(), PlanError> {
-        let event = here.traveller.event(&self.request.events);
+    fn send(&mut self, here: EventAtSubscription<'_>, names: Vec<String>) -> Result<(), PlanError> {
+        let event = here.routed.event(&self.request.events);
         if here
             .ready
             .notification()
@@ -91,7 +106,7 @@ impl Planner<'_> {
             return self.send_outputs(here, vec![Output::same(names)]);
         }
         // A plugin of an earlier topic can have delayed the event.
-        let delay = (here.traveller.delay_ms, here.traveller.due);
+        let delay = (here.routed.delay_ms, here.routed.due);
         let targets = here.ready.targets_for(event).chosen(&names);
         let targets = match targets.and_then(|it| check_due(&it, delay, self.request).map(|()| it))
         {
@@ -99,12 +114,12 @@ impl Planner<'_> {
             Err(failure) => return self.fail_output(here, failure),
         };
         for target in &targets {
-            self.hand_over(here.traveller, target, &here.ready.subscription.name)?;
+            self.hand_over(here.routed, target, &here.ready.subscription.name)?;
         }
-        let delivered = Note::of(Word::Delivered, None);
+        let delivered = DecisionNote::of(Word::Delivered, None);
         self.note(
             here,
-            Note {
+            DecisionNote {
                 to: &targets,
                 ..delivered
             },
@@ -112,7 +127,11 @@ impl Planner<'_> {
     }
 
     /// All outputs of one event, or none of them.
-    fn send_outputs(&mut self, here: Here<'_>, outputs: Vec<Output>) -> Result<(), PlanError> {
+    fn send_outputs(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        outputs: Vec<Output>,
+    ) -> Result<(), PlanError> {
         let prepared = match self.prepare(here, outputs)? {
             Ok(prepared) => prepared,
             Err(failure) => return self.fail_output(here, failure),
@@ -133,7 +152,7 @@ impl Planner<'_> {
                 details.resize(kept.len() + queues, detail);
             }
             if hashes.content && hashes.bytes {
-                self.drafts[here.traveller.index].hash_next(output.byte_hash, queues);
+                self.drafts[here.routed.index].hash_next(output.byte_hash, queues);
             }
             let form = if hashes.content {
                 output.content
@@ -141,23 +160,23 @@ impl Planner<'_> {
                 output.byte_hash
             };
             kept.extend(std::iter::repeat_n(form, queues));
-            let mut traveller = self.change(here.traveller, output.changed, output.delay_ms);
-            traveller.due = output.due.or(traveller.due);
+            let mut routed = self.change(here.routed, output.changed, output.delay_ms);
+            routed.due = output.due.or(routed.due);
             if self.request.explain {
-                forms.extend(output.targets.iter().map(|_| traveller.form()));
+                forms.extend(output.targets.iter().map(|_| routed.form()));
             }
             for target in &output.targets {
-                self.hand_over(&traveller, target, &here.ready.subscription.name)?;
+                self.hand_over(&routed, target, &here.ready.subscription.name)?;
             }
             all.extend(output.targets);
         }
-        let delivered = Note {
+        let delivered = DecisionNote {
             to: &all,
             forms: &forms,
             kept: &kept,
             details: &details,
             edited_bytes,
-            ..Note::of(Word::Delivered, None)
+            ..DecisionNote::of(Word::Delivered, None)
         };
         self.note(here, delivered)
     }
@@ -177,12 +196,12 @@ impl Planner<'_> {
     /// the event's data.
     fn prepare<'h>(
         &mut self,
-        here: Here<'h>,
+        here: EventAtSubscription<'h>,
         outputs: Vec<Output>,
     ) -> Result<Result<Vec<Prepared<'h>>, Failure>, PlanError> {
         let request = self.request;
-        let event = here.traveller.event(&request.events);
-        let (hashes, draft) = (self.hashes(), &mut self.drafts[here.traveller.index]);
+        let event = here.routed.event(&request.events);
+        let (hashes, draft) = (self.hashes(), &mut self.drafts[here.routed.index]);
         let (is_split, targets) = (outputs.len() > 1, here.ready.targets_for(event));
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
@@ -191,8 +210,8 @@ impl Planner<'_> {
             let notification = here.ready.notification();
             let prepared = prepared.and_then(|it| {
                 let delay = (
-                    it.delay_ms.or(here.traveller.delay_ms),
-                    it.due.or(here.traveller.due),
+                    it.delay_ms.or(here.routed.delay_ms),
+                    it.due.or(here.routed.due),
                 );
                 check_due(&it.targets, delay, request).map(|()| it)
             });
@@ -206,7 +225,7 @@ impl Planner<'_> {
             if !draft.takes_form(bytes) {
                 return Ok(Err(edit::forms_too_large()));
             }
-            if !draft.hold(&self.room, size_of::<Prepared<'_>>() + bytes)? {
+            if !draft.hold(&self.budget, size_of::<Prepared<'_>>() + bytes)? {
                 return Ok(Ok(Vec::new()));
             }
             all.push(prepared);
@@ -214,53 +233,53 @@ impl Planner<'_> {
         Ok(Ok(all))
     }
 
-    /// The traveller in its new form, if it has one.
+    /// The routed event in its new form, if it has one.
     fn change(
         &mut self,
-        traveller: &Traveller,
+        routed: &RoutedEvent,
         changed: Option<(Event, bytes::Bytes)>,
         delay_ms: Option<u64>,
-    ) -> Traveller {
-        let mut traveller = Traveller {
-            delay_ms: delay_ms.or(traveller.delay_ms),
-            ..traveller.clone()
+    ) -> RoutedEvent {
+        let mut routed = RoutedEvent {
+            delay_ms: delay_ms.or(routed.delay_ms),
+            ..routed.clone()
         };
         if let Some((event, stored)) = changed {
-            traveller.payload = self.drafts[traveller.index].body(stored);
-            traveller.changed = Some(Arc::new(event));
+            routed.payload = self.drafts[routed.index].body(stored);
+            routed.changed = Some(Arc::new(event));
         }
-        traveller
+        routed
     }
 
     /// Delivers to a queue, or lets the event go on to a topic; nothing of it when the event is
     /// past its limits.
     fn hand_over(
         &mut self,
-        traveller: &Traveller,
+        routed: &RoutedEvent,
         target: &Target,
         subscription: &Name,
     ) -> Result<(), PlanError> {
-        let draft = &mut self.drafts[traveller.index];
+        let draft = &mut self.drafts[routed.index];
         match target {
             Target::Queue { id, kind, .. } => {
-                if draft.steps(&self.room, size_of::<Delivery>() + ROW_BYTES)? {
-                    let event = traveller.event(&self.request.events);
+                if draft.steps(&self.budget, size_of::<Delivery>() + ROW_BYTES)? {
+                    let event = routed.event(&self.request.events);
                     draft.deliver(Delivery {
                         queue: *id,
-                        payload: traveller.payload,
-                        delay_ms: traveller.delay_ms,
+                        payload: routed.payload,
+                        delay_ms: routed.delay_ms,
                         marks: kind.marks(event, subscription.as_str()),
                         partition: None,
                     });
-                    if let Some(due) = traveller.due {
+                    if let Some(due) = routed.due {
                         draft.reschedule(due);
                     }
                 }
             }
             Target::Topic(_, topic) => {
-                if draft.steps(&self.room, traveller.bytes())? {
+                if draft.steps(&self.budget, routed.bytes())? {
                     let onward = self.onward.entry(topic.clone()).or_default();
-                    onward.push(traveller.clone());
+                    onward.push(routed.clone());
                 }
             }
             Target::Closed(name) | Target::Gone(name) | Target::Missing(name) => {
@@ -273,8 +292,12 @@ impl Planner<'_> {
 
     /// Handles a decision that cannot be carried out. If a plugin made it, it is a failure of that
     /// plugin, which its binding has not seen.
-    fn fail_output(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
-        let is_delayed = here.traveller.delay_ms.is_some() || here.traveller.due.is_some();
+    fn fail_output(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        failure: Failure,
+    ) -> Result<(), PlanError> {
+        let is_delayed = here.routed.delay_ms.is_some() || here.routed.due.is_some();
         if is_delayed && failure.code == TOO_LATE {
             // An earlier plugin is at fault, so this `on_failure` must not drop or refuse the event.
             return self.park(here, failure);
@@ -287,7 +310,7 @@ impl Planner<'_> {
     }
 
     /// Handles an event that a plugin failed on, as the subscription wants it.
-    fn fail(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+    fn fail(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
         let failure = match here.chain(&self.request.events) {
             Some(chain) => chain.blame(here.stage, failure),
             None => failure,
@@ -301,11 +324,11 @@ impl Planner<'_> {
         };
         if failure.is_shared && is_first && !matches!(self.request.scope, Scope::Topic) {
             // The event is stored, so it can come first in the next request and be tried alone.
-            self.drafts[here.traveller.index].end(&self.room, Rejection::PlansTooLarge);
+            self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
             return Ok(());
         }
         if is_first {
-            self.drafts[here.traveller.index].note_failure();
+            self.drafts[here.routed.index].note_failure();
         }
         let on_failure = match failure.code == QUEUE_GONE {
             // As SNS does: there is nothing to redrive the event to.
@@ -317,7 +340,7 @@ impl Planner<'_> {
             OnFailure::Skip if failure.is_shared => self.park(here, failure),
             OnFailure::Skip => {
                 let reason = format!("{}: {}", failure.code, failure.detail);
-                self.note(here, Note::of(Word::Dropped, Some(&reason)))
+                self.note(here, DecisionNote::of(Word::Dropped, Some(&reason)))
             }
             // Only a publish can be refused. In a redrive the event stays parked.
             OnFailure::Reject if matches!(self.request.scope, Scope::Topic) => {
@@ -331,9 +354,12 @@ impl Planner<'_> {
         }
     }
 
-    fn reject(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
-        self.note(here, Note::of(Word::Rejected, Some(&failure.detail)))?;
-        self.drafts[here.traveller.index].reject(Rejection::ByPlugin {
+    fn reject(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
+        self.note(
+            here,
+            DecisionNote::of(Word::Rejected, Some(&failure.detail)),
+        )?;
+        self.drafts[here.routed.index].reject(Rejection::ByPlugin {
             subscription: here.ready.subscription.name.to_string(),
             code: failure.code,
             detail: failure.detail,
@@ -342,12 +368,12 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn park(&mut self, here: Here<'_>, failure: Failure) -> Result<(), PlanError> {
+    fn park(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
         let reason = format!("{}: {}", failure.code, failure.detail);
-        self.note(here, Note::of(Word::Parked, Some(&reason)))?;
+        self.note(here, DecisionNote::of(Word::Parked, Some(&reason)))?;
         let mut park = Park::new(
             here.ready.subscription.id,
-            here.traveller.payload,
+            here.routed.payload,
             failure.code,
             failure.detail,
             here.binding(&self.request.events)
@@ -356,8 +382,8 @@ impl Planner<'_> {
         park.fuel = here.fuel;
         let texts =
             park.code.len() + park.detail.len() + park.plugin.as_ref().map_or(0, String::len);
-        let draft = &mut self.drafts[here.traveller.index];
-        if draft.steps(&self.room, size_of::<Park>() + texts + ROW_BYTES)? {
+        let draft = &mut self.drafts[here.routed.index];
+        if draft.steps(&self.budget, size_of::<Park>() + texts + ROW_BYTES)? {
             draft.park(park);
         }
         Ok(())
@@ -365,7 +391,11 @@ impl Planner<'_> {
 
     /// Notes what the subscription did: for the topic, if it keeps events, and for the publisher,
     /// if the request asks for an explanation.
-    fn note(&mut self, here: Here<'_>, note: Note<'_>) -> Result<(), PlanError> {
+    fn note(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        note: DecisionNote<'_>,
+    ) -> Result<(), PlanError> {
         if !self.is_repeat() {
             here.count(&self.request.events, note.outcome);
         }
@@ -373,12 +403,12 @@ impl Planner<'_> {
         if self.counts() {
             here.ready.tally.decided(note.outcome);
         }
-        let keeps = self.keeps && self.drafts[here.traveller.index].keeps_more();
+        let keeps = self.keeps && self.drafts[here.routed.index].keeps_more();
         if keeps && note.outcome != Word::Filtered {
             let decision = note.decision(here, self.hashes().content);
             let texts = decision.reason.as_ref().map_or(0, String::len);
-            let draft = &mut self.drafts[here.traveller.index];
-            if draft.hold(&self.room, size_of::<decision::Decision>() + texts)? {
+            let draft = &mut self.drafts[here.routed.index];
+            if draft.hold(&self.budget, size_of::<decision::Decision>() + texts)? {
                 draft.decide(decision);
             }
         }
@@ -386,10 +416,10 @@ impl Planner<'_> {
             let plugin = here.chain(&self.request.events).map(|it| it.label.clone());
             let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
             let config = &here.ready.subscription.settings.config;
-            let ran = config.stages_for(here.traveller.event(&self.request.events));
+            let ran = config.stages_for(here.routed.event(&self.request.events));
             explained.config_digest = explained.plugin.as_ref().and_then(|_| digest::of(ran));
-            let draft = &mut self.drafts[here.traveller.index];
-            if draft.hold(&self.room, bytes(&explained))? {
+            let draft = &mut self.drafts[here.routed.index];
+            if draft.hold(&self.budget, bytes(&explained))? {
                 draft.explain(explained);
             }
         }
@@ -397,7 +427,7 @@ impl Planner<'_> {
     }
 }
 
-impl<'h> Here<'h> {
+impl<'h> EventAtSubscription<'h> {
     /// The topic and the subscription.
     fn names(self) -> (&'h Name, &'h Name) {
         (self.route.topic(), &self.ready.subscription.name)
@@ -405,7 +435,7 @@ impl<'h> Here<'h> {
 
     /// The version that handles the event, unless it has no plugin.
     fn chain(self, events: &[Event]) -> Option<&'h Chain> {
-        let chain = self.ready.chain_for(self.traveller.event(events));
+        let chain = self.ready.chain_for(self.routed.event(events));
         chain.map(|chain| &**chain).filter(|it| !it.is_empty())
     }
 

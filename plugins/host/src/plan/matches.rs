@@ -11,7 +11,7 @@ use millrace_model::limit::{EVENT_FILTER_STEPS_MAX, REQUEST_FILTER_STEPS_MAX};
 use millrace_model::router::{PlanError, Rejection};
 
 use crate::plan::ready_route::{Ready, ReadyRoute};
-use crate::plan::yielding::Pace;
+use crate::plan::yielding::Yielder;
 
 /// Most filter steps for one event on a serving thread. An event that needs more starts over in
 /// [`LANE`].
@@ -32,7 +32,7 @@ pub(crate) struct Matches {
 }
 
 /// An event as the filter of one subscription sees it.
-pub(crate) struct Sight<'m> {
+pub(crate) struct FilterInput<'m> {
     matches: &'m Matches,
     passes: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Sight<'m> {
 pub(crate) struct Matcher {
     /// Steps that the request has taken in [`LANE`].
     lane_steps: u64,
-    pace: Pace,
+    pace: Yielder,
 }
 
 impl Matcher {
@@ -142,16 +142,16 @@ impl Matches {
     }
 
     /// The result for the subscription with this index.
-    pub(crate) fn sight(&self, at: usize) -> Sight<'_> {
+    pub(crate) fn sight(&self, at: usize) -> FilterInput<'_> {
         let word = self.word(at / 64).unwrap_or(0);
-        Sight {
+        FilterInput {
             matches: self,
             passes: (word >> (at % 64)) & 1 == 1,
         }
     }
 }
 
-impl Sight<'_> {
+impl FilterInput<'_> {
     /// Whether the subscription takes the event.
     pub(crate) fn is_taken_by(&self, ready: &Ready) -> bool {
         self.passes && !(ready.is_for_unmatched() && self.matches.is_matched)

@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use std::vec;
 
 use crate::call::binding::Verdict;
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::check::OutputCheck;
-use crate::output::draft::{Draft, Traveller};
+use crate::output::draft::{Draft, RoutedEvent};
 use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::Check;
 use crate::plan::matches::{Matcher, Matches};
 use crate::plan::ready_route::{Ready, ReadyRoute, Routes};
 use crate::plan::side_by_side::SideBySide;
 use crate::plan::throttle::Throttle;
-use crate::plan::yielding::Pace;
+use crate::plan::yielding::Yielder;
 use futures::future::{try_join, try_join_all};
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
@@ -37,15 +37,15 @@ pub(crate) struct Planner<'p> {
     /// One draft for each event.
     pub(crate) drafts: Vec<Draft>,
     /// The memory budget of the drafts.
-    pub(crate) room: Room<'p>,
+    pub(crate) budget: PlanBudget<'p>,
     /// The events that go on to each topic with the next hop. Ordered, so that equal requests give
     /// equal plans.
-    pub(crate) onward: BTreeMap<Name, Vec<Traveller>>,
+    pub(crate) onward: BTreeMap<Name, Vec<RoutedEvent>>,
     /// Whether the topic keeps events, and so what is decided about them.
     pub(crate) keeps: bool,
     /// Whether a subscription took the event that is decided about.
     pub(crate) is_taken: bool,
-    pace: Pace,
+    pace: Yielder,
     throttle: Throttle,
     matcher: Matcher,
 }
@@ -55,10 +55,10 @@ const TAKEN_BYTES: usize = size_of::<usize>() + size_of::<&Event>();
 
 /// An event at a subscription.
 #[derive(Clone, Copy)]
-pub(crate) struct Here<'h> {
+pub(crate) struct EventAtSubscription<'h> {
     pub(crate) route: &'h ReadyRoute,
     pub(crate) ready: &'h Ready,
-    pub(crate) traveller: &'h Traveller,
+    pub(crate) routed: &'h RoutedEvent,
     /// Instructions that the subscription's plugin used for the event.
     pub(crate) fuel: u64,
     /// The last stage that got the event ([`Verdict::stage`]).
@@ -83,11 +83,11 @@ impl<'p> Planner<'p> {
             routes,
             request,
             drafts,
-            room: shared.room(),
+            budget: shared.plan_budget(),
             onward: BTreeMap::new(),
             keeps: request.route.topic.settings.config.retention_bytes > 0,
             is_taken: false,
-            pace: Pace::default(),
+            pace: Yielder::default(),
             throttle: Throttle::default(),
             matcher: Matcher::default(),
         }
@@ -108,15 +108,15 @@ impl<'p> Planner<'p> {
     /// # Errors
     /// [`PlanError`] when no plan can be made for one of them now.
     pub(crate) async fn plan(mut self) -> Result<Vec<Plan>, PlanError> {
-        let published = (0..self.request.events.len()).map(Traveller::published);
+        let published = (0..self.request.events.len()).map(RoutedEvent::published);
         self.first_stop(published.collect()).await?;
         for hop in 1.. {
             let onward = std::mem::take(&mut self.onward);
             if onward.is_empty() {
                 break;
             }
-            for (topic, travellers) in onward {
-                self.next_stop(hop, &topic, &travellers).await?;
+            for (topic, routed_events) in onward {
+                self.next_stop(hop, &topic, &routed_events).await?;
             }
         }
         Ok(self.drafts.into_iter().map(Draft::finish).collect())
@@ -133,10 +133,10 @@ impl<'p> Planner<'p> {
         index: usize,
         verdict: Verdict,
     ) -> Result<Plan, PlanError> {
-        let here = Here {
+        let here = EventAtSubscription {
             route,
             ready: &route.subscriptions[0],
-            traveller: &Traveller::published(index),
+            routed: &RoutedEvent::published(index),
             fuel: 0,
             stage: 0,
         };
@@ -145,19 +145,19 @@ impl<'p> Planner<'p> {
         Ok(std::mem::take(&mut self.drafts[index]).told())
     }
 
-    async fn first_stop(&mut self, travellers: Vec<Traveller>) -> Result<(), PlanError> {
+    async fn first_stop(&mut self, routed_events: Vec<RoutedEvent>) -> Result<(), PlanError> {
         let request = self.request;
         let (shared, catalog) = (self.shared, &request.catalog);
         let route = self.routes.get(shared, &request.route, catalog).await?;
         match &request.scope {
-            Scope::Topic => self.stop(&route, &travellers).await,
+            Scope::Topic => self.stop(&route, &routed_events).await,
             Scope::Redrive(only) | Scope::Repeat(only) => {
                 let route = route.with_only(shared, only, catalog)?;
-                self.stop(&Arc::new(route), &travellers).await
+                self.stop(&Arc::new(route), &routed_events).await
             }
             Scope::Follow(only) => {
                 let route = route.with_follower(shared, only, catalog)?;
-                self.stop(&Arc::new(route), &travellers).await
+                self.stop(&Arc::new(route), &routed_events).await
             }
         }
     }
@@ -166,7 +166,7 @@ impl<'p> Planner<'p> {
         &mut self,
         hop: usize,
         topic: &Name,
-        travellers: &[Traveller],
+        routed_events: &[RoutedEvent],
     ) -> Result<(), PlanError> {
         if hop > TOPIC_HOPS_MAX {
             // The catalog refuses longer chains and cycles, so the topics changed in between: plan
@@ -184,7 +184,7 @@ impl<'p> Planner<'p> {
             .routes
             .get(self.shared, route, &self.request.catalog)
             .await?;
-        self.stop(&route, travellers).await
+        self.stop(&route, routed_events).await
     }
 
     /// All events that are at one topic: first the filters, then the plugins, at the same time,
@@ -192,23 +192,23 @@ impl<'p> Planner<'p> {
     async fn stop(
         &mut self,
         route: &Arc<ReadyRoute>,
-        travellers: &[Traveller],
+        routed_events: &[RoutedEvent],
     ) -> Result<(), PlanError> {
-        let matches = self.filter(route, travellers).await?;
-        let answers = self.shared.room();
+        let matches = self.filter(route, routed_events).await?;
+        let answers = self.shared.plan_budget();
         let mut verdicts = Verdicts::new();
         if route.has_plugins {
             // Boxed: events that meet no plugin pay nothing for it.
-            verdicts = Box::pin(self.run_all(route, travellers, &matches, &answers)).await?;
+            verdicts = Box::pin(self.run_all(route, routed_events, &matches, &answers)).await?;
         }
         // Only now, since events whose plugins could not run come again.
         if self.counts() {
-            let came = travellers.len() as u64;
+            let came = routed_events.len() as u64;
             route.seen.fetch_add(came, Ordering::Relaxed);
         }
         let mut unmatched = 0;
         let explain = self.request.explain;
-        for (place, (traveller, matches)) in travellers.iter().zip(&matches).enumerate() {
+        for (place, (routed, matches)) in routed_events.iter().zip(&matches).enumerate() {
             self.is_taken = false;
             // An explanation names every subscription.
             let next = |from: usize| {
@@ -222,14 +222,14 @@ impl<'p> Planner<'p> {
             while let Some(at) = next(from) {
                 from = at + 1;
                 self.pace.step().await;
-                if self.drafts[traveller.index].is_over() {
+                if self.drafts[routed.index].is_over() {
                     break;
                 }
                 let sight = matches.sight(at);
-                let here = Here {
+                let here = EventAtSubscription {
                     route,
                     ready: &route.subscriptions[at],
-                    traveller,
+                    routed,
                     fuel: 0,
                     stage: 0,
                 };
@@ -243,7 +243,7 @@ impl<'p> Planner<'p> {
                     None => self.filtered(here, &sight)?,
                 }
             }
-            let is_over = self.drafts[traveller.index].is_over();
+            let is_over = self.drafts[routed.index].is_over();
             let is_left = !self.is_taken && !is_over && route.followers.is_empty();
             unmatched += u64::from(is_left);
         }
@@ -258,22 +258,22 @@ impl<'p> Planner<'p> {
     async fn filter(
         &mut self,
         route: &Arc<ReadyRoute>,
-        travellers: &[Traveller],
+        routed_events: &[RoutedEvent],
     ) -> Result<Vec<Matches>, PlanError> {
-        let mut all = Vec::with_capacity(travellers.len());
-        for traveller in travellers {
-            let draft = &mut self.drafts[traveller.index];
+        let mut all = Vec::with_capacity(routed_events.len());
+        for routed in routed_events {
+            let draft = &mut self.drafts[routed.index];
             draft.comes_to(route.since());
             let mut matches = Matches::default();
-            if draft.is_decided(&self.room, route.subscriptions.len()) {
-                let event = traveller.event(&self.request.events);
+            if draft.is_decided(&self.budget, route.subscriptions.len()) {
+                let event = routed.event(&self.request.events);
                 match self
                     .matcher
                     .run(route, event, &mut draft.filter_steps)
                     .await?
                 {
                     Ok(found) => matches = found,
-                    Err(rejection) => draft.end(&self.room, rejection),
+                    Err(rejection) => draft.end(&self.budget, rejection),
                 }
             }
             all.push(matches);
@@ -286,12 +286,12 @@ impl<'p> Planner<'p> {
     async fn run_all(
         &mut self,
         route: &ReadyRoute,
-        travellers: &[Traveller],
+        routed_events: &[RoutedEvent],
         matches: &[Matches],
-        answers: &Room<'_>,
+        answers: &PlanBudget<'_>,
     ) -> Result<Verdicts, PlanError> {
         let taken = self
-            .taken_by_plugins(route, travellers, matches, answers)
+            .taken_by_plugins(route, routed_events, matches, answers)
             .await?;
         let request = self.request;
         let wait_max = self.shared.sandbox.limits.binding_wait_max;
@@ -299,7 +299,7 @@ impl<'p> Planner<'p> {
             let ready = &route.subscriptions[*at];
             self.throttle.pass(ready, &request.scope, wait_max).await?;
         }
-        let event = |place: &usize| travellers[*place].event(&request.events);
+        let event = |place: &usize| routed_events[*place].event(&request.events);
         let is_scored = !self.is_repeat();
         let runs = taken.into_iter().map(async |(at, places)| {
             let ready = &route.subscriptions[at];
@@ -348,14 +348,14 @@ impl<'p> Planner<'p> {
     async fn taken_by_plugins(
         &mut self,
         route: &ReadyRoute,
-        travellers: &[Traveller],
+        routed_events: &[RoutedEvent],
         matches: &[Matches],
-        answers: &Room<'_>,
+        answers: &PlanBudget<'_>,
     ) -> Result<BTreeMap<usize, Vec<usize>>, PlanError> {
         let mut taken = BTreeMap::<_, Vec<usize>>::new();
-        for (place, (traveller, matches)) in travellers.iter().zip(matches).enumerate() {
+        for (place, (routed, matches)) in routed_events.iter().zip(matches).enumerate() {
             self.pace.step().await;
-            let draft = &mut self.drafts[traveller.index];
+            let draft = &mut self.drafts[routed.index];
             if draft.is_over() {
                 continue;
             }
@@ -368,7 +368,7 @@ impl<'p> Planner<'p> {
                     continue;
                 }
                 if !answers.take(TAKEN_BYTES)? {
-                    draft.end(&self.room, Rejection::PlansTooLarge);
+                    draft.end(&self.budget, Rejection::PlansTooLarge);
                     break;
                 }
                 taken.entry(at).or_default().push(place);
@@ -384,7 +384,7 @@ pub(crate) async fn decide(
     chain: &Chain,
     events: &[&Event],
     (accepted_at, memory): (Timestamp, Option<&Arc<dyn Memory>>),
-    answers: &Room<'_>,
+    answers: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let span = begin(chain, events.len());
     let run = Run {
@@ -418,7 +418,7 @@ async fn decide_both(
     both: &SideBySide<'_>,
     events: &[&Event],
     accepted_at: Timestamp,
-    answers: &Room<'_>,
+    answers: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let span = begin(both.present, events.len());
     let run = both.handle(events, accepted_at, answers);

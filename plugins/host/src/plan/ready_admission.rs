@@ -9,7 +9,7 @@ use millrace_model::rollout::deployment::Deployment;
 use millrace_model::router::PlanError;
 
 use crate::call::shared::Shared;
-use crate::observe::fuel_account::Account;
+use crate::observe::fuel_account::FuelAccount;
 use crate::observe::owner::Owner;
 use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
@@ -55,7 +55,7 @@ impl ReadyAdmission {
         let owner = Owner {
             topic: topic.name.to_string(),
             subscription: ADMISSION.to_owned(),
-            account: Arc::new(Account::new(None)),
+            account: Arc::new(FuelAccount::new(None)),
         };
         let bind = |stages| bind(shared, topic, catalog, stages, Some(&owner)).map(Arc::new);
         let present = bind(config.stages())?;

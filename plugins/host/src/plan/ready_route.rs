@@ -12,9 +12,9 @@ use millrace_model::router::PlanError;
 use millrace_model::{Event, Name, Notification};
 
 use crate::call::shared::Shared;
-use crate::observe::fuel_account::Account;
+use crate::observe::fuel_account::FuelAccount;
 use crate::observe::owner::Owner;
-use crate::observe::tally::{Arrivals, Seen, Tally};
+use crate::observe::tally::{Arrivals, EventCount, Tally};
 use crate::output::targets::{BothTargets, Targets};
 use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
@@ -37,7 +37,7 @@ pub(crate) struct Ready {
     /// The plugin and its canary, side by side.
     pub(crate) comparison: Option<Arc<Comparison>>,
     /// The fuel of the versions that decide.
-    pub(crate) account: Arc<Account>,
+    pub(crate) account: Arc<FuelAccount>,
     /// Counts the decisions about published events.
     pub(crate) tally: Arc<Tally>,
 }
@@ -63,7 +63,7 @@ pub(crate) struct ReadyRoute {
     /// Whether a plugin decides for any of them.
     pub(crate) has_plugins: bool,
     /// How many events were published.
-    pub(crate) seen: Seen,
+    pub(crate) seen: EventCount,
     /// Counts of the refused and unmatched events.
     pub(crate) arrivals: Arc<Arrivals>,
 }
@@ -216,7 +216,7 @@ impl ReadyRoute {
             index: Index::new(filters),
             admission: None,
             has_plugins: subscriptions.iter().any(Ready::runs_plugin),
-            seen: Seen::default(),
+            seen: EventCount::default(),
             arrivals: Arc::default(),
             followers: Vec::new(),
             subscriptions,
@@ -333,10 +333,10 @@ impl Ready {
                 tally: Arc::default(),
             });
         }
-        let mut account = Account::new(config.fuel_per_second);
+        let mut account = FuelAccount::new(config.fuel_per_second);
         account.has_cursor = subscription.is_follower();
         let account = Arc::new(account);
-        let bind = |stages, is_canary, account: &Arc<Account>| {
+        let bind = |stages, is_canary, account: &Arc<FuelAccount>| {
             let owner = route.map(|route| Owner {
                 topic: route.topic.name.to_string(),
                 subscription: subscription.name.to_string(),
@@ -353,7 +353,7 @@ impl Ready {
         let chain = has_plugins.then(|| bind(config.stages(), false, &account));
         let canary = config.canary.as_ref().map(|canary| {
             // A shadow has its own account, so that its fuel does not throttle publishes.
-            let own = (canary.share_percent == 0).then(|| Arc::new(Account::new(None)));
+            let own = (canary.share_percent == 0).then(|| Arc::new(FuelAccount::new(None)));
             bind(canary.stages(), true, own.as_ref().unwrap_or(&account))
         });
         let (chain, canary) = (chain.transpose()?, canary.transpose()?);

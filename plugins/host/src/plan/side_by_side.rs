@@ -12,7 +12,7 @@ use millrace_model::router::PlanError;
 use millrace_model::time::Timestamp;
 
 use crate::call::binding::Verdict;
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::output::check::OutputCheck;
 use crate::pipeline::chain::Chain;
 use crate::pipeline::comparison::Comparison;
@@ -60,18 +60,18 @@ impl<'r> SideBySide<'r> {
         &self,
         events: &[&Event],
         accepted_at: Timestamp,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let mut verdicts = Vec::with_capacity(events.len());
         for event in events {
-            let verdict = self.handle_one(event, accepted_at, room).await?;
+            let verdict = self.handle_one(event, accepted_at, budget).await?;
             let stops = matches!(verdict.said, Ok(Decision::NoRoom) | Err(_));
             verdicts.push(verdict);
             if stops {
                 break;
             }
         }
-        verdicts.resize_with(events.len(), Verdict::no_room);
+        verdicts.resize_with(events.len(), Verdict::over_budget);
         Ok(verdicts)
     }
 
@@ -79,7 +79,7 @@ impl<'r> SideBySide<'r> {
         &self,
         event: &Event,
         accepted_at: Timestamp,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Verdict, PlanError> {
         let is_for_new = self.ready.is_for_canary(event);
         let decider = if is_for_new { self.new } else { self.present };
@@ -90,7 +90,7 @@ impl<'r> SideBySide<'r> {
         if check.is_some() || self.copy.is_some() {
             compared = self.run_other(event, accepted_at).await;
         }
-        let decided = decider.handle(slice::from_ref(&event), accepted_at, self.memory, room);
+        let decided = decider.handle(slice::from_ref(&event), accepted_at, self.memory, budget);
         let decided = decided.await?.swap_remove(0);
         if let Some(check) = check {
             let verdicts = (&decided, compared.as_ref());
@@ -103,12 +103,14 @@ impl<'r> SideBySide<'r> {
     /// up the subscription.
     async fn run_other(&self, event: &Event, accepted_at: Timestamp) -> Option<Verdict> {
         let (other, events) = (self.comparison.other(), [event]);
-        let room = other.shared.room();
+        let budget = other.shared.plan_budget();
         let verdicts = if let Some(copy) = &self.copy {
-            other.handle(&events, accepted_at, copy, &room).await
+            other.handle(&events, accepted_at, copy, &budget).await
         } else {
             self.memory.save();
-            let verdicts = other.handle(&events, accepted_at, self.memory, &room).await;
+            let verdicts = other
+                .handle(&events, accepted_at, self.memory, &budget)
+                .await;
             self.memory.undo();
             verdicts
         };

@@ -1,4 +1,4 @@
-//! [`Pace`]: gives the thread to others while a large request is planned.
+//! [`Yielder`]: gives the thread to others while a large request is planned.
 
 /// Decisions after which planning yields: some tens of microseconds.
 const DECISIONS_MAX: u64 = 512;
@@ -8,9 +8,9 @@ const DECISION_STEPS: u64 = 16;
 
 /// Counts the work of a plan since it last yielded, in decisions.
 #[derive(Debug, Default)]
-pub(crate) struct Pace(u64);
+pub(crate) struct Yielder(u64);
 
-impl Pace {
+impl Yielder {
     /// Counts one decision.
     pub(crate) async fn step(&mut self) {
         self.filtered(0).await;

@@ -14,7 +14,7 @@ use millrace_model::router::{BacktestRequest, Compared, PlanError, PlanRequest, 
 use millrace_model::{Event, Timestamp};
 
 use crate::call::binding::Verdict;
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::check::OutputCheck;
 use crate::plan::matches::Matcher;
@@ -69,7 +69,7 @@ pub(crate) async fn run(
     for places in simultaneous.flat_map(|all| all.chunks(shared.sandbox.limits.batch_events_max)) {
         let accepted_at = asked.accepted_at[places[0]];
         let events: Vec<&Event> = places.iter().map(|at| &asked.events[*at]).collect();
-        let answers = shared.room();
+        let answers = shared.plan_budget();
         let said = said(&own, &events, accepted_at, &answers).await?;
         let others = self::said(&other, &events, accepted_at, &answers).await?;
         for ((at, one), two) in places.iter().zip(said).zip(others) {
@@ -140,14 +140,14 @@ impl Versions<'_> {
         scratch: &[Arc<dyn Memory>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
-        let (request, room) = (self.planner.request, self.shared.room());
+        let (request, budget) = (self.planner.request, self.shared.plan_budget());
         let (event, accepted_at) = (&request.events[at], self.times[at]);
         let mut verdicts = [(); 2].map(|()| Verdict::of(Ok(Decision::Keep(true))));
         for (side, verdict) in verdicts.iter_mut().enumerate() {
             let (route, state) = (self.routes[side], &scratch[side]);
             let ready = &route.subscriptions[0];
             let Some(chain) = &ready.chain else { continue };
-            let handled = chain.handle(&[event], accepted_at, state, &room).await?;
+            let handled = chain.handle(&[event], accepted_at, state, &budget).await?;
             *verdict = handled.into_iter().next().expect("one for each event");
             let mut check = output_check(request, route, ready);
             check.accepted_at = accepted_at;
@@ -205,10 +205,10 @@ async fn said(
     route: &ReadyRoute,
     events: &[&Event],
     accepted_at: Timestamp,
-    room: &Room<'_>,
+    budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     if let Some(chain) = &route.subscriptions[0].chain {
-        return chain.run(events, accepted_at, room).await;
+        return chain.run(events, accepted_at, budget).await;
     }
     let goes_on = |_| Verdict::of(Ok(Decision::Keep(true)));
     Ok(events.iter().map(goes_on).collect())

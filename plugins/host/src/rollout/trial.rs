@@ -6,7 +6,7 @@ use millrace_model::Event;
 use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
 use millrace_model::messaging::memory::Memory;
 use millrace_model::rollout::trial::{
-    OutputData, PluginAnswer, PluginOutput, PluginReason, TrialRequest, Tried,
+    OutputData, PluginAnswer, PluginOutput, PluginReason, TrialOutcome, TrialRequest,
 };
 use millrace_model::router::PlanError;
 
@@ -25,37 +25,37 @@ use crate::{output::check, output::edit};
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     request: &TrialRequest,
-) -> Result<Vec<Tried>, PlanError> {
+) -> Result<Vec<TrialOutcome>, PlanError> {
     let (together, single) = (binding(shared, request), binding(shared, request));
-    let room = shared.room();
+    let budget = shared.plan_budget();
     let events: Vec<&Event> = request.events.iter().collect();
     if let Some(memory) = &request.memory {
         if let Some(failure) = migrate(&together, request, memory).await? {
-            let tried = Tried {
+            let tried = TrialOutcome {
                 answer: failed(failure),
                 alone: None,
                 fuel: 0,
             };
             return Ok(vec![tried; events.len()]);
         }
-        let verdicts = together.handle(&events, request.accepted_at, memory, &room);
+        let verdicts = together.handle(&events, request.accepted_at, memory, &budget);
         let verdicts = verdicts.await?.into_iter().zip(&events);
-        let tried = verdicts.map(|(verdict, event)| Tried {
+        let tried = verdicts.map(|(verdict, event)| TrialOutcome {
             fuel: verdict.fuel,
             answer: answer(event, verdict, &request.destinations),
             alone: None,
         });
         return Ok(tried.collect());
     }
-    let verdicts = together.run(&events, request.accepted_at, &room).await?;
+    let verdicts = together.run(&events, request.accepted_at, &budget).await?;
     let mut tried = Vec::with_capacity(verdicts.len());
     for (event, verdict) in events.chunks(1).zip(verdicts).rev() {
         let fuel = verdict.fuel;
         let answer = answer(event[0], verdict, &request.destinations);
-        let mut verdicts = single.run(event, request.accepted_at, &room).await?;
+        let mut verdicts = single.run(event, request.accepted_at, &budget).await?;
         let alone = verdicts.pop().expect("one verdict for each event");
         let alone = self::answer(event[0], alone, &request.destinations);
-        tried.push(Tried {
+        tried.push(TrialOutcome {
             alone: Some(alone).filter(|alone| *alone != answer),
             answer,
             fuel,

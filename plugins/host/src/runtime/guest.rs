@@ -13,9 +13,9 @@ use crate::limits::Limits;
 use crate::observe::log_writer::LogWriter;
 use crate::runtime::clock::FIRST_SLICE;
 use crate::runtime::contract;
-use crate::runtime::line_buffer::Printed;
+use crate::runtime::line_buffer::LineBuffer;
 use crate::runtime::memory_budget::Lease;
-use crate::runtime::output_tail::Said;
+use crate::runtime::output_tail::OutputTail;
 use crate::runtime::random::Random;
 use crate::runtime::slow_lane::{Permit, Place, SlowLane, thread_time};
 
@@ -45,8 +45,8 @@ pub(crate) struct Guest {
     lines_lost: u32,
     /// Bytes of log that are still decoded in this call.
     log_bytes_left: usize,
-    said: Said,
-    printed: Printed,
+    said: OutputTail,
+    printed: LineBuffer,
     /// The time that clocks show.
     now: Timestamp,
     random: Random,
@@ -91,8 +91,8 @@ impl Guest {
             lines_left: 0,
             lines_lost: 0,
             log_bytes_left: 0,
-            said: Said::default(),
-            printed: Printed::default(),
+            said: OutputTail::default(),
+            printed: LineBuffer::default(),
             now: Timestamp(0),
             random: Random::default(),
             memory: None,

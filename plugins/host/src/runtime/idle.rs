@@ -11,10 +11,10 @@ use crate::runtime::configured::Configured;
 /// thousand memories.
 pub(crate) struct Idle {
     max: usize,
-    shelves: Mutex<Shelves>,
+    shelves: Mutex<IdleLists>,
 }
 
-struct Shelves {
+struct IdleLists {
     /// In the order in which bindings last put an instance back, each with the time of that.
     of: LruCache<u64, Vec<(Configured, Instant)>>,
     count: usize,
@@ -25,7 +25,7 @@ impl Idle {
     pub(crate) fn new(max: usize) -> Self {
         Self {
             max,
-            shelves: Mutex::new(Shelves {
+            shelves: Mutex::new(IdleLists {
                 of: LruCache::unbounded(),
                 count: 0,
             }),
@@ -94,7 +94,7 @@ impl Idle {
     }
 }
 
-impl Shelves {
+impl IdleLists {
     fn put(&mut self, binding: u64, mut instance: Configured) {
         // Under the lock, so that a waiter whom this wakes can evict the instance.
         instance.suspend();

@@ -1,15 +1,15 @@
-//! [`Printed`]: puts text together that a guest prints piece by piece, as languages do.
+//! [`LineBuffer`]: puts text together that a guest prints piece by piece, as languages do.
 
 use millrace_model::observe::plugin_log::Level;
 
 /// The line that is not ended yet.
 #[derive(Default)]
-pub(crate) struct Printed {
+pub(crate) struct LineBuffer {
     level: Level,
     line: Vec<u8>,
 }
 
-impl Printed {
+impl LineBuffer {
     /// Adds text, and gives the lines that it ends, without empty ones. A line of `bytes_max` bytes
     /// ends there.
     pub(crate) fn add(
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn pieces_become_lines() {
-        let mut printed = Printed::default();
+        let mut printed = LineBuffer::default();
         let mut add =
             |level, text: &str| -> Vec<(Level, String)> { printed.add(level, text.as_bytes(), 10) };
         let line = |level, text: &str| (level, text.to_owned());

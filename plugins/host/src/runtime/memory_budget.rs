@@ -1,4 +1,4 @@
-//! [`Budget`]: the memory that all instances of a node may hold together.
+//! [`MemoryBudget`]: the memory that all instances of a node may hold together.
 //!
 //! An instance never waits for memory while it holds some, so waiting cannot deadlock. If it needs
 //! more than it can have at once, its call is stopped, and repeated in a new instance that has
@@ -27,7 +27,7 @@ pub(crate) enum Claim {
 }
 
 /// The memory of running and idle instances. Idle ones give way to any other.
-pub(crate) struct Budget {
+pub(crate) struct MemoryBudget {
     bytes_max: usize,
     /// The least that an instance is charged. It shares out the slots of the instance pool, too.
     instance_bytes_min: usize,
@@ -51,13 +51,13 @@ struct Usage {
 
 /// The memory of one instance, which is released on drop.
 pub(crate) struct Lease {
-    budget: Arc<Budget>,
+    budget: Arc<MemoryBudget>,
     tenant: Tenant,
     bytes: usize,
     is_idle: bool,
 }
 
-impl Budget {
+impl MemoryBudget {
     pub(crate) fn new(limits: &Limits, evict: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let bytes_max = limits.node_memory_bytes_max;
         let slots = limits.instances_max as usize;
@@ -238,7 +238,7 @@ mod tests {
     }
 
     /// A budget of 100 bytes for 10 instances, with the list of idle ones.
-    fn budget() -> (Arc<Budget>, Arc<Mutex<Vec<Lease>>>) {
+    fn budget() -> (Arc<MemoryBudget>, Arc<Mutex<Vec<Lease>>>) {
         let limits = Limits {
             node_memory_bytes_max: 100,
             instances_max: 10,
@@ -248,11 +248,11 @@ mod tests {
         let idle = Arc::new(Mutex::new(Vec::new()));
         let evicted = Arc::clone(&idle);
         let evict = move || evicted.lock().expect("no panic").pop().is_some();
-        (Arc::new(Budget::new(&limits, evict)), idle)
+        (Arc::new(MemoryBudget::new(&limits, evict)), idle)
     }
 
     /// As many of the smallest leases as an account gets without waiting.
-    fn fill(budget: &Arc<Budget>, account: u64, claim: Claim) -> Vec<Lease> {
+    fn fill(budget: &Arc<MemoryBudget>, account: u64, claim: Claim) -> Vec<Lease> {
         let reserve = || budget.reserve(tenant(account), 0, claim).now_or_never()?;
         std::iter::from_fn(reserve).collect()
     }

@@ -1,13 +1,13 @@
-//! [`Said`]: the end of what a plugin printed during a call, for whoever asks why the call failed.
+//! [`OutputTail`]: the end of what a plugin printed during a call, for whoever asks why the call failed.
 
 /// Bytes that are kept.
 const BYTES_MAX: usize = 900;
 
 /// The last text of a call.
 #[derive(Default)]
-pub(crate) struct Said(Vec<u8>);
+pub(crate) struct OutputTail(Vec<u8>);
 
-impl Said {
+impl OutputTail {
     /// Forgets everything: another call begins.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn the_end_is_kept_within_bounds_on_one_harmless_line() {
-        let mut said = Said::default();
+        let mut said = OutputTail::default();
         assert_eq!(said.text(), None);
         said.add(&[b'x'; 5_000]);
         said.add("\u{1b}[31mno such\norder: \u{202e}é\0".as_bytes());

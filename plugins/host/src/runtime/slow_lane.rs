@@ -8,20 +8,20 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// A call that has run for a whole slice goes on only in the slow lane, which is half as wide as
 /// the machine, a slice at a time. Short calls begin there, too, when their subscription has used
-/// much ([`crate::observe::fuel_account::Account`]). Accounts get equal shares of the lane, and so do the
+/// much ([`crate::observe::fuel_account::FuelAccount`]). Accounts get equal shares of the lane, and so do the
 /// subscriptions of an account. Short calls of light plugins never come here.
 #[derive(Clone)]
 pub(crate) struct SlowLane(Turns);
 
 /// The place of one call in the lane, if it has one.
 #[derive(Clone, Default)]
-pub(crate) struct Place(Arc<Mutex<Option<Taken>>>);
+pub(crate) struct Place(Arc<Mutex<Option<SlowPermit>>>);
 
 /// The right to a place.
 pub(crate) type Permit = Turn;
 
 /// A place that was taken.
-struct Taken {
+struct SlowPermit {
     _permit: Permit,
     /// Processor time of the call's thread when it took the place.
     since: Duration,
@@ -50,7 +50,7 @@ impl SlowLane {
 impl Place {
     /// Takes the place, and starts to measure processor time.
     pub(crate) fn take(&self, permit: Permit) {
-        self.set(Some(Taken {
+        self.set(Some(SlowPermit {
             _permit: permit,
             since: thread_time(),
         }));
@@ -63,7 +63,7 @@ impl Place {
         Some(thread_time().saturating_sub(since))
     }
 
-    fn set(&self, taken: Option<Taken>) -> Option<Taken> {
+    fn set(&self, taken: Option<SlowPermit>) -> Option<SlowPermit> {
         let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *place, taken)
     }

@@ -13,7 +13,7 @@ use crate::runtime::contract::{StateEntry, StateRefusal};
 use crate::runtime::guest::Guest;
 
 /// The plugin's state, while it handles an event.
-type Lent = Result<Arc<dyn Memory>>;
+type CurrentState = Result<Arc<dyn Memory>>;
 
 /// The result of a change. The plugin is told why a change is not taken.
 type Changed<T> = std::result::Result<T, StateRefusal>;
@@ -60,7 +60,7 @@ pub(crate) fn link(state: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     )
 }
 
-fn lent(store: &StoreContextMut<'_, Guest>) -> Lent {
+fn lent(store: &StoreContextMut<'_, Guest>) -> CurrentState {
     let memory = store.data().memory();
     memory.ok_or_else(|| Error::new(Misuse::NotNow))
 }
@@ -75,12 +75,12 @@ async fn write(memory: &dyn Memory, key: String, value: Option<Value>) -> Result
     Ok(written.map_err(Error::new)?.map_err(StateRefusal::from))
 }
 
-async fn get(memory: Lent, key: String) -> Result<(Option<Vec<u8>>,)> {
+async fn get(memory: CurrentState, key: String) -> Result<(Option<Vec<u8>>,)> {
     let found = find(&*memory?, &key).await?;
     Ok((found.map(|value| value.bytes.to_vec()),))
 }
 
-async fn get_many(memory: Lent, keys: Vec<String>) -> Result<(Vec<Option<Vec<u8>>>,)> {
+async fn get_many(memory: CurrentState, keys: Vec<String>) -> Result<(Vec<Option<Vec<u8>>>,)> {
     if keys.len() > STATE_GET_KEYS_MAX {
         return Err(Error::new(Misuse::TooMany));
     }
@@ -89,12 +89,12 @@ async fn get_many(memory: Lent, keys: Vec<String>) -> Result<(Vec<Option<Vec<u8>
     Ok((values.collect(),))
 }
 
-async fn change(memory: Lent, key: String, value: Option<Value>) -> Result<(Changed<()>,)> {
+async fn change(memory: CurrentState, key: String, value: Option<Value>) -> Result<(Changed<()>,)> {
     Ok((write(&*memory?, key, value).await?,))
 }
 
 /// Adds to a number, which is stored as text. The key keeps its time of expiry.
-async fn add(memory: Lent, key: String, more: i64) -> Result<(Changed<i64>,)> {
+async fn add(memory: CurrentState, key: String, more: i64) -> Result<(Changed<i64>,)> {
     let memory = memory?;
     let present = find(&*memory, &key).await?;
     let number = match &present {

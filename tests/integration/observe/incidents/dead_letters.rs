@@ -272,6 +272,35 @@ fn explain_takes_no_namesake_and_doubts_after_the_dead_letter_queue_has_changed(
 }
 
 #[test]
+fn a_queue_in_another_group_is_explained_and_diagnosed_as_it_behaves() {
+    let broker = three_groups();
+    let client = broker.client();
+    queues(&client, "standard");
+    topic(&client, "t");
+    relocate(&client, &json!({"topic": "t", "group": 1}));
+    relocate(&client, &json!({"queue": "dead", "group": 2}));
+    let mut config = source("standard");
+    config["max_entries"] = json!(1);
+    client.put("/v1/queues/work", &config).expect(200);
+    for name in ["a", "b"] {
+        subscribe(&client, "t", name, &json!({"to": {"queue": "work"}}));
+    }
+    post_all(&client, "topics/t", None, [numbered(7)]);
+    eventually("both copies", PATIENCE, || ready(&client, "work") == 2);
+    let text = cli(broker.url(), &["queue", "diagnose", "work"]).unwrap();
+    assert_has(&text, "does not stop topics in other groups");
+    reject(&client, 1, "invalid");
+    let all = get(&client, "topics/t/events/1?explain=true")["subscriptions"].take();
+    let queues = [0, 1].map(|at| all[at]["to"][0]["found"]["queue"].clone());
+    assert_eq!(queues, ["dead", "work"]);
+    post_all(&client, "queues/dead", None, [numbered(8)]);
+    eventually("a count that allows for other messages", PATIENCE, || {
+        let text = cli(broker.url(), &["queue", "diagnose", "dead"]).unwrap();
+        text.contains("up to 2 dead letters")
+    });
+}
+
+#[test]
 fn a_count_prints_the_bound_that_its_repair_accepts() {
     let broker = Broker::start();
     let client = broker.client();

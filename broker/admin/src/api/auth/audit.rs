@@ -6,7 +6,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::auth::audit::Linked;
+use millrace_model::auth::audit::ChainedRecord;
 use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -57,8 +57,8 @@ pub(crate) struct RecordView<'a> {
     hash: String,
 }
 
-impl<'a> From<&'a Linked> for RecordView<'a> {
-    fn from(Linked { record, hash }: &'a Linked) -> Self {
+impl<'a> From<&'a ChainedRecord> for RecordView<'a> {
+    fn from(ChainedRecord { record, hash }: &'a ChainedRecord) -> Self {
         Self {
             sequence: record.sequence,
             at: rfc3339::text(record.at),

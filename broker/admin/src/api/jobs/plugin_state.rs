@@ -8,7 +8,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_model::Timestamp;
-use millrace_model::messaging::state::{Entry, Size, Value, Wanted, Write};
+use millrace_model::messaging::state::{Entry, Size, StateSelection, Value, Write};
 use millrace_service::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -97,8 +97,8 @@ pub(crate) async fn list(call: Call) -> Reply {
         return Err(ServiceError::problem(name, "invalid_value", detail).into());
     }
     let wanted = match text("key") {
-        Some(key) => Wanted::Keys(vec![key]),
-        None => Wanted::Prefix {
+        Some(key) => StateSelection::Keys(vec![key]),
+        None => StateSelection::Prefix {
             prefix: text("prefix").unwrap_or_default(),
             after: text("after"),
             limit: query.limit(),

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::Name;
-use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_service::{Repair, Search};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -49,7 +49,7 @@ pub(crate) struct LetterCounts {
 pub(crate) struct CauseCount {
     /// The source queue.
     queue: String,
-    reason: Death,
+    reason: DeadLetterReason,
     /// The text of the rejection; empty without one.
     detail: String,
     count: u64,

@@ -4,7 +4,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::{PeekedMessage, peeked_message};
 use millrace_model::limit::PAGE_ITEMS_DEFAULT;
-use millrace_model::messaging::dead_letter::Death;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_service::{LetterSelection, ScanPosition, ScanProgress};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use utoipa::ToSchema;
@@ -88,7 +88,7 @@ pub(crate) struct LetterConditions {
     /// The source queue.
     queue: Option<String>,
     /// Why they became dead letters.
-    reason: Option<Death>,
+    reason: Option<DeadLetterReason>,
     /// The exact text of the rejection; empty for those without one.
     detail: Option<String>,
     /// Their sequences in the dead-letter queue.

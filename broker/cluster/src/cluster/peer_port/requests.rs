@@ -89,9 +89,9 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         }
         // Boxed, to keep the future small for forwarded events.
         Request::Placement(request) => Box::pin(placement(port, request)).await,
-        Request::Room => {
+        Request::DiskShortfall => {
             let lacking = node.log().lacking_bytes()?;
-            bare(Reply::Room { lacking })
+            bare(Reply::DiskShortfall { lacking })
         }
         Request::PluginLog(query) => bare(Reply::PluginLog(node_reports::own_log(node, &query))),
         Request::Report => bare(Reply::Report(Box::new(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use millrace_model::catalog::{Movable, Queue, TopicRoute};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::log::query::Footprint;
-use millrace_model::observe::board::{Board, Thing};
+use millrace_model::observe::board::{Board, StatsKey};
 use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::{Catalog, Feature, GroupId, QueueKind, Revision, limit};
 use tokio::time::Instant;
@@ -320,7 +320,7 @@ impl Scan {
             .chain(self.catalog.topics.keys().cloned().map(Movable::Topic))
     }
 
-    fn figures<F: Figures>(&self, group: GroupId, thing: Thing) -> Option<F> {
+    fn figures<F: Figures>(&self, group: GroupId, thing: StatsKey) -> Option<F> {
         F::read(&self.boards.get(group.0 as usize)?.get(thing)?)
     }
 
@@ -336,7 +336,7 @@ impl Scan {
 
     fn topic(&self, route: &TopicRoute) -> Option<Sample> {
         let TopicFigures { state, totals, .. } =
-            self.figures(route.topic.group, Thing::Topic(route.topic.id))?;
+            self.figures(route.topic.group, StatsKey::Topic(route.topic.id))?;
         Some(Sample {
             size: Footprint {
                 bytes: state.retained_bytes,
@@ -349,7 +349,7 @@ impl Scan {
 
     fn queue(&self, queue: &Queue) -> Option<Sample> {
         let QueueFigures { state, totals, .. } =
-            self.figures(queue.group, Thing::Queue(queue.id))?;
+            self.figures(queue.group, StatsKey::Queue(queue.id))?;
         let would_stall = queue.settings.config.kind.has_lanes()
             || (state.delayed > 0 && !self.catalog.has(Feature::TwoPassMoves));
         let history = state.rewindable * (totals.in_bytes / totals.entered().max(1));

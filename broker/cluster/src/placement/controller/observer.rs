@@ -9,7 +9,7 @@ use futures::future::join_all;
 use millrace_model::admin::layout::{
     Balancing, Layout, NodeEntry, NodeHealth, PlannedNode, StepAction,
 };
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures as _, QueueFigures};
 use millrace_model::{Fault, GroupId, limit};
 use openraft::async_runtime::WatchReceiver as _;
@@ -344,7 +344,7 @@ async fn stored_bytes(route: &Arc<Route>) -> u64 {
         }
         let (mut bytes, mut queues) = (route.view.kept_bytes.load(Ordering::Relaxed), 0);
         route.view.board.each(|resource, values| {
-            if let (Thing::Queue(_), Some(queue)) = (resource, QueueFigures::read(values)) {
+            if let (StatsKey::Queue(_), Some(queue)) = (resource, QueueFigures::read(values)) {
                 bytes += queue.state.bytes;
                 queues += 1;
             }

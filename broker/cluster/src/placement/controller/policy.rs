@@ -105,7 +105,7 @@ struct Target {
 
 /// Why a replica needs a new node.
 #[derive(Clone, Copy, PartialEq)]
-enum Need {
+enum MoveReason {
     /// For safety or for a drain: any node with space will do.
     Required,
     /// For balance: the zones must stay as good, and the disk must keep twice its reserve.
@@ -151,10 +151,11 @@ impl<'a> Policy<'a> {
         &self,
         (id, group): (GroupId, &GroupState),
         from: Option<u64>,
-        need: Need,
+        need: MoveReason,
     ) -> Option<u64> {
         // After a cancelled move, the same target needs more space than it had.
-        let is_urgent = |node| need == Need::Required && !self.state.vacated.contains(&(id, node));
+        let is_urgent =
+            |node| need == MoveReason::Required && !self.state.vacated.contains(&(id, node));
         let fits = |it: &&Target| {
             let margin = if is_urgent(it.node) {
                 it.reserve / RESERVE_PARTS
@@ -170,7 +171,7 @@ impl<'a> Policy<'a> {
             .map(|it| it.node)
             .filter(|it| !group.nodes.contains(it));
         let neighbours = |node: u64| self.state.in_zone(&group.nodes, node, from);
-        if need == Need::Required {
+        if need == MoveReason::Required {
             return free.min_by_key(|it| {
                 (
                     neighbours(*it),
@@ -182,7 +183,7 @@ impl<'a> Policy<'a> {
         let most = neighbours(from?);
         let has_left = |node: &u64| self.state.vacated.contains(&(id, *node));
         let mut free = free.filter(|it| neighbours(*it) <= most);
-        if need == Need::Relief {
+        if need == MoveReason::Relief {
             free.min_by_key(has_left)
         } else {
             free.find(|it| !has_left(it))
@@ -193,7 +194,7 @@ impl<'a> Policy<'a> {
         &self,
         group: (GroupId, &GroupState),
         from: u64,
-        need: Need,
+        need: MoveReason,
         reason: String,
     ) -> Option<PlacementStep> {
         let to = self.target(group, Some(from), need)?;
@@ -215,7 +216,7 @@ impl<'a> Policy<'a> {
     fn restore(&self, id: GroupId, group: &GroupState) -> Option<PlacementStep> {
         let (count, wanted) = (group.nodes.len(), self.state.wanted_replicas(id));
         if count < wanted {
-            let to = self.target((id, group), None, Need::Required)?;
+            let to = self.target((id, group), None, MoveReason::Required)?;
             return Some(step(
                 StepAction::AddReplica,
                 id,
@@ -231,7 +232,7 @@ impl<'a> Policy<'a> {
         self.replace(
             (id, group),
             *dead,
-            Need::Required,
+            MoveReason::Required,
             format!("node {dead} is dead"),
         )
     }
@@ -264,7 +265,7 @@ impl<'a> Policy<'a> {
     fn drain(&self, id: GroupId, group: &GroupState) -> Option<PlacementStep> {
         let from = group.nodes.iter().find(|it| self.state.is_draining(**it))?;
         let reason = format!("node {from} is draining");
-        self.replace((id, group), *from, Need::Required, reason.clone())
+        self.replace((id, group), *from, MoveReason::Required, reason.clone())
             .or_else(|| {
                 // Group 0 wants five voters because of a dead node, but three are enough.
                 let mut others = self
@@ -294,7 +295,7 @@ impl<'a> Policy<'a> {
             return None;
         }
         let reason = format!("node {from} shares its zone with another replica");
-        let step = self.replace((id, group), from, Need::Required, reason)?;
+        let step = self.replace((id, group), from, MoveReason::Required, reason)?;
         (neighbours(step.to[0], from) < neighbours(from, from)).then_some(step)
     }
 
@@ -318,7 +319,7 @@ impl<'a> Policy<'a> {
             self.replace(
                 (id, group),
                 *from,
-                Need::Relief,
+                MoveReason::Relief,
                 format!("the disk of node {from} is nearly full"),
             )
         })
@@ -334,7 +335,7 @@ impl<'a> Policy<'a> {
         for _ in 0..self.state.wanted_replicas(id) {
             group
                 .nodes
-                .insert(self.target((id, &group), None, Need::Required)?);
+                .insert(self.target((id, &group), None, MoveReason::Required)?);
         }
         let to: Vec<_> = group.nodes.into_iter().collect();
         Some(step(
@@ -357,7 +358,7 @@ impl<'a> Policy<'a> {
         let replicas =
             movable.flat_map(|(id, group)| group.nodes.iter().map(move |from| (id, group, *from)));
         let moves = replicas.filter_map(|(id, group, from)| {
-            let to = self.target((id, group), Some(from), Need::Optional)?;
+            let to = self.target((id, group), Some(from), MoveReason::Optional)?;
             let gap = self.load(from).saturating_sub(self.load(to));
             let rank = (gap, group.leader != Some(from), Reverse(group.bytes));
             (gap * 4 > self.weights[&id] * 5).then_some((rank, id, from, to))

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::auth::access::{Action, Deed, Resource};
+use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::auth::audit::Actor;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::ports::{ChangeError, MemberChange};
@@ -118,7 +118,7 @@ impl Sponsor {
     }
 
     async fn audit(&self, node: u64) -> Result<(), ChangeError> {
-        let deed = Deed::new(Action::AddMember, Resource::Cluster);
+        let access = AccessRequest::new(Action::AddMember, Resource::Cluster);
         let note = CatalogCommand::Note {
             actor: Actor {
                 is_operator: self.node.options().credentials.is_some(),
@@ -126,8 +126,8 @@ impl Sponsor {
                 via: Some(format!("join of node {node}")),
                 ..Actor::default()
             },
-            action: deed.action_text(),
-            resource: deed.thing_text(),
+            action: access.action_text(),
+            resource: access.thing_text(),
         };
         let noted =
             request::commit(&self.node, GroupId::CATALOG, Proposal::bare(note.into())).await;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use millrace_model::admin::layout::{ClusterPlan, Disk, LayoutChange};
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::ports::{ChangeError, GroupStatus};
 use millrace_model::{GroupId, Revision};
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub(crate) enum PlacementRequest {
     /// Reads one page of the statistics of the group's queues and topics.
     Statistics {
         group: GroupId,
-        after: Option<Thing>,
+        after: Option<StatsKey>,
     },
     /// Pauses the group's deliveries to other groups for a backup, or resumes them.
     PauseRelays { group: GroupId, is_paused: bool },
@@ -52,7 +52,7 @@ pub(crate) enum PlacementReply {
     Reserved(Result<u64, ChangeError>),
     /// `None` if the node is a member.
     Excluded(Option<Fence>),
-    Statistics(Vec<(Thing, Vec<u64>)>),
+    Statistics(Vec<(StatsKey, Vec<u64>)>),
     Export {
         node: u64,
         id: u64,

@@ -9,8 +9,8 @@ use millrace_model::log::command::Receive;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::waiting::backlog::Answered;
-use crate::waiting::returns::{Awaited, Returns};
+use crate::waiting::backlog::CommandResult;
+use crate::waiting::returns::{PendingResult, Returns};
 
 /// After a receive proposed for a sleeper has leased nothing, no more are proposed for this long.
 /// Arrivals are predicted from commands: that a queue delays them, or that an event came twice, is
@@ -41,14 +41,14 @@ pub(crate) struct Sleeper {
     /// The command that the receive would propose.
     pub(crate) receive: Receive,
     /// The channel for its answer.
-    pub(crate) reply: oneshot::Sender<Answered>,
+    pub(crate) reply: oneshot::Sender<CommandResult>,
 }
 
 /// A place on the list, left when dropped.
 pub(super) struct Place<'a> {
     sleepers: &'a Sleepers,
     number: u64,
-    answer: Awaited,
+    answer: PendingResult,
 }
 
 impl Sleepers {
@@ -62,7 +62,7 @@ impl Sleepers {
         Place {
             sleepers: self,
             number,
-            answer: Awaited::new(answer, returns.clone()),
+            answer: PendingResult::new(answer, returns.clone()),
         }
     }
 
@@ -128,7 +128,7 @@ impl Place<'_> {
     }
 
     /// The answer to the receive that was proposed for it; waits for ever if none is.
-    pub(super) async fn answered(&mut self) -> Answered {
+    pub(super) async fn answered(&mut self) -> CommandResult {
         self.answer.answered().await
     }
 }

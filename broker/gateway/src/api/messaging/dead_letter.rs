@@ -1,6 +1,6 @@
 //! How answers show where a dead letter comes from.
 
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -8,14 +8,14 @@ use crate::http::rfc3339;
 
 /// The origin of a dead letter.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Letter)]
+#[schema(as = DeadLetterOrigin)]
 pub struct LetterView<'a> {
     /// The source queue.
     queue: &'a str,
     /// Its sequence in the source queue.
     sequence: u64,
     /// Why it was dead-lettered: too many receives (`receives`), `rejected`, or `expired`.
-    reason: Death,
+    reason: DeadLetterReason,
     /// The reason that the consumer gave when it rejected the message.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -31,8 +31,8 @@ pub struct LetterView<'a> {
     dead_at: String,
 }
 
-impl<'a> From<&'a Letter> for LetterView<'a> {
-    fn from(letter: &'a Letter) -> Self {
+impl<'a> From<&'a DeadLetterOrigin> for LetterView<'a> {
+    fn from(letter: &'a DeadLetterOrigin) -> Self {
         Self {
             queue: &letter.name,
             sequence: letter.sequence,

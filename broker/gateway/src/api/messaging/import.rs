@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::{QueueId, Timestamp, limit};
 use millrace_service::{ImportEntry, ImportResult, MessageState, ParkedList, ParkedState};
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ pub(crate) struct ImportedLetter {
     #[serde(deserialize_with = "millrace_model::whole::number")]
     sequence: u64,
     /// Why it was dead-lettered.
-    reason: Death,
+    reason: DeadLetterReason,
     /// The reason that the consumer gave when it rejected the message.
     detail: Option<String>,
     /// Its receive count in the source queue.
@@ -216,10 +216,10 @@ fn entry<T>(body: &Bytes, sequence: u64, event: &RawValue, state: T) -> ImportEn
     }
 }
 
-fn letter(letter: ImportedLetter, at: usize) -> Result<Letter, Failure> {
+fn letter(letter: ImportedLetter, at: usize) -> Result<DeadLetterOrigin, Failure> {
     let first = letter.first_received_at;
     let first = first.map(|it| time(&it, at, "dead_letter/first_received_at"));
-    Ok(Letter {
+    Ok(DeadLetterOrigin {
         queue: QueueId::default(),
         name: letter.queue,
         sequence: letter.sequence,

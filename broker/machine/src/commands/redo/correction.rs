@@ -2,8 +2,8 @@
 
 use millrace_model::log::command::{Delivery, Redo, Replanned};
 use millrace_model::log::delivered::{Difference, Message};
-use millrace_model::messaging::decision::{Edited, Made, Status};
-use millrace_model::rollout::redo::Found;
+use millrace_model::messaging::decision::{Edited, EventOutputs, Status};
+use millrace_model::rollout::redo::RedoCounts;
 use millrace_model::{Decision, Decisions, PayloadRef, QueueId, limit};
 
 use crate::commands::publish::count;
@@ -31,7 +31,7 @@ pub(super) struct Correction<'r> {
     /// The event as the topic keeps it.
     pub(super) payload: PayloadRef,
     /// The last decision about the event, and its messages.
-    pub(super) made: Made,
+    pub(super) made: EventOutputs,
     pub(super) record: Vec<Message>,
     /// The messages of the new plan.
     pub(super) wanted: Vec<Message>,
@@ -103,7 +103,7 @@ impl Correction<'_> {
 
     /// Counts what changes. The event itself counts once nothing is left to do. So does a consumed
     /// message, unless the record notes that it was counted.
-    pub(super) fn count(&self, found: &mut Found) {
+    pub(super) fn count(&self, found: &mut RedoCounts) {
         let is_left = self.is_left();
         if !is_left {
             found.change(self.event.sequence);

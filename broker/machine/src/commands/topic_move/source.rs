@@ -7,7 +7,7 @@ use millrace_model::{
 };
 
 use crate::deduplication::Deduplications;
-use crate::keys;
+use crate::keys::{self, TopicRow};
 use crate::machine::Machine;
 use crate::references::references;
 use crate::scan::{after, damaged};
@@ -15,6 +15,15 @@ use crate::topic_moves::Phase;
 
 /// Rows of one scan. A value of a plugin can have 64 KiB.
 const SCAN_ROWS: usize = 64;
+
+/// The rows of a topic's subscriptions.
+#[derive(Default)]
+struct SubscriptionRows {
+    /// The rows that the target needs before it accepts events.
+    headers: Vec<Row>,
+    /// The key ranges of all others, in order.
+    ranges: Vec<(Vec<u8>, Vec<u8>)>,
+}
 
 #[derive(Default)]
 struct Part {
@@ -100,54 +109,54 @@ impl Machine<dyn Tables> {
     fn headers(&self, topic: TopicId, subscriptions: &[SubscriptionId]) -> Result<Vec<Row>, Fault> {
         let key = keys::numbered(keys::TOPIC_EVENTS, topic.0).to_vec();
         let mut rows = Vec::from_iter(self.tables.get(&key)?.map(|value| (key, value)));
-        for id in subscriptions {
-            let key = |tag| keys::numbered(tag, id.0).to_vec();
-            rows.extend(
-                self.parked
-                    .get(*id)
-                    .map(|it| (key(keys::PARKED_LIST), row::encode(it))),
-            );
-            rows.extend(
-                self.cursors
-                    .get(*id)
-                    .map(|it| (key(keys::CURSOR), row::encode(it))),
-            );
-        }
+        rows.extend(self.subscription_rows(subscriptions).headers);
         Ok(rows)
     }
 
-    /// The key ranges with the state, the redos and the parked events of subscriptions, in order.
-    fn ranges(&self, subscriptions: &[SubscriptionId]) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let all_of = |tag, id| {
-            (
-                keys::numbered(tag, id).to_vec(),
-                keys::numbered(tag, id + 1).to_vec(),
-            )
-        };
-        let mut ranges = Vec::new();
+    fn subscription_rows(&self, subscriptions: &[SubscriptionId]) -> SubscriptionRows {
+        let mut rows = SubscriptionRows::default();
         for id in subscriptions {
-            if let Some(cursor) = self.cursors.get(*id) {
-                let sizes = cursor
-                    .migration
-                    .iter()
-                    .map(|it| it.size)
-                    .chain([cursor.state]);
+            for kind in TopicRow::ALL {
+                self.add_kind(&mut rows, *id, *kind);
+            }
+        }
+        rows.ranges.sort();
+        rows
+    }
+
+    fn add_kind(&self, rows: &mut SubscriptionRows, id: SubscriptionId, kind: TopicRow) {
+        let key = |tag, number| keys::numbered(tag, number).to_vec();
+        let all_of = |tag, number| (key(tag, number), key(tag, number + 1));
+        let SubscriptionRows { headers, ranges } = rows;
+        let cursor = self.cursors.get(id);
+        match kind {
+            TopicRow::ParkedList => {
+                let list = self.parked.get(id);
+                headers.extend(list.map(|it| (key(keys::PARKED_LIST, id.0), row::encode(it))));
+            }
+            TopicRow::Cursor => {
+                headers.extend(cursor.map(|it| (key(keys::CURSOR, id.0), row::encode(it))));
+            }
+            TopicRow::Value => {
+                let next = cursor
+                    .and_then(|it| it.migration.as_ref())
+                    .map(|it| it.size);
+                let sizes = next.into_iter().chain(cursor.map(|it| it.state));
+                let spaces = sizes.filter(|it| it.keys > 0);
+                ranges.extend(spaces.map(|it| all_of(keys::VALUE, it.space)));
+            }
+            TopicRow::Redo => ranges.extend(self.redos.get(id).map(|_| all_of(keys::REDO, id.0))),
+            TopicRow::Parked => {
+                let parked = |sequence| keys::parked(id, sequence).to_vec();
                 ranges.extend(
-                    sizes
-                        .filter(|it| it.keys > 0)
-                        .map(|it| all_of(keys::VALUE, it.space)),
+                    self.parked
+                        .extent(id)
+                        .map(|it| (parked(it.start), parked(it.end))),
                 );
             }
-            ranges.extend(self.redos.get(*id).map(|_| all_of(keys::REDO, id.0)));
-            let parked = |sequence| keys::parked(*id, sequence).to_vec();
-            ranges.extend(
-                self.parked
-                    .extent(*id)
-                    .map(|it| (parked(it.start), parked(it.end))),
-            );
+            // The topic's own rows have their stages, and the target rebuilds the expiries.
+            TopicRow::Header | TopicRow::Results | TopicRow::Events | TopicRow::ValueExpiry => {}
         }
-        ranges.sort();
-        ranges
     }
 
     /// Returns the key at which the next part starts, if any.
@@ -157,7 +166,7 @@ impl Machine<dyn Tables> {
         subscriptions: &[SubscriptionId],
         from: &[u8],
     ) -> Result<Option<Vec<u8>>, Fault> {
-        for (start, end) in self.ranges(subscriptions) {
+        for (start, end) in self.subscription_rows(subscriptions).ranges {
             let mut next = start.max(from.to_vec());
             while next < end {
                 let rows = self.tables.scan(&next, &end, SCAN_ROWS)?;

@@ -9,6 +9,7 @@ use millrace_model::{
 };
 
 use crate::commands::payloads::take_payloads;
+use crate::keys::TopicRow;
 use crate::machine::Machine;
 use crate::parked::Parked;
 use crate::scan::damaged;
@@ -102,13 +103,13 @@ impl Machine<dyn Tables> {
                 .ok_or_else(|| damaged(WHAT))
         };
         let sequence = || keys::sequence(key).ok_or_else(|| damaged(WHAT));
-        match key.first().copied().unwrap_or_default() {
-            keys::TOPIC_EVENTS => self.topics.continue_topic(topic, value)?,
-            keys::PARKED_LIST => self.parked.continue_list(id()?, value)?,
-            keys::CURSOR => self.take_cursor(arrival, id()?, row::decode(WHAT, value)?),
-            keys::VALUE => self.take_value(arrival, key, value)?,
-            keys::REDO => *self.redos.touch(id()?) = row::decode(WHAT, value)?,
-            keys::REMEMBERED => {
+        match TopicRow::of(key).ok_or_else(|| damaged(WHAT))? {
+            TopicRow::Header => self.topics.continue_topic(topic, value)?,
+            TopicRow::ParkedList => self.parked.continue_list(id()?, value)?,
+            TopicRow::Cursor => self.take_cursor(arrival, id()?, row::decode(WHAT, value)?),
+            TopicRow::Value => self.take_value(arrival, key, value)?,
+            TopicRow::Redo => *self.redos.touch(id()?) = row::decode(WHAT, value)?,
+            TopicRow::Results => {
                 let kept = row::decode(WHAT, value)?;
                 self.deduplications.keep(
                     &mut self.tables,
@@ -117,7 +118,7 @@ impl Machine<dyn Tables> {
                     &kept,
                 )?;
             }
-            keys::PARKED => {
+            TopicRow::Parked => {
                 let parked = Parked {
                     payload: take_payloads(places, 1)?[0],
                     ..Parked::decode(value)?
@@ -125,7 +126,7 @@ impl Machine<dyn Tables> {
                 self.parked
                     .take_over(&mut self.tables, id()?, sequence()?, &parked);
             }
-            keys::KEPT => {
+            TopicRow::Events => {
                 let row = Kept::decode(value)?;
                 let own = take_payloads(places, row.payloads().len() as u32)?;
                 if !self.topics.prepend(
@@ -137,7 +138,8 @@ impl Machine<dyn Tables> {
                     arrival.stage = TopicStage::Finish;
                 }
             }
-            _ => return Err(damaged(WHAT)),
+            // `take_value` rebuilds these, so the source sends none.
+            TopicRow::ValueExpiry => return Err(damaged(WHAT)),
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Rules of format 2 that only large numbers of entries reach.
 
 use millrace_model::jobs::job::JobState;
-use millrace_model::log::command::{Adopt, Change, Settle, StartRedrive, Verb};
+use millrace_model::log::command::{Adopt, Change, Settle, SettleVerb, StartRedrive};
 use millrace_model::{
     Answer, Command, FormatVersion, Lane, Marks, Outcome, Proposal, Query, QueueConfig, QueueKind,
     Revision, Timestamp, limit,
@@ -83,7 +83,7 @@ fn resting_entries_do_not_count_as_leases() {
         assert_eq!(leases.len(), 1_000, "key {key}");
         let delay_ms = Some(3_600_000);
         let receipts = leases.iter().map(|lease| lease.receipt);
-        let nack = Settle::all(QUEUE, receipts, Verb::Nack { delay_ms });
+        let nack = Settle::all(QUEUE, receipts, SettleVerb::Nack { delay_ms });
         group.apply_unchecked(AT, &[Proposal::bare(nack.into())]);
     }
     group.check();

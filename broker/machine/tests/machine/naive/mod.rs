@@ -19,7 +19,7 @@ use millrace_model::log::command::{
 };
 use millrace_model::log::outcome::{Accepted, ParkedRedriven};
 use millrace_model::log::query::ParkedEvent;
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
     Command, Feature, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId,
@@ -45,7 +45,7 @@ pub(crate) struct Naive {
     gone: BTreeSet<SubscriptionId>,
     redrives: BTreeMap<QueueId, redrives::Tasks>,
     /// Those that are to become dead letters.
-    dead: Vec<(Letter, Entry)>,
+    dead: Vec<(DeadLetterOrigin, Entry)>,
 }
 
 impl Naive {

@@ -2,7 +2,7 @@
 
 use millrace_model::config::queue::Overflow;
 use millrace_model::log::query::{EntryState, Peeked};
-use millrace_model::messaging::dead_letter::Letter;
+use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
     Feature, FormatVersion, Lane, Marks, PayloadRef, QueueConfig, QueueId, QueueKind, Refusal,
@@ -28,7 +28,7 @@ pub(super) struct Entry {
     pub(super) enqueued_at: Timestamp,
     pub(super) receive_count: u32,
     pub(super) first_received_at: Option<Timestamp>,
-    pub(super) letter: Option<Letter>,
+    pub(super) letter: Option<DeadLetterOrigin>,
     pub(super) state: State,
     /// It was accepted long before others that are in front of it.
     pub(super) late: bool,
@@ -158,7 +158,7 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: u64,
-        (marks, letter, how): (Marks, Option<Letter>, Entrance),
+        (marks, letter, how): (Marks, Option<DeadLetterOrigin>, Entrance),
     ) -> u64 {
         self.make_room(at, payload.len);
         self.push(at, payload, delay_ms, (marks, letter, how))
@@ -169,7 +169,7 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: u64,
-        (marks, letter, how): (Marks, Option<Letter>, Entrance),
+        (marks, letter, how): (Marks, Option<DeadLetterOrigin>, Entrance),
     ) -> u64 {
         self.totals.enter(how, payload.len.into());
         let lane = self

@@ -1,9 +1,9 @@
 //! What consumers do with their leases.
 
 use millrace_model::config::queue::Overflow;
-use millrace_model::log::command::{Receive, Rewind, Settle, Settlement, Verb};
+use millrace_model::log::command::{Receive, Rewind, Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::{Lease, Rewound, Settled};
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::totals::{Entrance, Exit};
 use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{Feature, Outcome, QueueId, QueueKind, Receipt, Refusal, Timestamp, limit};
@@ -124,7 +124,7 @@ impl Naive {
             let is_valid = receipt.queue == id && receipt.receive_count > 0;
             let may_be_late = settle.is_late && !holds && is_valid;
             if may_be_late && self.settles_late(id, receipt, *verb) {
-                late_acks.extend((*verb == Verb::Ack).then_some(receipt));
+                late_acks.extend((*verb == SettleVerb::Ack).then_some(receipt));
                 settled.done += 1;
             } else if !is_valid {
                 let refusal = Refusal::ReceiptInvalid;
@@ -137,7 +137,7 @@ impl Naive {
                 settled.done += 1;
             }
         }
-        let acks = items.iter().any(|item| item.verb == Verb::Ack);
+        let acks = items.iter().any(|item| item.verb == SettleVerb::Ack);
         if acks && settled.done > 0 {
             let queue = self.queues.get_mut(&id).unwrap();
             queue.totals.ack(settle.items.len() > 1);
@@ -174,14 +174,14 @@ impl Naive {
             .transactions
             .is_some_and(|it| count >= it.max_queries);
         let is_last = config.dead_letter.iter().any(|it| count >= it.max_receives);
-        let extend = config.transactions.map(|it| Verb::Extend {
+        let extend = config.transactions.map(|it| SettleVerb::Extend {
             visibility_ms: u64::from(it.first_query_seconds) * 1_000,
         });
         let verb = match verb {
-            Verb::Succeed => extend.unwrap_or(Verb::Ack),
-            Verb::Fail { .. } if is_last_query => extend.unwrap(),
-            Verb::Fail { .. } if is_last => Verb::Reject,
-            Verb::Fail { delay_ms } => Verb::Nack {
+            SettleVerb::Succeed => extend.unwrap_or(SettleVerb::Ack),
+            SettleVerb::Fail { .. } if is_last_query => extend.unwrap(),
+            SettleVerb::Fail { .. } if is_last => SettleVerb::Reject,
+            SettleVerb::Fail { delay_ms } => SettleVerb::Nack {
                 delay_ms: Some(delay_ms),
             },
             verb => verb,
@@ -190,7 +190,7 @@ impl Naive {
     }
 
     /// By a receipt of an earlier lease: an ack, or an extension.
-    fn settles_late(&mut self, id: QueueId, receipt: &Receipt, verb: Verb) -> bool {
+    fn settles_late(&mut self, id: QueueId, receipt: &Receipt, verb: SettleVerb) -> bool {
         let (queue, sequence) = (self.queues.get_mut(&id).unwrap(), receipt.sequence);
         let mut entries = queue.entries.iter();
         let entry = entries.find(|entry| entry.sequence == sequence);
@@ -199,18 +199,18 @@ impl Naive {
         let is_revised = queue.format.has(Feature::LateSettlement);
         let is_overdue = entry.is_some_and(|entry| queue.is_overdue(self.at, entry));
         match (verb, state) {
-            (Verb::Ack, None) if is_revised => sequence < queue.next,
+            (SettleVerb::Ack, None) if is_revised => sequence < queue.next,
             _ if is_early || queue.config.kind == QueueKind::Fifo => false,
-            (Verb::Ack, None) => sequence < queue.next,
-            (Verb::Ack, Some(_)) => {
+            (SettleVerb::Ack, None) => sequence < queue.next,
+            (SettleVerb::Ack, Some(_)) => {
                 queue.ack(sequence);
                 true
             }
-            (Verb::Extend { .. }, Some(State::Leased { .. })) => {
+            (SettleVerb::Extend { .. }, Some(State::Leased { .. })) => {
                 self.settle_one(id, sequence, verb, None);
                 true
             }
-            (Verb::Extend { .. }, Some(_)) if is_revised && !is_overdue => {
+            (SettleVerb::Extend { .. }, Some(_)) if is_revised && !is_overdue => {
                 let (nonce, until) = (receipt.nonce, self.at);
                 queue.set(sequence, State::Leased { nonce, until });
                 self.settle_one(id, sequence, verb, None);
@@ -220,24 +220,24 @@ impl Naive {
         }
     }
 
-    fn settle_one(&mut self, id: QueueId, sequence: u64, verb: Verb, reason: Option<String>) {
+    fn settle_one(&mut self, id: QueueId, sequence: u64, verb: SettleVerb, reason: Option<String>) {
         let queue = self.queues.get_mut(&id).unwrap();
         match verb {
-            Verb::Reject if queue.config.dead_letter.is_some() => {
-                self.die(id, sequence, Death::Rejected, reason);
+            SettleVerb::Reject if queue.config.dead_letter.is_some() => {
+                self.die(id, sequence, DeadLetterReason::Rejected, reason);
             }
-            Verb::Ack | Verb::Reject => queue.ack(sequence),
-            Verb::Return => {
+            SettleVerb::Ack | SettleVerb::Reject => queue.ack(sequence),
+            SettleVerb::Return => {
                 let entry = queue.entry(sequence);
                 entry.receive_count -= 1;
                 entry.first_received_at =
                     entry.first_received_at.filter(|_| entry.receive_count > 0);
                 queue.set(sequence, State::Ready);
             }
-            Verb::Succeed | Verb::Fail { .. } => panic!("{verb:?} was decided before"),
-            Verb::Extend { visibility_ms: 0 } => self.end_lease(id, sequence, Some(0)),
-            Verb::Nack { delay_ms } => self.end_lease(id, sequence, delay_ms),
-            Verb::Extend { visibility_ms } => {
+            SettleVerb::Succeed | SettleVerb::Fail { .. } => panic!("{verb:?} was decided before"),
+            SettleVerb::Extend { visibility_ms: 0 } => self.end_lease(id, sequence, Some(0)),
+            SettleVerb::Nack { delay_ms } => self.end_lease(id, sequence, delay_ms),
+            SettleVerb::Extend { visibility_ms } => {
                 if let State::Leased { until, .. } = &mut queue.entry(sequence).state {
                     *until = self.at.plus_ms(visibility_ms);
                 }
@@ -312,7 +312,7 @@ impl Naive {
         let silent = queue.config.transactions;
         let entry = queue.entry(sequence);
         if rule.is_some_and(|rule| entry.receive_count >= rule.max_receives) {
-            return self.die(id, sequence, Death::Receives, None);
+            return self.die(id, sequence, DeadLetterReason::Receives, None);
         }
         if entry.expires_at.is_some_and(|expires_at| expires_at <= at) {
             return self.end_life(id, sequence);
@@ -342,18 +342,18 @@ impl Naive {
         let queue = self.queues.get_mut(&id).unwrap();
         let rule = queue.config.dead_letter.as_ref();
         if rule.is_some_and(|rule| rule.expired) {
-            return self.die(id, sequence, Death::Expired, None);
+            return self.die(id, sequence, DeadLetterReason::Expired, None);
         }
         queue.remove(sequence, Exit::Expired);
     }
 
     /// An entry becomes a dead letter.
-    fn die(&mut self, id: QueueId, sequence: u64, death: Death, reason: Option<String>) {
+    fn die(&mut self, id: QueueId, sequence: u64, death: DeadLetterReason, reason: Option<String>) {
         let queue = self.queues.get_mut(&id).unwrap();
         let name = queue.name.clone();
         let entry = queue.entry(sequence).clone();
         queue.remove(sequence, Exit::DeadLettered);
-        let letter = Letter {
+        let letter = DeadLetterOrigin {
             queue: id,
             name,
             sequence,
@@ -378,7 +378,7 @@ impl Naive {
             let target = self.queues.get_mut(&to).unwrap();
             let is_rejected = letter
                 .as_ref()
-                .is_some_and(|it| it.death == Death::Rejected);
+                .is_some_and(|it| it.death == DeadLetterReason::Rejected);
             let how = (entry.marks(), letter, Entrance::DeadLetter);
             let sequence = target.append_anyway(self.at, entry.payload, 0, how);
             if let State::Leased { nonce, .. } = entry.state

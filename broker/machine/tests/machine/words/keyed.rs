@@ -1,6 +1,6 @@
 //! A purge or rewind with `key=` runs once.
 
-use millrace_model::log::command::{Keyed, Once};
+use millrace_model::log::command::{EventDeduplication, Keyed};
 use millrace_model::{Command, KeyScope, QueueId};
 
 use super::Line;
@@ -12,7 +12,7 @@ pub(super) fn wrap(line: &Line<'_>, command: Command) -> Command {
     let (key, window_ms) = (asked.key, asked.window_ms);
     Command::Keyed(Keyed {
         scope: KeyScope::Queue(QueueId(line.id(0))),
-        once: Once { key, window_ms },
+        once: EventDeduplication { key, window_ms },
         context: Vec::new(),
         command: Some(Box::new(command)),
     })

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Deed, Kind};
+use super::{AccessRequest, Action, Kind};
 use crate::base::account::Account;
 use crate::filter::Wildcard;
 
@@ -20,8 +20,9 @@ pub struct ActionPattern {
 impl ActionPattern {
     /// Whether it names the action.
     #[must_use]
-    pub fn matches(self, deed: &Deed<'_>) -> bool {
-        self.kind.is_none_or(|it| it == deed.kind) && self.action.is_none_or(|it| it == deed.action)
+    pub fn matches(self, access: &AccessRequest<'_>) -> bool {
+        self.kind.is_none_or(|it| it == access.kind)
+            && self.action.is_none_or(|it| it == access.action)
     }
 
     /// Whether it names an action of one of these kinds.
@@ -138,8 +139,8 @@ impl ResourcePattern {
     /// Whether it names the thing. For a list, the pattern must match every name that the list may
     /// show.
     #[must_use]
-    pub fn matches(&self, deed: &Deed<'_>) -> bool {
-        self.names(deed.kind, (deed.owner, &deed.name), deed.reader)
+    pub fn matches(&self, access: &AccessRequest<'_>) -> bool {
+        self.names(access.kind, (access.owner, &access.name), access.reader)
     }
 
     /// Whether it names the thing of this kind, account and name, in a policy of `reader`.
@@ -182,16 +183,16 @@ impl ResourcePattern {
         self.text.split_once('/').map_or("", |(_, name)| name)
     }
 
-    /// Whether the pattern names the thing. If the deed has a wildcard, as for a list or an alarm:
+    /// Whether the pattern names the thing. If the access has a wildcard, as for a list or an alarm:
     /// whether the pattern may match any of its things.
     #[must_use]
-    pub fn touches(&self, deed: &Deed<'_>) -> bool {
+    pub fn touches(&self, access: &AccessRequest<'_>) -> bool {
         let (Some((begin, _)), Some((_, end))) =
-            (deed.name.split_once('*'), deed.name.rsplit_once('*'))
+            (access.name.split_once('*'), access.name.rsplit_once('*'))
         else {
-            return self.matches(deed);
+            return self.matches(access);
         };
-        self.wildcards(deed.kind, deed.owner, deed.reader)
+        self.wildcards(access.kind, access.owner, access.reader)
             .any(|it| it.may_have_ends(begin, end))
     }
 

@@ -4,7 +4,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ActionPattern, Deed, ResourcePattern};
+use super::{AccessRequest, ActionPattern, ResourcePattern};
 use crate::limit;
 use crate::problem::Problem;
 
@@ -91,36 +91,39 @@ pub(super) fn check(pointer: String, length: usize) -> Vec<Problem> {
 }
 
 impl Statement {
-    fn names(&self, deed: &Deed<'_>) -> bool {
+    fn names(&self, access: &AccessRequest<'_>) -> bool {
         let mut actions = self.actions.iter();
         let mut resources = self.resources.iter();
         let names = |it: &ResourcePattern| match self.effect {
-            Effect::Allow => it.matches(deed),
+            Effect::Allow => it.matches(access),
             // Else a list would show what is denied.
-            Effect::Deny => it.touches(deed),
+            Effect::Deny => it.touches(access),
         };
-        is_near(&self.from, deed) && actions.any(|it| it.matches(deed)) && resources.any(names)
+        is_near(&self.from, access) && actions.any(|it| it.matches(access)) && resources.any(names)
     }
 }
 
-/// Whether a statement for these networks counts for `deed`: without any, it counts for all.
-pub(super) fn is_near(networks: &[IpNet], deed: &Deed<'_>) -> bool {
-    let is_in = |it: &IpNet| deed.from.is_some_and(|from| it.contains(&from));
+/// Whether a statement for these networks counts for `access`: without any, it counts for all.
+pub(super) fn is_near(networks: &[IpNet], access: &AccessRequest<'_>) -> bool {
+    let is_in = |it: &IpNet| access.from.is_some_and(|from| it.contains(&from));
     networks.is_empty() || networks.iter().any(is_in)
 }
 
-/// Whether whoever has these policies may do `deed`: one statement allows it, and none denies it.
-pub fn allows<'p>(policies: impl IntoIterator<Item = &'p PolicyConfig>, deed: &Deed<'_>) -> bool {
-    sum(effects(policies, deed))
+/// Whether whoever has these policies may do `access`: one statement allows it, and none denies it.
+pub fn allows<'p>(
+    policies: impl IntoIterator<Item = &'p PolicyConfig>,
+    access: &AccessRequest<'_>,
+) -> bool {
+    sum(effects(policies, access))
 }
 
-/// What the statements say that are about `deed`.
+/// What the statements say that are about `access`.
 pub(super) fn effects<'p>(
     policies: impl IntoIterator<Item = &'p PolicyConfig>,
-    deed: &Deed<'_>,
+    access: &AccessRequest<'_>,
 ) -> impl Iterator<Item = Effect> {
     let statements = policies.into_iter().flat_map(|policy| &policy.statements);
-    let about = statements.filter(move |statement| statement.names(deed));
+    let about = statements.filter(move |statement| statement.names(access));
     about.map(|statement| statement.effect)
 }
 
@@ -150,7 +153,7 @@ mod tests {
     }
 
     fn may(policies: &[PolicyConfig], action: &str, thing: &str) -> bool {
-        allows(policies, &Deed::parse(action, thing).unwrap())
+        allows(policies, &AccessRequest::parse(action, thing).unwrap())
     }
 
     #[test]
@@ -171,7 +174,7 @@ mod tests {
             {"actions": ["*:list"], "resources": ["queue/orders-*"]}
         ]))];
         let list = |prefix| {
-            Deed::new(
+            AccessRequest::new(
                 crate::auth::access::Action::List,
                 crate::auth::access::Resource::Queue(prefix),
             )
@@ -188,7 +191,10 @@ mod tests {
         ]))];
         let list = |prefix| {
             let queues = crate::auth::access::Resource::Queue(prefix);
-            allows(&all, &Deed::new(crate::auth::access::Action::List, queues))
+            allows(
+                &all,
+                &AccessRequest::new(crate::auth::access::Action::List, queues),
+            )
         };
         assert!(list("orders") && list("secrets"));
         for prefix in ["", "secret", "secret-", "secret-a", "x"] {
@@ -223,7 +229,7 @@ mod tests {
         let may = |topic, name| {
             allows(
                 &all,
-                &Deed::new(Action::Get, Resource::Subscription(topic, name)),
+                &AccessRequest::new(Action::Get, Resource::Subscription(topic, name)),
             )
         };
         assert!(may("orders", "*") && may("pay", "bills"));
@@ -247,8 +253,8 @@ mod tests {
             {"effect": "deny", "actions": ["*"], "resources": ["*"], "from": ["10.1.0.0/16"]}
         ]))];
         let from = |address: &str| {
-            let deed = Deed::parse("queue:get", "queue/a").unwrap();
-            allows(&all, &deed.from(Some(address.parse().unwrap())))
+            let access = AccessRequest::parse("queue:get", "queue/a").unwrap();
+            allows(&all, &access.from(Some(address.parse().unwrap())))
         };
         assert!(from("10.0.0.7") && from("::1"));
         assert!(!from("10.1.0.7") && !from("11.0.0.7"));
@@ -259,13 +265,13 @@ mod tests {
     }
 
     /// The rule as the documentation has it, word by word.
-    fn expected(policies: &[PolicyConfig], deed: &Deed<'_>) -> bool {
+    fn expected(policies: &[PolicyConfig], access: &AccessRequest<'_>) -> bool {
         let any = |effect| {
             policies.iter().any(|policy| {
                 policy.statements.iter().any(|it| {
                     it.effect == effect
-                        && it.actions.iter().any(|action| action.matches(deed))
-                        && it.resources.iter().any(|thing| thing.matches(deed))
+                        && it.actions.iter().any(|action| action.matches(access))
+                        && it.resources.iter().any(|thing| thing.matches(access))
                 })
             })
         };
@@ -297,8 +303,8 @@ mod tests {
         ) {
             let kind = name.split_once('/').unwrap().0;
             let action = format!("{kind}:{action}");
-            let deed = Deed::parse(&action, name).unwrap();
-            prop_assert_eq!(allows(&policies, &deed), expected(&policies, &deed));
+            let access = AccessRequest::parse(&action, name).unwrap();
+            prop_assert_eq!(allows(&policies, &access), expected(&policies, &access));
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::policy::{allows, check, effects, is_near, sum};
-use super::{ActionPattern, Deed, Effect, Kind, PolicyConfig, Resource, ResourcePattern};
+use super::{AccessRequest, ActionPattern, Effect, Kind, PolicyConfig, Resource, ResourcePattern};
 use crate::base::account::Account;
 use crate::base::name::Name;
 use crate::limit;
@@ -105,7 +105,7 @@ impl PolicyOwner {
 
 /// Who wants to do something, as the policies of queues and topics see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asker<'a> {
+pub enum Requester<'a> {
     /// A user.
     User {
         /// The account of the user.
@@ -121,8 +121,8 @@ pub enum Asker<'a> {
     Subject,
 }
 
-impl Asker<'_> {
-    /// The account that the asker comes from.
+impl Requester<'_> {
+    /// The account that the requester comes from.
     #[must_use]
     pub fn account(self) -> Account {
         match self {
@@ -131,7 +131,7 @@ impl Asker<'_> {
         }
     }
 
-    /// Whether a policy of the account `reader` means the asker.
+    /// Whether a policy of the account `reader` means the requester.
     fn is_one_of(self, principals: &[ResourcePattern], reader: Account) -> bool {
         let mut principals = principals.iter();
         principals.any(|it| match self {
@@ -154,9 +154,9 @@ impl Asker<'_> {
     }
 }
 
-/// Whether `asker` is a topic, and `principals` has [`ALL_TOPICS`].
-fn is_among_all_topics(asker: Asker<'_>, principals: &[ResourcePattern]) -> bool {
-    matches!(asker, Asker::Topic(..)) && principals.iter().any(is_all_topics)
+/// Whether `requester` is a topic, and `principals` has [`ALL_TOPICS`].
+fn is_among_all_topics(requester: Requester<'_>, principals: &[ResourcePattern]) -> bool {
+    matches!(requester, Requester::Topic(..)) && principals.iter().any(is_all_topics)
 }
 
 pub(super) fn is_all_topics(principal: &ResourcePattern) -> bool {
@@ -164,7 +164,7 @@ pub(super) fn is_all_topics(principal: &ResourcePattern) -> bool {
         && ALL_TOPICS.strip_prefix("topic/") == Some(principal.name_text())
 }
 
-/// Whether `principal` names the asker's whole account. This counts only for other accounts: a
+/// Whether `principal` names the requester's whole account. This counts only for other accounts: a
 /// grant to the own account would give its users rights that none of their policies has.
 fn is_account(principal: &ResourcePattern, account: Account, reader: Account) -> bool {
     let number = account.to_string();
@@ -207,14 +207,15 @@ impl ResourcePolicyConfig {
         statements.any(|it| it.denied_topics().next().is_some())
     }
 
-    /// Whether a deny that names the topic `asker` applies to `deed`. Within an account, only such
+    /// Whether a deny that names the topic `requester` applies to `access`. Within an account, only such
     /// a deny stops the deliveries of a subscription; one for `*` does not.
     #[must_use]
-    pub fn stops_topic(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+    pub fn stops_topic(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
         self.statements.iter().any(|statement| {
             let mut topics = statement.denied_topics();
-            topics.any(|it| is_all_topics(it) || asker.is_one_of(slice::from_ref(it), deed.owner))
-                && statement.is_about(asker, deed)
+            topics.any(|it| {
+                is_all_topics(it) || requester.is_one_of(slice::from_ref(it), access.owner)
+            }) && statement.is_about(requester, access)
         })
     }
 
@@ -258,35 +259,35 @@ impl ResourceStatement {
         problems
     }
 
-    fn is_about(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+    fn is_about(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
         let mut actions = self.actions.iter();
-        actions.any(|it| it.matches(deed))
-            && self.covers(asker, deed)
-            && !self.exempts(asker, deed)
-            && is_near(&self.from, deed)
-            && self.is_outside_excluded_networks(deed)
-            && self.tls.is_none_or(|tls| tls == deed.is_tls)
+        actions.any(|it| it.matches(access))
+            && self.covers(requester, access)
+            && !self.exempts(requester, access)
+            && is_near(&self.from, access)
+            && self.is_outside_excluded_networks(access)
+            && self.tls.is_none_or(|tls| tls == access.is_tls)
     }
 
-    fn covers(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
-        asker.is_one_of(&self.principals, deed.owner)
-            || self.bans_account(asker, deed)
-            || (self.effect == Effect::Deny && is_among_all_topics(asker, &self.principals))
+    fn covers(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
+        requester.is_one_of(&self.principals, access.owner)
+            || self.bans_account(requester, access)
+            || (self.effect == Effect::Deny && is_among_all_topics(requester, &self.principals))
     }
 
     /// A deny that exempts a topic also exempts subscribing the resource to that topic.
-    fn exempts(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
-        let topic = deed.for_topic.filter(|_| self.effect == Effect::Deny);
-        let topic = topic.map(|(account, name)| Asker::Topic(account, name));
-        let is_listed = |it: Asker<'_>| {
-            it.is_one_of(&self.except, deed.owner) || is_among_all_topics(it, &self.except)
+    fn exempts(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
+        let topic = access.for_topic.filter(|_| self.effect == Effect::Deny);
+        let topic = topic.map(|(account, name)| Requester::Topic(account, name));
+        let is_listed = |it: Requester<'_>| {
+            it.is_one_of(&self.except, access.owner) || is_among_all_topics(it, &self.except)
         };
-        is_listed(asker) || topic.is_some_and(is_listed)
+        is_listed(requester) || topic.is_some_and(is_listed)
     }
 
     /// An unknown address counts as outside for a deny, and as inside for an allow.
-    fn is_outside_excluded_networks(&self, deed: &Deed<'_>) -> bool {
-        match deed.from {
+    fn is_outside_excluded_networks(&self, access: &AccessRequest<'_>) -> bool {
+        match access.from {
             Some(from) => !self.not_from.iter().any(|it| it.contains(&from)),
             None => self.not_from.is_empty() || self.effect == Effect::Deny,
         }
@@ -298,39 +299,39 @@ impl ResourceStatement {
     }
 
     /// A deny for an account also covers its topics. An allow does not: a topic must be named.
-    fn bans_account(&self, asker: Asker<'_>, deed: &Deed<'_>) -> bool {
+    fn bans_account(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
         let mut principals = self.principals.iter();
         self.effect == Effect::Deny
-            && matches!(asker, Asker::Topic(..))
-            && principals.any(|it| is_account(it, asker.account(), deed.owner))
+            && matches!(requester, Requester::Topic(..))
+            && principals.any(|it| is_account(it, requester.account(), access.owner))
     }
 }
 
-/// Whether `asker`, who has these policies, may do `deed` with a thing that has the policy `own`:
+/// Whether `requester`, who has these policies, may do `access` with a thing that has the policy `own`:
 /// one statement of all of them allows it, and none denies it.
 pub fn decide<'p>(
-    asker: Asker<'_>,
+    requester: Requester<'_>,
     policies: impl IntoIterator<Item = &'p PolicyConfig>,
     own: Option<&ResourcePolicyConfig>,
-    deed: &Deed<'_>,
+    access: &AccessRequest<'_>,
 ) -> bool {
     let own = own.into_iter().flat_map(|policy| &policy.statements);
-    let own = own.filter(|statement| statement.is_about(asker, deed));
+    let own = own.filter(|statement| statement.is_about(requester, access));
     let own = own.map(|statement| statement.effect);
-    sum(effects(policies, deed).chain(own))
+    sum(effects(policies, access).chain(own))
 }
 
-/// Whether somebody of one account may do `deed` in another one. Both must allow it: the policies
-/// that the asker has at home, and what the other account says, in the policy `own` of the thing or
+/// Whether somebody of one account may do `access` in another one. Both must allow it: the policies
+/// that the requester has at home, and what the other account says, in the policy `own` of the thing or
 /// in the policies `here`, which a collaborator has there.
 pub fn decide_across<'p>(
-    asker: Asker<'_>,
+    requester: Requester<'_>,
     home: impl IntoIterator<Item = &'p PolicyConfig>,
     here: impl IntoIterator<Item = &'p PolicyConfig>,
     own: Option<&ResourcePolicyConfig>,
-    deed: &Deed<'_>,
+    access: &AccessRequest<'_>,
 ) -> bool {
-    allows(home, &deed.read_by(asker.account())) && decide(asker, here, own, deed)
+    allows(home, &access.read_by(requester.account())) && decide(requester, here, own, access)
 }
 
 #[cfg(test)]
@@ -386,10 +387,10 @@ mod tests {
 
     #[test]
     fn whom_a_provider_knows_is_meant_by_the_asterisk_alone() {
-        let deed = Deed::parse("queue:send", "queue/work").unwrap();
+        let access = AccessRequest::parse("queue:send", "queue/work").unwrap();
         let may = |principal: &str| {
             let own = policy(&json!([{ "principals": [principal], "actions": ["*"] }]));
-            decide(Asker::Subject, [], Some(&own), &deed)
+            decide(Requester::Subject, [], Some(&own), &access)
         };
         assert!(may("*"));
         assert!(!may("user/*") && !may("team/*"));

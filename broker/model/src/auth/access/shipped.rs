@@ -3,26 +3,36 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::{Effect, PolicyConfig, Statement};
+use super::{Effect, Kind, PolicyConfig, Statement};
+
+/// The built-in policies, beside `administrator`, that allow all actions on a kind.
+const fn managers(kind: Kind) -> &'static [&'static str] {
+    match kind {
+        Kind::Topic
+        | Kind::Subscription
+        | Kind::Queue
+        | Kind::Plugin
+        | Kind::Schedule
+        | Kind::Link => &["developer"],
+        Kind::Alarm | Kind::Notifier | Kind::Silence => &["developer", "operator"],
+        // `SHIPPED` gives operators the cluster.
+        Kind::Cluster
+        | Kind::User
+        | Kind::Team
+        | Kind::Policy
+        | Kind::Collaborator
+        | Kind::Account
+        | Kind::Audit => &[],
+    }
+}
+
+/// Stands for all actions on the kinds that a policy manages.
+const MANAGED: &str = "managed";
 
 /// The name of each policy, and the actions that it allows on all resources.
 const SHIPPED: &[(&str, &[&str])] = &[
     ("administrator", &["*"]),
-    (
-        "developer",
-        &[
-            "topic:*",
-            "subscription:*",
-            "queue:*",
-            "plugin:*",
-            "schedule:*",
-            "link:*",
-            "alarm:*",
-            "notifier:*",
-            "silence:*",
-            "cluster:get",
-        ],
-    ),
+    ("developer", &[MANAGED, "cluster:get"]),
     (
         "operator",
         &[
@@ -33,9 +43,7 @@ const SHIPPED: &[(&str, &[&str])] = &[
             "*:redrive",
             "*:discard",
             "queue:purge",
-            "alarm:*",
-            "notifier:*",
-            "silence:*",
+            MANAGED,
         ],
     ),
     ("publisher", &["topic:publish", "queue:send"]),
@@ -58,14 +66,18 @@ pub fn shipped() -> &'static BTreeMap<&'static str, PolicyConfig> {
     static POLICIES: LazyLock<BTreeMap<&str, PolicyConfig>> = LazyLock::new(|| {
         let policies = SHIPPED.iter();
         policies
-            .map(|(name, actions)| (*name, policy(actions)))
+            .map(|(name, actions)| (*name, policy(name, actions)))
             .collect()
     });
     &POLICIES
 }
 
-fn policy(actions: &[&str]) -> PolicyConfig {
-    let actions = actions.iter().map(|it| it.parse());
+fn policy(name: &str, actions: &[&str]) -> PolicyConfig {
+    let managed = Kind::ALL.iter().filter(|it| managers(**it).contains(&name));
+    let actions = actions.iter().flat_map(|action| match *action {
+        MANAGED => Vec::from_iter(managed.clone().map(|it| format!("{}:*", it.word()).parse())),
+        _ => vec![action.parse()],
+    });
     let statement = Statement {
         effect: Effect::Allow,
         actions: actions

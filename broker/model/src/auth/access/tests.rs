@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 
-use super::{Asker, Deed, PolicyConfig, ResourcePolicyConfig, decide, decide_across};
+use super::{AccessRequest, PolicyConfig, Requester, ResourcePolicyConfig, decide, decide_across};
 use crate::base::account::Account;
 use crate::base::name::Name;
 
@@ -144,24 +144,24 @@ fn compare(policies: &Policies, (account, user): (&str, &str), teams: &[Name]) {
         whom.push(format!("account/{account}"));
     }
     let read = |account: &str| account.parse::<Account>().expect("a number");
-    let asker = Asker::User {
+    let requester = Requester::User {
         account: read(account),
         name: user,
         teams,
     };
     for (kind, action, name) in questions() {
         let (action, thing) = (format!("{kind}:{action}"), format!("{kind}/{name}"));
-        let deed = Deed::parse(&action, &thing).expect("words of ours");
-        let deed = deed.within(read(OWNER));
+        let access = AccessRequest::parse(&action, &thing).expect("words of ours");
+        let access = access.within(read(OWNER));
         let these = [format!("{kind}/{OWNER}:{name}")];
         let by_thing = || found(&of_own, &action, &whom);
         let (decided, expected) = match account == OWNER {
             true => (
-                decide(asker, [&home], Some(&own), &deed),
+                decide(requester, [&home], Some(&own), &access),
                 is_allowed(found(&of_home, &action, &these).chain(by_thing())),
             ),
             false => (
-                decide_across(asker, [&home], [&here], Some(&own), &deed),
+                decide_across(requester, [&home], [&here], Some(&own), &access),
                 is_allowed(found(&of_home, &action, &these))
                     && is_allowed(found(&of_here, &action, &these).chain(by_thing())),
             ),

@@ -107,7 +107,7 @@ pub enum CarriedTo {
         /// What the queue must know of it.
         marks: Marks,
         /// Where it died, and why.
-        letter: Box<crate::messaging::dead_letter::Letter>,
+        letter: Box<crate::messaging::dead_letter::DeadLetterOrigin>,
     },
     /// Into a queue, by a repair: no other message is dropped for it.
     Repaired {

@@ -17,7 +17,7 @@ use crate::config::queue::QueueConfig;
 use crate::config::schedule::ScheduleConfig;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
-use crate::observe::alarm::{AlarmConfig, Note, NotifierConfig, SilenceConfig};
+use crate::observe::alarm::{AlarmConfig, AlarmEvaluation, NotifierConfig, SilenceConfig};
 use crate::rollout::deployment::Cause;
 
 impl CatalogCommand {
@@ -178,7 +178,7 @@ pub enum CatalogCommand {
         expect: Expect,
     },
     /// Notes what an alarm says: from then on notifiers are told.
-    NoteAlarm(Note),
+    NoteAlarm(AlarmEvaluation),
     /// Notes that a notifier was told of a record, or is told no more.
     EndTelling {
         /// The number of the record.

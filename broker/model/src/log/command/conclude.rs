@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Elsewhere, Once, Routed};
+use super::{Elsewhere, EventDeduplication, Routed};
 use crate::base::encoding;
 use crate::base::id::{QueueId, Revision, TopicId};
 
@@ -15,7 +15,7 @@ pub struct Conclude {
     pub sequence: u64,
     /// Remembers how the transaction ended. The `request` of its key tells a commit from a
     /// rollback.
-    pub once: Once,
+    pub once: EventDeduplication,
     /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
     /// The last revision that changed what the plans follow.

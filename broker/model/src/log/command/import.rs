@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Park;
 use crate::base::encoding;
 use crate::base::id::{QueueId, SubscriptionId, TopicId};
-use crate::messaging::dead_letter::Letter;
+use crate::messaging::dead_letter::DeadLetterOrigin;
 use crate::messaging::kind::Marks;
 use crate::time::Timestamp;
 
@@ -58,7 +58,7 @@ pub struct CopiedMessage {
     /// Its lane and expiry time.
     pub marks: Marks,
     /// Where it died, if it is a dead letter.
-    pub letter: Option<Box<Letter>>,
+    pub letter: Option<Box<DeadLetterOrigin>>,
 }
 
 /// An event that is parked.

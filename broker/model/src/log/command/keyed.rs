@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Once};
+use super::{Command, EventDeduplication};
 use crate::base::id::KeyScope;
 use crate::log::outcome::Outcome;
 
@@ -17,7 +17,7 @@ pub struct Keyed {
     /// The topic or queue that remembers the key.
     pub scope: KeyScope,
     /// The key and its window.
-    pub once: Once,
+    pub once: EventDeduplication,
     /// Numbers of the response that the outcome does not have.
     pub context: Vec<u64>,
     /// Without a command only `context` is remembered, and the first outcome is that of a repeat.

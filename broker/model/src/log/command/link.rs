@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::publish::{Publish, Send};
 use crate::config::link::{BatchHead, Progress, Tally};
-use crate::messaging::dead_letter::Letter;
+use crate::messaging::dead_letter::DeadLetterOrigin;
 use crate::{KeyScope, QueueId, Timestamp};
 
 /// Accepts events from a link in order, and stops at the first one that is refused. The later
@@ -68,7 +68,7 @@ pub struct PullOrigin {
     /// When the source accepted it, if its age counts here.
     pub accepted_at: Option<Timestamp>,
     /// Why it is a dead letter.
-    pub letter: Option<Box<Letter>>,
+    pub letter: Option<Box<DeadLetterOrigin>>,
 }
 
 /// A [`Confirm`] that also stores the link's tally.

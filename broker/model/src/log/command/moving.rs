@@ -10,7 +10,7 @@ use crate::base::id::{GroupId, QueueId, Revision};
 use crate::base::refusal::Refusal;
 use crate::jobs::redrive::{RedriveCursor, RedriveTask};
 use crate::log::outcome::Accepted;
-use crate::messaging::dead_letter::Letter;
+use crate::messaging::dead_letter::DeadLetterOrigin;
 use crate::messaging::kind::Marks;
 use crate::messaging::totals::QueueTotals;
 use crate::time::Timestamp;
@@ -30,7 +30,7 @@ pub struct TakeOver {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
     /// All queues of the move begin to live here, at once: dead letters go from one to another.
-    Begin(#[serde(with = "encoding::list")] Vec<Leaving>),
+    Begin(#[serde(with = "encoding::list")] Vec<QueueDeparture>),
     /// Entries of one queue, in order.
     Entries {
         /// The queue.
@@ -51,7 +51,7 @@ pub enum Part {
         after: Option<[u8; 16]>,
         /// The requests.
         #[serde(with = "encoding::list")]
-        keys: Vec<Kept>,
+        keys: Vec<StoredResult>,
         /// Whether these are the last.
         is_last: bool,
     },
@@ -86,7 +86,7 @@ pub enum Part {
 
 /// A queue as it stood when it began to leave.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Leaving {
+pub struct QueueDeparture {
     /// The queue.
     pub queue: QueueId,
     /// No entry has a smaller sequence.
@@ -154,7 +154,7 @@ pub struct Moved {
     /// Nonce and end of its lease, if it is leased: receipts stay valid.
     pub lease: Option<(u64, Timestamp)>,
     /// Where it comes from, if it is a dead letter.
-    pub dead_letter: Option<Box<Letter>>,
+    pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// Whether it was accepted long before entries that are in front of it.
     pub is_late: bool,
     /// What the queue knows of it.
@@ -163,7 +163,7 @@ pub struct Moved {
 
 /// One remembered request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct StoredResult {
     /// The digest of its key.
     pub key: [u8; 16],
     /// The digest of the request.

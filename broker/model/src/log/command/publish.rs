@@ -56,7 +56,7 @@ pub struct EventOptions {
     /// Delay before it is ready, in milliseconds; `None` takes that of each queue.
     pub delay_ms: Option<u64>,
     /// Accepts it once: another event of the same key gets the result of this one.
-    pub once: Option<Once>,
+    pub once: Option<EventDeduplication>,
     /// When it is ready, in place of a delay; a time that has passed says at once.
     pub deliver_at: Option<Timestamp>,
 }
@@ -73,7 +73,7 @@ impl EventOptions {
 
 /// The deduplication of one event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Once {
+pub struct EventDeduplication {
     /// The digest of its key, and of what must be the same under this key.
     pub key: DeduplicationKey,
     /// Length of the window, in milliseconds.

@@ -74,12 +74,12 @@ pub struct Settlement {
     /// The right to settle it.
     pub receipt: Receipt,
     /// What becomes of it.
-    pub verb: Verb,
+    pub verb: SettleVerb,
 }
 
 /// What a consumer asks for one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verb {
+pub enum SettleVerb {
     /// The entry is done, and is deleted.
     Ack,
     /// The lease ends, and the entry can be received again.
@@ -99,16 +99,16 @@ pub enum Verb {
     /// Nobody saw the entry: it is ready again, and the receive does not count. This and the
     /// following verbs need [`Feature::UncountedReturn`].
     Return,
-    /// An endpoint accepted the entry: see [`Verb::resolve`].
+    /// An endpoint accepted the entry: see [`SettleVerb::resolve`].
     Succeed,
-    /// An endpoint did not accept the entry: see [`Verb::resolve`].
+    /// An endpoint did not accept the entry: see [`SettleVerb::resolve`].
     Fail {
         /// How long the entry rests if it stays, in milliseconds.
         delay_ms: u64,
     },
 }
 
-impl Verb {
+impl SettleVerb {
     /// Gives back a lease that nobody saw. At format 1 the receive counts.
     #[must_use]
     pub fn unseen(format: FormatVersion) -> Self {
@@ -170,7 +170,11 @@ pub struct Rewind {
 impl Settle {
     /// The same for all receipts.
     #[must_use]
-    pub fn all(queue: QueueId, receipts: impl IntoIterator<Item = Receipt>, verb: Verb) -> Self {
+    pub fn all(
+        queue: QueueId,
+        receipts: impl IntoIterator<Item = Receipt>,
+        verb: SettleVerb,
+    ) -> Self {
         let items = receipts.into_iter();
         let items = items.map(|receipt| Settlement { receipt, verb });
         Self {

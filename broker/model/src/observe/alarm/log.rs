@@ -29,7 +29,7 @@ pub struct Fired {
 
 /// How an alarm stands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct AlarmStatus {
     /// For what it fires.
     pub firing: Firing,
     /// The number of its last record; 0 before the first.
@@ -40,7 +40,7 @@ pub struct Standing {
 /// version of the alarm, or for another last record, changes nothing. So each change is logged
 /// once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
+pub struct AlarmEvaluation {
     /// The alarm.
     pub alarm: Name,
     /// Its version.
@@ -52,26 +52,26 @@ pub struct Note {
     /// For what it fires now.
     pub firing: Firing,
     /// What has changed: one record each.
-    pub news: Vec<News>,
+    pub news: Vec<AlarmChanges>,
 }
 
 /// What has changed for some objects at one time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct News {
+pub struct AlarmChanges {
     /// The kind of change.
     pub kind: Kind,
     /// Whether nobody is told: the alarm is silenced, or ended before anybody was told of it.
     pub silenced: bool,
     /// The first [`crate::limit::ALARM_OBJECTS_TOLD`] of them.
-    pub objects: Vec<Seen>,
+    pub objects: Vec<ObjectValue>,
     /// How many others there are.
     pub more: u64,
 }
 
-impl News {
+impl AlarmChanges {
     /// News of `objects`. Those past the limit are only counted.
     #[must_use]
-    pub fn new(kind: Kind, silenced: bool, mut objects: Vec<Seen>) -> Self {
+    pub fn new(kind: Kind, silenced: bool, mut objects: Vec<ObjectValue>) -> Self {
         let more = objects.len().saturating_sub(limit::ALARM_OBJECTS_TOLD);
         objects.truncate(limit::ALARM_OBJECTS_TOLD);
         Self {
@@ -113,7 +113,7 @@ impl Kind {
 
 /// An object as an alarm saw it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct ObjectValue {
     /// Its name.
     pub name: String,
     /// The value of the period.
@@ -125,7 +125,7 @@ pub struct Seen {
     pub diagnosis: Option<String>,
 }
 
-impl Seen {
+impl ObjectValue {
     /// An object for which an alarm fires, with the value that is known.
     #[must_use]
     pub fn new(name: &str, fired: &Fired) -> Self {
@@ -150,14 +150,14 @@ pub struct Record {
     /// The alarm's configuration at that time.
     pub rule: AlarmConfig,
     /// What has changed.
-    pub news: News,
+    pub news: AlarmChanges,
     /// Who is told, and whether that is done.
-    pub telling: Vec<Telling>,
+    pub telling: Vec<AlarmDelivery>,
 }
 
 /// A notifier that is told of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Telling {
+pub struct AlarmDelivery {
     /// The notifier.
     pub notifier: Name,
     /// When it was told, or given up; it waits until then.
@@ -166,7 +166,7 @@ pub struct Telling {
     pub failure: Option<String>,
 }
 
-impl Telling {
+impl AlarmDelivery {
     /// Whether the notifier is still to be told.
     #[must_use]
     pub fn waits(&self) -> bool {
@@ -177,7 +177,7 @@ impl Telling {
 impl Record {
     /// A record that a node sends by itself and that is not in the log. Its `telling` is empty.
     #[must_use]
-    pub fn unlogged(alarm: Name, number: u64, at: Timestamp, news: News) -> Self {
+    pub fn unlogged(alarm: Name, number: u64, at: Timestamp, news: AlarmChanges) -> Self {
         Self {
             number,
             at,
@@ -208,6 +208,6 @@ impl Record {
     /// Whether a notifier is still to be told.
     #[must_use]
     pub fn waits(&self) -> bool {
-        self.telling.iter().any(Telling::waits)
+        self.telling.iter().any(AlarmDelivery::waits)
     }
 }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Thing;
+use super::StatsKey;
 use crate::base::id::QueueId;
 
 /// A range of consecutive queue ids.
@@ -16,8 +16,8 @@ impl Block {
 
     /// The block of a queue; `None` for other resources.
     #[must_use]
-    pub fn of(resource: Thing) -> Option<Self> {
-        let Thing::Queue(id) = resource else {
+    pub fn of(resource: StatsKey) -> Option<Self> {
+        let StatsKey::Queue(id) = resource else {
             return None;
         };
         Some(Self(id.0 - id.0 % Self::SIZE))
@@ -25,8 +25,8 @@ impl Block {
 
     /// Its queues, whether or not they exist.
     #[must_use]
-    pub fn queues(self) -> RangeInclusive<Thing> {
-        Thing::Queue(QueueId(self.0))..=Thing::Queue(QueueId(self.0 + (Self::SIZE - 1)))
+    pub fn queues(self) -> RangeInclusive<StatsKey> {
+        StatsKey::Queue(QueueId(self.0))..=StatsKey::Queue(QueueId(self.0 + (Self::SIZE - 1)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Authorizes sending to a queue or topic, directly or through a subscription.
 
-use millrace_model::auth::access::{Action, Asker, Deed, Kind, Resource, decide};
+use millrace_model::auth::access::{AccessRequest, Action, Kind, Requester, Resource, decide};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Name, Refusal};
 
@@ -33,18 +33,18 @@ impl Auth<'_> {
         to: DestinationRef<'_>,
     ) -> Result<(), ServiceError> {
         let (action, resource) = sending(to);
-        let deed = Deed::new(action, resource).within(self.context.account());
-        if deed.owner == self.context.account() {
-            self.authorize_local(principal, topic, to, deed).await?;
+        let access = AccessRequest::new(action, resource).within(self.context.account());
+        if access.owner == self.context.account() {
+            self.authorize_local(principal, topic, to, access).await?;
         } else {
-            let deed = principal.context(deed);
-            self.authorize_foreign(principal, topic, deed).await?;
+            let access = principal.context(access);
+            self.authorize_foreign(principal, topic, access).await?;
         }
-        let deed = Deed {
+        let access = AccessRequest {
             for_topic: Some((self.context.account(), topic)),
-            ..Deed::new(action, resource)
+            ..AccessRequest::new(action, resource)
         };
-        self.check_deed_not_denied(principal, deed)
+        self.check_access_not_denied(principal, access)
     }
 
     async fn authorize_local(
@@ -52,7 +52,7 @@ impl Auth<'_> {
         principal: Principal,
         topic: &str,
         to: DestinationRef<'_>,
-        deed: Deed<'_>,
+        access: AccessRequest<'_>,
     ) -> Result<(), ServiceError> {
         let error = match self.authorize_for(principal, to).await {
             Err(error) if error.code() == "forbidden" => error,
@@ -60,8 +60,13 @@ impl Auth<'_> {
         };
         // The catalog is current: `authorize` refreshed it before it refused.
         let catalog = self.context.full_catalog();
-        let own = catalog.policy_for(&deed);
-        if decide(Asker::Topic(self.context.account(), topic), [], own, &deed) {
+        let own = catalog.policy_for(&access);
+        if decide(
+            Requester::Topic(self.context.account(), topic),
+            [],
+            own,
+            &access,
+        ) {
             return Ok(());
         }
         Err(error)
@@ -74,12 +79,12 @@ impl Auth<'_> {
         self,
         principal: Principal,
         topic: &str,
-        deed: Deed<'_>,
+        access: AccessRequest<'_>,
     ) -> Result<(), ServiceError> {
         self.renew_lease().await?;
         let whole = self.context.full_catalog();
-        let home = deed.read_by(self.context.account());
-        if deed.kind != Kind::Queue {
+        let home = access.read_by(self.context.account());
+        if access.kind != Kind::Queue {
             let thing = home.thing_text();
             let detail = format!(
                 "{thing} belongs to another account: name a queue of that account, or a topic \
@@ -87,12 +92,12 @@ impl Auth<'_> {
             );
             return Err(Refusal::OtherAccount(detail).into());
         }
-        if !self.may_with(principal.acting(), &deed, ForeignDecision::Agrees) {
+        if !self.may_with(principal.acting(), &access, ForeignDecision::Agrees) {
             let detail = format!("the request requires {home}");
             return Err(ServiceError::problem("", "forbidden", detail));
         }
         let topic = Name::new(&self.context.account().full(topic));
-        let queue = whole.queues.get(&*deed.owner.full(&deed.name));
+        let queue = whole.queues.get(&*access.owner.full(&access.name));
         let lets_in = topic.is_ok_and(|topic| queue.is_some_and(|it| it.takes_from(&topic)));
         if lets_in {
             return Ok(());

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::auth::access::{Action, Deed, Resource};
+use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::catalog::Link;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::{Account, config::link};
@@ -48,21 +48,21 @@ impl Auth<'_> {
     pub(super) async fn authorize_buffer(
         self,
         principal: Principal,
-        (deed, resource): (Deed<'_>, Resource<'_>),
+        (access, resource): (AccessRequest<'_>, Resource<'_>),
         link: Arc<Link>,
     ) -> Result<(), ServiceError> {
-        let (is_user, action) = (principal.acting().is_user(), deed.action);
+        let (is_user, action) = (principal.acting().is_user(), access.action);
         if is_user {
-            self.authorize_again(principal, deed).await?;
+            self.authorize_again(principal, access).await?;
         }
         let parts = link.parts();
         let further = match (action, &parts) {
             (Action::Peek, Some(parts)) => {
-                Deed::new(Action::Peek, Resource::Topic(parts.topic.as_str()))
+                AccessRequest::new(Action::Peek, Resource::Topic(parts.topic.as_str()))
             }
             // A replay, a redo, a discard or a new state changes what the target gets.
             _ if matches!(resource, Resource::Subscription(..)) => {
-                Deed::new(Action::Put, Resource::Link(link.name.as_str()))
+                AccessRequest::new(Action::Put, Resource::Link(link.name.as_str()))
             }
             _ => return Err(link.reserved().into()),
         };
@@ -85,15 +85,18 @@ impl Auth<'_> {
                 .authorize(principal, Action::Redrive, subscription)
                 .await;
         }
-        let deed = principal.context(Deed::new(Action::Redrive, subscription));
-        self.authorize_again(principal, deed.within(self.context.account()))
+        let access = principal.context(AccessRequest::new(Action::Redrive, subscription));
+        self.authorize_again(principal, access.within(self.context.account()))
             .await
     }
 
     /// Whether `principal`, who may get a subscription, may also read what its plugins log.
     pub(crate) fn may_read_link_log(self, principal: Principal, topic: &str, name: &str) -> bool {
         !self.is_of_link(topic, name)
-            || self.may_do(principal, Deed::new(Action::Peek, Resource::Topic(topic)))
+            || self.may_do(
+                principal,
+                AccessRequest::new(Action::Peek, Resource::Topic(topic)),
+            )
     }
 
     /// A subscription that this node does not know yet counts by its name.
@@ -112,7 +115,8 @@ impl Auth<'_> {
         (topic, name): (&str, &str),
         obstacle: &mut Option<Obstacle>,
     ) {
-        let may_peek = |resource| self.may_do(principal, Deed::new(Action::Peek, resource));
+        let may_peek =
+            |resource| self.may_do(principal, AccessRequest::new(Action::Peek, resource));
         if let Some(obstacle) = obstacle.as_mut().filter(|it| it.plugin.is_some())
             && !may_peek(Resource::Topic(topic))
             && (self.is_of_link(topic, name) || !may_peek(Resource::Subscription(topic, name)))

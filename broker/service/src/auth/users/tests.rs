@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_model::auth::access::{Action, Deed, PolicyConfig, Resource, ResourcePolicyConfig};
+use millrace_model::auth::access::{
+    AccessRequest, Action, PolicyConfig, Resource, ResourcePolicyConfig,
+};
 use millrace_model::auth::user::{Key, KeyConfig, TeamConfig, UserConfig};
 use millrace_model::base::id::{KeyId, QueueId};
 use millrace_model::catalog::{Named, Queue};
@@ -111,9 +113,9 @@ proptest! {
         thing in select(vec![Resource::Queue("a"), Resource::Queue("ab"), Resource::Topic("a")]),
     ) {
         let catalog = catalog(own, of_team, of_queue);
-        let deed = Deed::new(action, thing);
+        let access = AccessRequest::new(action, thing);
         let (whole, part) = (key(None), key(Some(restriction.clone())));
-        let alone = millrace_model::auth::access::allows([&restriction], &deed);
-        prop_assert_eq!(may(&catalog, &part, &deed, ForeignDecision::IsAsked), may(&catalog, &whole, &deed, ForeignDecision::IsAsked) && alone);
+        let alone = millrace_model::auth::access::allows([&restriction], &access);
+        prop_assert_eq!(may(&catalog, &part, &access, ForeignDecision::IsAsked), may(&catalog, &whole, &access, ForeignDecision::IsAsked) && alone);
     }
 }

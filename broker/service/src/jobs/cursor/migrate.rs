@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::Migrate;
-use millrace_model::messaging::state::{Entry, Migration, Wanted};
+use millrace_model::messaging::state::{Entry, Migration, StateSelection};
 use millrace_model::router::MigrateRequest;
 use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
 use tokio::time::Instant;
@@ -93,7 +93,7 @@ impl Jobs<'_> {
             subscription: subscription.id,
             step: Some(cursor.step),
             of_next: false,
-            wanted: Wanted::Prefix {
+            wanted: StateSelection::Prefix {
                 prefix: String::new(),
                 after: migration.upto.clone(),
                 // The plugin host ends the step in time.

@@ -2,7 +2,7 @@
 
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::SetState;
-use millrace_model::messaging::state::{Entry, Size, Wanted, Write};
+use millrace_model::messaging::state::{Entry, Size, StateSelection, Write};
 use millrace_model::{Query, limit, messaging::state};
 
 use crate::auth::access::{Action, Resource};
@@ -37,7 +37,7 @@ impl Jobs<'_> {
         self,
         principal: Principal,
         (topic, name): (&str, &str),
-        wanted: Wanted,
+        wanted: StateSelection,
     ) -> Result<StatePage, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.auth()
@@ -51,8 +51,8 @@ impl Jobs<'_> {
             .cursor_of(route.topic.group, found.id)
             .await??;
         let most = match &wanted {
-            Wanted::Keys(_) => usize::MAX,
-            Wanted::Prefix { limit, .. } => *limit as usize,
+            StateSelection::Keys(_) => usize::MAX,
+            StateSelection::Prefix { limit, .. } => *limit as usize,
         };
         let question = Query::State {
             subscription: found.id,

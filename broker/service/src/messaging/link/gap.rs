@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_model::catalog::{Link, Queue, TopicRoute};
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
-use millrace_model::messaging::decision::Made;
+use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{Catalog, Query, Refusal, Stamp, SubscriptionId, Timestamp, limit};
 
 use crate::base::error::ServiceError;
@@ -52,7 +52,7 @@ impl Messaging<'_> {
                 .read(topic.group, Query::Made(wanted))
                 .await??)
         };
-        let count = |made: &Made, range: Range<u64>| {
+        let count = |made: &EventOutputs, range: Range<u64>| {
             let entries = made.entries.iter();
             entries.filter(|(_, it)| range.contains(it)).count() as u64
         };
@@ -65,7 +65,7 @@ impl Messaging<'_> {
         }
         // During a move, an entry's sequence is not recorded. It counts unless a later one was
         // kept.
-        let sent = |event: &KeptEvent, made: &Made| {
+        let sent = |event: &KeptEvent, made: &EventOutputs| {
             let unknown = count(made, 0..1)
                 * u64::from(Some(event.sequence) > last_kept && event.sequence < unsent);
             count(made, position.saturating_add(1)..waiting) + unknown

@@ -6,8 +6,8 @@ use millrace_model::catalog::{Link, Queue};
 use millrace_model::config::link::{Cause, PREFIX};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::{Destination, DestinationRef};
-use millrace_model::log::command::{Once, PullOrigin};
-use millrace_model::messaging::dead_letter::{Death, Letter};
+use millrace_model::log::command::{EventDeduplication, PullOrigin};
+use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::{Account, Catalog, Event, Feature, Name, Query, Refusal, Timestamp, limit};
 
@@ -44,7 +44,7 @@ pub struct Past {
     /// When the source accepted it.
     pub sent_at: Option<Timestamp>,
     /// Why it is a dead letter. Its `queue` is looked up here.
-    pub letter: Option<Letter>,
+    pub letter: Option<DeadLetterOrigin>,
 }
 
 /// How much the destination of an inbound link can take.
@@ -88,14 +88,14 @@ impl Messaging<'_> {
         let is_alike = |it: &&Arc<Queue>| Some(it.settings.config.kind) == kind;
         let home = home(&catalog, link).filter(is_alike);
         let reason = format!("{}: {}", cause.code, cause.quote);
-        let letter = Letter {
+        let letter = DeadLetterOrigin {
             queue: home.map_or(NO_QUEUE, |it| it.id),
             name: letter_name(link),
             sequence,
             receive_count: 0,
             first_received_at: None,
             dead_at: self.context.clock().now(),
-            death: Death::Rejected,
+            death: DeadLetterReason::Rejected,
             reason: Some(reason),
         };
         let past = Past {
@@ -135,7 +135,7 @@ impl Messaging<'_> {
                 false => adopted(&catalog, name, letter),
             });
             let item = PulledItem {
-                once: Once {
+                once: EventDeduplication {
                     key: key_of("link", id.as_bytes()),
                     window_ms: config.window_ms(),
                 },
@@ -269,7 +269,7 @@ pub(super) fn letter_name(link: &Link) -> String {
 
 /// Gives a pulled dead letter the local queue of its source's name, if that has `destination` as
 /// its dead-letter queue. The other end must not choose where else a redrive delivers.
-fn adopted(catalog: &Catalog, destination: &Name, letter: Letter) -> Letter {
+fn adopted(catalog: &Catalog, destination: &Name, letter: DeadLetterOrigin) -> DeadLetterOrigin {
     let own = Account::split(&letter.name).1;
     let own = own.strip_prefix(PREFIX).map_or(own, |_| "link");
     let account = destination.account().unwrap_or_default();
@@ -279,14 +279,14 @@ fn adopted(catalog: &Catalog, destination: &Name, letter: Letter) -> Letter {
         rule.is_some_and(|it| it.queue == *destination)
     };
     let source = catalog.queues.get(&*name).filter(leads_here);
-    Letter {
+    DeadLetterOrigin {
         queue: source.map_or(NO_QUEUE, |it| it.id),
         name,
         ..letter
     }
 }
 
-fn shortened(mut letter: Letter) -> Letter {
+fn shortened(mut letter: DeadLetterOrigin) -> DeadLetterOrigin {
     letter.reason = (letter.reason).map(|it| cut(&it, limit::REJECT_REASON_BYTES_MAX));
     letter
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::log::command::{EventOptions, Once, Send, Transferred};
+use millrace_model::log::command::{EventDeduplication, EventOptions, Send, Transferred};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{KeyScope, Marks, Proposal, Refusal, Unavailable, messaging::partition};
 use tokio::time::Instant;
@@ -123,7 +123,7 @@ impl Sending<'_> {
                 .filter(|_| window_ms > 0 && options.once.is_none());
             if let Some(mut key) = request_key {
                 key.key = (u128::from_be_bytes(key.key) ^ position).to_be_bytes();
-                options.once = Some(Once { key, window_ms });
+                options.once = Some(EventDeduplication { key, window_ms });
             }
             let key = partition::routing_key(config.kind, marks, options.once.map(|it| it.key));
             let first = key.map(|it| queue.partition_for(it)).or(any);

@@ -1,6 +1,8 @@
 //! The state changes of an alarm since its last evaluation.
 
-use millrace_model::observe::alarm::{AlarmConfig, Fired, Firing, News, NewsKind, Seen};
+use millrace_model::observe::alarm::{
+    AlarmChanges, AlarmConfig, Fired, Firing, NewsKind, ObjectValue,
+};
 use millrace_model::{Timestamp, limit};
 use serde_json::Number;
 
@@ -14,10 +16,10 @@ pub(super) struct Changes<'c> {
     capacity: usize,
     /// The objects for which the alarm fires now.
     pub(super) firing: Firing,
-    notified: Vec<Seen>,
-    silenced: Vec<Seen>,
-    cleared: Vec<Seen>,
-    cleared_silently: Vec<Seen>,
+    notified: Vec<ObjectValue>,
+    silenced: Vec<ObjectValue>,
+    cleared: Vec<ObjectValue>,
+    cleared_silently: Vec<ObjectValue>,
 }
 
 impl<'c> Changes<'c> {
@@ -81,13 +83,13 @@ impl<'c> Changes<'c> {
         } else {
             &mut self.silenced
         };
-        list.push(Seen::new(name, &fired));
+        list.push(ObjectValue::new(name, &fired));
         self.firing.insert(name.to_owned(), fired);
     }
 
     /// Clears the alarm for an object. A notification is sent only if one was sent for the firing.
     pub(super) fn clear(&mut self, name: &str, fired: &Fired, value: Number) {
-        let mut seen = Seen::new(name, fired);
+        let mut seen = ObjectValue::new(name, fired);
         seen.value = value;
         match fired.told_at {
             Some(_) => self.cleared.push(seen),
@@ -96,7 +98,7 @@ impl<'c> Changes<'c> {
     }
 
     /// Returns the objects that are now firing, and the changes to record.
-    pub(super) fn news(self) -> (Firing, Vec<News>) {
+    pub(super) fn news(self) -> (Firing, Vec<AlarmChanges>) {
         let lists = [
             (NewsKind::Firing, false, self.notified),
             (NewsKind::Firing, true, self.silenced),
@@ -104,7 +106,7 @@ impl<'c> Changes<'c> {
             (NewsKind::Cleared, true, self.cleared_silently),
         ];
         let lists = lists.into_iter().filter(|(_, _, seen)| !seen.is_empty());
-        let news = lists.map(|(kind, silenced, seen)| News::new(kind, silenced, seen));
+        let news = lists.map(|(kind, silenced, seen)| AlarmChanges::new(kind, silenced, seen));
         (self.firing, news.collect())
     }
 }

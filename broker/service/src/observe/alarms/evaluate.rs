@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_model::catalog::Alarm;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::observe::alarm::{NewsKind, Note, Standing};
+use millrace_model::observe::alarm::{AlarmEvaluation, AlarmStatus, NewsKind};
 use millrace_model::observe::metric::Object;
 use millrace_model::{
     Account, Catalog, Command, GroupId, Name, Outcome, Proposal, Revision, Timestamp, limit,
@@ -129,7 +129,7 @@ impl Observe<'_> {
     }
 
     /// Adds a diagnosis to the queues for which an alarm begins to fire, if one comes in time.
-    async fn diagnose_all(self, account: Account, note: &mut Note) {
+    async fn diagnose_all(self, account: Account, note: &mut AlarmEvaluation) {
         let context = match account.is_default() {
             true => self.context.clone(),
             false => self.context.within(account),
@@ -152,11 +152,17 @@ impl Observe<'_> {
     }
 
     /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
-    fn evaluate(self, (alarm, most): (&Alarm, usize), catalog: &Catalog, end: u64) -> Option<Note> {
+    fn evaluate(
+        self,
+        (alarm, most): (&Alarm, usize),
+        catalog: &Catalog,
+        end: u64,
+    ) -> Option<AlarmEvaluation> {
         let config = &alarm.settings.config;
         let at = Timestamp(end * 1_000);
         let standing = catalog.standing.get(&alarm.name);
-        let Standing { firing, last } = standing.map_or_else(Default::default, |it| (**it).clone());
+        let AlarmStatus { firing, last } =
+            standing.map_or_else(Default::default, |it| (**it).clone());
         let mut changes = Changes::new(config, at, &firing);
         let mut before = firing;
         if config.enabled {
@@ -178,7 +184,7 @@ impl Observe<'_> {
             changes.clear(name, fired, fired.value.clone());
         }
         let (firing, news) = changes.news();
-        Some(Note {
+        Some(AlarmEvaluation {
             alarm: alarm.name.clone(),
             version: alarm.settings.version,
             last,

@@ -14,7 +14,7 @@ use millrace_model::{
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::resource::{Change, NamedResource, stored};
+use crate::catalog::resource::{Change, NamedResource};
 use crate::messaging::event::key_of;
 use crate::{Leadership, Observe, Options, Principal, ServiceError};
 
@@ -27,11 +27,6 @@ const ONCE_MS: u64 = 3_600_000;
 
 /// How often a trial checks whether the notifier has answered.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-stored! {
-    Notifier(NotifierConfig) as notifier in |catalog| catalog.notifiers;
-    PutNotifier, DeleteNotifier, NotifierNotFound
-}
 
 impl NamedResource for Notifier {
     async fn validate(change: Change<'_>, config: &mut NotifierConfig) -> Result<(), ServiceError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use millrace_model::catalog::SharedMap;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::Object;
 use millrace_model::{Account, Catalog, Name};
 
@@ -49,17 +49,17 @@ impl<'t> Targets<'t> {
         from.map_while(move |(name, thing)| Some((name.as_str().strip_prefix(first)?, thing)))
     }
 
-    pub(super) fn queues(&self) -> impl Iterator<Item = (&str, Thing)> {
+    pub(super) fn queues(&self) -> impl Iterator<Item = (&str, StatsKey)> {
         let queues = self.named(&self.catalog.queues);
         // The alarms of a link cover its buffer.
         queues
             .filter(|(_, it)| self.catalog.buffer_owner(it.name.as_str()).is_none())
-            .map(|(name, queue)| (name, Thing::Queue(queue.id)))
+            .map(|(name, queue)| (name, StatsKey::Queue(queue.id)))
     }
 
-    pub(super) fn links(&self) -> impl Iterator<Item = (&str, Thing)> {
+    pub(super) fn links(&self) -> impl Iterator<Item = (&str, StatsKey)> {
         self.named(&self.catalog.links)
-            .map(|(name, link)| (name, Thing::Link(link.id(self.account))))
+            .map(|(name, link)| (name, StatsKey::Link(link.id(self.account))))
     }
 
     /// The queues that take the dead letters of others.
@@ -72,26 +72,26 @@ impl<'t> Targets<'t> {
             .collect()
     }
 
-    pub(super) fn topics(&self) -> impl Iterator<Item = (&str, Thing)> {
+    pub(super) fn topics(&self) -> impl Iterator<Item = (&str, StatsKey)> {
         let topics = self.named(&self.catalog.topics);
-        topics.map(|(name, route)| (name, Thing::Topic(route.topic.id)))
+        topics.map(|(name, route)| (name, StatsKey::Topic(route.topic.id)))
     }
 
-    pub(super) fn subscriptions(&self) -> impl Iterator<Item = (String, Thing)> {
+    pub(super) fn subscriptions(&self) -> impl Iterator<Item = (String, StatsKey)> {
         let topics = self.named(&self.catalog.topics);
         topics.flat_map(|(topic, route)| {
             let all = route.subscriptions.iter();
-            all.map(move |(name, it)| (format!("{topic}/{name}"), Thing::Subscription(it.id)))
+            all.map(move |(name, it)| (format!("{topic}/{name}"), StatsKey::Subscription(it.id)))
         })
     }
 
-    pub(super) fn plugins(&self) -> impl Iterator<Item = (String, Thing)> {
+    pub(super) fn plugins(&self) -> impl Iterator<Item = (String, StatsKey)> {
         let versions = self.catalog.plugins.keys();
         versions.filter_map(|(plugin, version)| {
             let name = plugin.as_str().strip_prefix(&*self.first)?;
             let name = format!("{name}@{version}");
             // What plugins did is known under their full names.
-            let thing = Thing::plugin(&self.account.full(&name));
+            let thing = StatsKey::plugin(&self.account.full(&name));
             Some((name, thing))
         })
     }

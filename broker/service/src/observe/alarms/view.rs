@@ -1,9 +1,9 @@
 //! Selects the objects that an alarm watches, and reads their time series.
 
 use millrace_model::observe::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Metric, Object as Kind};
-use millrace_model::watch::{Past, Range};
+use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{Account, with_figures};
 
 use super::rule::{self, Line, Verdict};
@@ -15,7 +15,7 @@ use crate::auth::access::Resource;
 pub(super) struct Object {
     pub(super) name: String,
     /// `None` if the alarm names it and it does not exist.
-    thing: Option<Thing>,
+    thing: Option<StatsKey>,
 }
 
 /// The resource that a user must be allowed to see to have this alarm.
@@ -69,11 +69,14 @@ pub(super) fn watched<'w>(
         Some(Kind::Plugin) => those(config, things.plugins().take(most)),
         Some(Kind::Group) => {
             let groups = observe.groups();
-            those(config, groups.map(|id| (id.to_string(), Thing::Group(id))))
+            those(
+                config,
+                groups.map(|id| (id.to_string(), StatsKey::Group(id))),
+            )
         }
         Some(Kind::Node) => {
             let nodes = observe.nodes().into_iter();
-            those(config, nodes.map(|id| (id.to_string(), Thing::Node(id))))
+            those(config, nodes.map(|id| (id.to_string(), StatsKey::Node(id))))
         }
         None => return Box::new(std::iter::empty()),
     };
@@ -93,7 +96,7 @@ pub(super) fn watched<'w>(
 /// The things that an alarm watches.
 fn those<'w, N: AsRef<str> + 'w>(
     config: &'w AlarmConfig,
-    all: impl Iterator<Item = (N, Thing)> + 'w,
+    all: impl Iterator<Item = (N, StatsKey)> + 'w,
 ) -> Box<dyn Iterator<Item = Object> + 'w> {
     let own = all.filter(move |(name, _)| config.watches(name.as_ref()));
     Box::new(own.map(|(name, thing)| Object {
@@ -128,7 +131,7 @@ impl<'v> View<'v> {
             SAMPLE_SECONDS
         };
         let range = Range { from, until, step };
-        let past = observe.state.watch.glance(Thing::Queues, range);
+        let past = observe.state.watch.glance(StatsKey::Queues, range);
         let values = past.points.iter();
         let known = Line {
             from: past.from,
@@ -178,7 +181,12 @@ impl<'v> View<'v> {
     }
 
     /// The values of a series. One that this broker does not have any more says nothing.
-    fn values<F: Figures>(&self, kind: Kind, series: Option<&Metric<F>>, past: &Past) -> Line {
+    fn values<F: Figures>(
+        &self,
+        kind: Kind,
+        series: Option<&Metric<F>>,
+        past: &TimeSeries,
+    ) -> Line {
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
         let value = |(point, at): (&Option<Vec<u64>>, u64)| {
             self.known.at(at)?;

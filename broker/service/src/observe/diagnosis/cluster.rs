@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::{Figures, NodeFigures, Object};
 use millrace_model::ports::Status;
@@ -38,7 +38,7 @@ impl Observe<'_> {
     }
 
     fn node_stats(self, node: u64) -> NodeFigures {
-        let stats = self.state.watch.now(Thing::Node(node));
+        let stats = self.state.watch.now(StatsKey::Node(node));
         stats
             .and_then(|it| NodeFigures::read(&it))
             .unwrap_or_default()

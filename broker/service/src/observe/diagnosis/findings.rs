@@ -43,6 +43,8 @@ pub(super) struct Facts<'q> {
     pub(super) receives: u32,
     /// Whether dead letters come here.
     pub(super) has_letters: bool,
+    /// Whether other messages have come here too.
+    pub(super) has_others: bool,
     /// The queues that they come from, as far as the caller may see them.
     pub(super) letters_of: Vec<String>,
     /// The subscriptions that bring much more than before.
@@ -166,6 +168,10 @@ impl Facts<'_> {
             _ => {
                 evidence.names.clone_from(&self.refusing);
                 let topics = match self.refusing.join(", ") {
+                    names if names.is_empty() && entries > 1.0 => {
+                        " It is over its limit, which does not stop topics in other groups."
+                            .to_owned()
+                    }
                     names if names.is_empty() => names,
                     names => format!(" These topics deliver to it and refuse events too: {names}."),
                 };
@@ -228,7 +234,13 @@ impl Facts<'_> {
             names if names.is_empty() => names,
             names => format!(" from {names}"),
         };
-        let text = format!("Unhandled: {}{from}.", letters(ready));
+        let text = match self.has_others {
+            true => format!(
+                "Unhandled: up to {}{from}, or other messages.",
+                letters(ready)
+            ),
+            false => format!("Unhandled: {}{from}.", letters(ready)),
+        };
         let evidence = Evidence {
             names: self.letters_of.clone(),
             ..counted(ready)

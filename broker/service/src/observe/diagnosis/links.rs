@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Link;
 use millrace_model::config::link::{LinkCounters, LinkState};
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Figures, LinkFigures, Object};
 
@@ -26,7 +26,7 @@ impl Observe<'_> {
             let stats = self
                 .state
                 .watch
-                .now(Thing::Link(link.id(self.context.account())));
+                .now(StatsKey::Link(link.id(self.context.account())));
             stats
                 .and_then(|it| LinkFigures::read(&it))
                 .is_some_and(|it| it.failing > 0)

@@ -46,6 +46,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
         receives: 0,
         pushes: Default::default(),
         has_letters: false,
+        has_others: false,
         letters_of: Vec::new(),
         jumped: Vec::new(),
         stalled: Vec::new(),

@@ -1,7 +1,7 @@
 //! The recent throughput of a queue or topic.
 
 use millrace_model::Watch;
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
 use millrace_model::watch::Range;
 
@@ -36,7 +36,7 @@ pub(super) struct Point {
 pub(super) struct Throughput(Vec<Point>);
 
 impl Throughput {
-    pub(super) fn read(watch: &dyn Watch, thing: Thing, now: u64) -> Self {
+    pub(super) fn read(watch: &dyn Watch, thing: StatsKey, now: u64) -> Self {
         let range = Range {
             from: now.saturating_sub(SPAN),
             until: now,
@@ -122,8 +122,8 @@ fn between(first: &Point, last: &Point) -> Option<(Point, u64)> {
     Some((point, seconds))
 }
 
-fn point(thing: Thing, figures: &[u64], at: u64) -> Option<Point> {
-    if let Thing::Topic(_) | Thing::Topics = thing {
+fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
+    if let StatsKey::Topic(_) | StatsKey::Topics = thing {
         let came = TopicFigures::read(figures)?.state.published;
         return Some(Point {
             at,

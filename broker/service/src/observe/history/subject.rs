@@ -1,15 +1,15 @@
 //! The subject of a stats query: one object, or the sum of an account's queues or topics.
 
-use millrace_model::observe::board::Thing;
+use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Object};
-use millrace_model::watch::{Past, Range};
+use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{Watch, with_figures};
 
 /// What is asked about.
 pub(super) struct Subject {
-    pub(super) thing: Thing,
+    pub(super) thing: StatsKey,
     /// The queues or topics of one account, to be summed: `thing` alone would cover all accounts.
-    pub(super) parts: Option<Vec<Thing>>,
+    pub(super) parts: Option<Vec<StatsKey>>,
 }
 
 impl Subject {
@@ -25,7 +25,7 @@ impl Subject {
     }
 
     /// The past. Many parts take a moment.
-    pub(super) fn past(&self, watch: &dyn Watch, range: Range) -> Past {
+    pub(super) fn past(&self, watch: &dyn Watch, range: Range) -> TimeSeries {
         let Some(parts) = &self.parts else {
             return watch.past(self.thing, range);
         };

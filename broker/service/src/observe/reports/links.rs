@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Link;
 use millrace_model::config::link::Activity;
-use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::board::{BoardWriter, StatsKey};
 use millrace_model::observe::metric::{LinkFigures, QueueFigures, SubscriptionFigures};
 use millrace_model::{Account, Catalog, Timestamp, Watch};
 use tokio::time::{Instant, timeout_at};
@@ -52,7 +52,7 @@ impl Links {
         for link in catalog.links.values() {
             let id = link.id(Account::DEFAULT);
             let mut known = previous.remove(&id).unwrap_or_else(|| Known {
-                figures: last(watch, Thing::Link(id)).unwrap_or_default(),
+                figures: last(watch, StatsKey::Link(id)).unwrap_or_default(),
                 ..Known::default()
             });
             let mut running = None;
@@ -77,12 +77,12 @@ impl Links {
                     known.figures.failing = cursor_error(&cursor).is_some().into();
                 }
             }
-            writer.write(Thing::Link(id), Some(&known.figures));
+            writer.write(StatsKey::Link(id), Some(&known.figures));
             self.known.insert(id, known);
         }
         previous
             .into_keys()
-            .for_each(|id| writer.remove(Thing::Link(id)));
+            .for_each(|id| writer.remove(StatsKey::Link(id)));
     }
 }
 
@@ -119,8 +119,8 @@ impl Known {
             return;
         };
         let cursor: SubscriptionFigures =
-            now(watch, Thing::Subscription(subscription.id)).unwrap_or_default();
-        let buffer = now::<QueueFigures>(watch, Thing::Queue(buffer.id))
+            now(watch, StatsKey::Subscription(subscription.id)).unwrap_or_default();
+        let buffer = now::<QueueFigures>(watch, StatsKey::Queue(buffer.id))
             .unwrap_or_default()
             .state;
         let processed = cursor.delivered + cursor.filtered + cursor.dropped;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::messaging::totals::QueueTotals;
-use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::board::{BoardWriter, StatsKey};
 use millrace_model::observe::metric::{QueueFigures, ReceiverFigures};
 use millrace_model::{Catalog, QueueId, Watch};
 
@@ -38,7 +38,7 @@ impl Receivers {
     /// Goes on from what this node knew before it started.
     pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for queue in catalog.queues.values() {
-            let known = last::<QueueFigures>(watch, Thing::Queue(queue.id));
+            let known = last::<QueueFigures>(watch, StatsKey::Queue(queue.id));
             let receivers = known.unwrap_or_default().receivers;
             if receivers.receives > 0 {
                 self.0.entry(queue.id).or_default().figures = receivers.past();
@@ -67,7 +67,7 @@ impl Receivers {
     /// Writes all of it down.
     pub(super) fn write(&mut self, at: u64, watch: &dyn Watch, writer: &mut BoardWriter) {
         for (queue, known) in &mut self.0 {
-            let thing = Thing::Queue(*queue);
+            let thing = StatsKey::Queue(*queue);
             let figures = now::<QueueFigures>(watch, thing).unwrap_or_default();
             known.figures.again = known.again(at, &figures.totals);
             let receivers = known.figures;
@@ -84,7 +84,7 @@ impl Receivers {
         self.0.retain(|queue, _| {
             let is_live = catalog.queue_names.contains_key(queue);
             if !is_live {
-                writer.write::<QueueFigures>(Thing::Queue(*queue), None);
+                writer.write::<QueueFigures>(StatsKey::Queue(*queue), None);
             }
             is_live
         });

@@ -2,7 +2,7 @@
 
 use millrace_model::observe::metric::{QueueFigures, ReceiverFigures};
 use millrace_model::observe::report::Counts;
-use millrace_model::watch::{Past, Range};
+use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{QueueId, Timestamp};
 
 use super::*;
@@ -11,12 +11,12 @@ use super::*;
 struct Remembers(Arc<Board>);
 
 impl Watch for Remembers {
-    fn now(&self, thing: Thing) -> Option<Vec<u64>> {
+    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
         self.0.get(thing)
     }
 
-    fn past(&self, _: Thing, _: Range) -> Past {
-        Past::default()
+    fn past(&self, _: StatsKey, _: Range) -> TimeSeries {
+        TimeSeries::default()
     }
 }
 
@@ -63,9 +63,9 @@ fn what_nodes_count_grows_whoever_restarts_or_is_silent() {
         let known = (&Catalog::default(), &watch as &dyn Watch);
         aggregator.add((0, reports), &[GroupId::DATA], known);
         let read = |thing| board.get(thing);
-        let plugin = read(Thing::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
-        let node = read(Thing::Node(2)).and_then(|it| NodeFigures::read(&it));
-        let group = read(Thing::Group(GroupId::DATA)).and_then(|it| GroupFigures::read(&it));
+        let plugin = read(StatsKey::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
+        let node = read(StatsKey::Node(2)).and_then(|it| NodeFigures::read(&it));
+        let group = read(StatsKey::Group(GroupId::DATA)).and_then(|it| GroupFigures::read(&it));
         let (plugin, node) = (plugin.expect("one"), node.expect("one"));
         let group = group.expect("one");
         (
@@ -129,7 +129,7 @@ fn those_who_receive_at_any_node_receive_from_the_queue() {
         aggregator.revision = Some(Revision(0));
         let known = (&Catalog::default(), &watch as &dyn Watch);
         aggregator.add((at, reports), &[], known);
-        let figures = board.get(Thing::Queue(QueueId(7))).expect("a queue");
+        let figures = board.get(StatsKey::Queue(QueueId(7))).expect("a queue");
         let receivers = QueueFigures::read(&figures).expect("figures").receivers;
         (receivers.receives, receivers.waiting, receivers.received_at)
     };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::observe::board::{BoardWriter, Thing};
+use millrace_model::observe::board::{BoardWriter, StatsKey};
 use millrace_model::observe::metric::{ArrivalFigures, TopicFigures};
 use millrace_model::{Catalog, TopicId, Watch};
 
@@ -16,7 +16,7 @@ impl Topics {
     /// Goes on from what this node knew before it started.
     pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in catalog.topics.values().map(|route| route.topic.id) {
-            let known = last::<TopicFigures>(watch, Thing::Topic(id));
+            let known = last::<TopicFigures>(watch, StatsKey::Topic(id));
             self.add_report(id, known.unwrap_or_default().arrivals);
         }
     }
@@ -37,7 +37,7 @@ impl Topics {
                 arrivals: *arrivals,
                 ..TopicFigures::default()
             };
-            writer.write(Thing::Topic(*topic), Some(&reported));
+            writer.write(StatsKey::Topic(*topic), Some(&reported));
         }
     }
 
@@ -47,7 +47,7 @@ impl Topics {
         self.0.retain(|topic, _| {
             let is_live = live.contains(topic);
             if !is_live {
-                writer.write::<TopicFigures>(Thing::Topic(*topic), None);
+                writer.write::<TopicFigures>(StatsKey::Topic(*topic), None);
             }
             is_live
         });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::log::delivered::{self, Difference, Message};
 use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
-use millrace_model::messaging::decision::{Detail, Made};
+use millrace_model::messaging::decision::{Detail, EventOutputs};
 use millrace_model::messaging::output::{Destination, Original, Output};
 use millrace_model::rollout::backtest::{QueueForecast, RedoForecast};
 use millrace_model::router::{BacktestRequest, Compared};
@@ -21,7 +21,7 @@ pub(super) struct Forecast<'f> {
     route: &'f Arc<TopicRoute>,
     candidate: &'f Arc<Subscription>,
     total: RedoForecast,
-    records: BTreeMap<u64, (KeptEvent, Made)>,
+    records: BTreeMap<u64, (KeptEvent, EventOutputs)>,
     /// The events of the page that change.
     changed: BTreeSet<u64>,
     /// The events that were parked, each with its sequence in the list.

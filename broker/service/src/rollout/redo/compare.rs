@@ -2,7 +2,7 @@
 
 use millrace_model::log::delivered::{self, Difference, Message};
 use millrace_model::log::query::KeptEvent;
-use millrace_model::messaging::decision::{Made, Status};
+use millrace_model::messaging::decision::{EventOutputs, Status};
 use millrace_model::messaging::output::{Destination, Original, Output};
 use millrace_model::rollout::redo::RedoMode;
 use millrace_model::{Event, Plan, limit};
@@ -15,7 +15,7 @@ use crate::rollout::wrong_messages::Comparison;
 /// `suffix` makes the id of a missing message unique, where that is needed. It is `None` at format
 /// 1, where plans are compared as they are.
 pub(super) fn compare<'c>(
-    (kept, made): &'c (KeptEvent, Made),
+    (kept, made): &'c (KeptEvent, EventOutputs),
     event: &'c Event,
     plan: &mut Plan,
     (suffix, mode): (Option<&str>, RedoMode),

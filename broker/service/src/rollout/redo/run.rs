@@ -16,7 +16,7 @@ use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::log::command::{Redo, RedoDetails, Replanned, StopRedo};
 use millrace_model::log::delivered::Message;
 use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
-use millrace_model::messaging::decision::{Made, Status};
+use millrace_model::messaging::decision::{EventOutputs, Status};
 use millrace_model::rollout::redo::{Corrected, RedoTask};
 use millrace_model::router::{Rejection, Scope};
 use millrace_model::{
@@ -40,7 +40,7 @@ use crate::{Holder, Rollout, ServiceError};
 const EVENTS_MAX: u32 = 256;
 
 /// An event that a subscription took, with its text.
-type Taken = ((KeptEvent, Made), Bytes);
+type Taken = ((KeptEvent, EventOutputs), Bytes);
 
 /// A redo at its next event.
 #[derive(Clone, Copy)]

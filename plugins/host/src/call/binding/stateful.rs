@@ -12,7 +12,7 @@ use millrace_model::router::{Migrated, PlanError};
 use millrace_model::time::Timestamp;
 
 use super::{Binding, NotReady, Verdict, kept};
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::runtime::configured::Configured;
 use crate::runtime::failure::{CallError, Failure};
 use crate::runtime::instance::{Decision, writes_bytes};
@@ -39,7 +39,7 @@ impl Binding {
         events: &[&Event],
         accepted_at: Timestamp,
         memory: &Arc<dyn Memory>,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let place = self.places.try_acquire();
         let _place = place.map_err(|_| PlanError::Overloaded)?;
@@ -49,7 +49,7 @@ impl Binding {
         let mut restarts = 0;
         let handled = loop {
             let rest = &events[verdicts.len()..];
-            let attempt = self.handle_in_turn(rest, (accepted_at, memory), room, &mut verdicts);
+            let attempt = self.handle_in_turn(rest, (accepted_at, memory), budget, &mut verdicts);
             let attempt = attempt.await;
             if !self.restarts(&attempt, &mut restarts) {
                 break attempt;
@@ -58,7 +58,7 @@ impl Binding {
         if let Err(not_ready) = handled {
             verdicts.push(Verdict::of(Err(self.failure(not_ready)?)));
         }
-        verdicts.resize_with(events.len(), Verdict::no_room);
+        verdicts.resize_with(events.len(), Verdict::over_budget);
         self.count(&verdicts);
         Ok(verdicts)
     }
@@ -67,14 +67,14 @@ impl Binding {
         &self,
         events: &[&Event],
         with: (Timestamp, &Arc<dyn Memory>),
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
         verdicts: &mut Vec<Verdict>,
     ) -> Result<(), NotReady> {
         let mut instance = self.instance().await?;
         for event in events {
             let verdict;
             (verdict, instance) = self.handle_one(instance, event, with).await?;
-            let verdict = kept(room, verdict).map_err(NotReady::Now)?;
+            let verdict = kept(budget, verdict).map_err(NotReady::Now)?;
             let goes_on = matches!(verdict.said, Ok(Decision::Handled(..)));
             verdicts.push(verdict);
             if !goes_on {
@@ -194,7 +194,7 @@ impl Binding {
 
 impl Verdict {
     /// The verdict for an event that the plugin has not handled yet.
-    pub(crate) fn no_room() -> Self {
+    pub(crate) fn over_budget() -> Self {
         Self::of(Ok(Decision::NoRoom))
     }
 }

@@ -10,7 +10,7 @@ use millrace_model::router::PlanError;
 
 use super::Run;
 use crate::call::binding::{Binding, Verdict};
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::runtime::failure::Failure;
 
 /// The budget is checked after so many inputs of a stage.
@@ -52,7 +52,7 @@ pub(super) async fn run_within(
     run: Run<'_>,
     stage: &Arc<Binding>,
     (inputs, costs): (&[&Event], &[(Cost, usize)]),
-    room: &Room<'_>,
+    budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let is_cheap = |(cost, count): &(Cost, usize)| *count <= SLICE_INPUTS && !cost.is_spent();
     let is_stateful = stage.is_stateful() && run.memory.is_some();
@@ -71,7 +71,7 @@ pub(super) async fn run_within(
                 has_failed = true;
                 break;
             }
-            let results = run.stage(stage, inputs, room).await?;
+            let results = run.stage(stage, inputs, budget).await?;
             results.iter().for_each(|it| cost.add(it));
             has_failed = results.iter().any(|it| it.said.is_err());
             verdicts.extend(results);
@@ -79,7 +79,7 @@ pub(super) async fn run_within(
         verdicts.resize_with(end, || Verdict::of(Err(spent(cost))));
         // The state of later events must not depend on writes that are dropped.
         if is_stateful && has_failed {
-            verdicts.resize_with(inputs.len(), Verdict::no_room);
+            verdicts.resize_with(inputs.len(), Verdict::over_budget);
             break;
         }
     }

@@ -10,7 +10,7 @@ use millrace_model::router::PlanError;
 use super::cost::Cost;
 use super::piece::{Piece, Site};
 use crate::call::binding::{Binding, Verdict, kept};
-use crate::call::plan_budget::Room;
+use crate::call::plan_budget::PlanBudget;
 use crate::output::edit;
 use crate::runtime::contract::Output;
 use crate::runtime::failure::Failure;
@@ -18,7 +18,7 @@ use crate::runtime::instance::{Decision, output_bytes, writes_bytes};
 
 /// The events of a run.
 pub(super) struct Flow<'e> {
-    passages: Vec<Passage<'e>>,
+    passages: Vec<EventRun<'e>>,
     site: &'e Site,
     stages: usize,
     /// Whether the run ends at the first failure. Its state writes are dropped, so later events
@@ -27,7 +27,7 @@ pub(super) struct Flow<'e> {
 }
 
 /// One event.
-struct Passage<'e> {
+struct EventRun<'e> {
     original: &'e Event,
     /// The inputs of the next stage; none once the event is decided.
     pieces: Vec<Piece<'e>>,
@@ -53,7 +53,7 @@ impl<'e> Flow<'e> {
         stages: usize,
         is_stateful: bool,
     ) -> Self {
-        let passages = events.iter().map(|original| Passage {
+        let passages = events.iter().map(|original| EventRun {
             original,
             pieces: vec![Piece::of(original)],
             writes: Vec::new(),
@@ -87,7 +87,7 @@ impl<'e> Flow<'e> {
         &mut self,
         (index, stage): (usize, &Binding),
         verdicts: Vec<Verdict>,
-        room: &Room<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<(), PlanError> {
         let mut verdicts = verdicts.into_iter();
         let mut has_ended = false;
@@ -95,7 +95,7 @@ impl<'e> Flow<'e> {
             let pieces = std::mem::take(&mut passage.pieces);
             let own: Vec<_> = verdicts.by_ref().take(pieces.len()).collect();
             if has_ended {
-                passage.verdict = Verdict::no_room();
+                passage.verdict = Verdict::over_budget();
                 continue;
             }
             if pieces.is_empty() {
@@ -111,7 +111,7 @@ impl<'e> Flow<'e> {
                 false => passage.pass_on(results, self.site),
             };
             let halt = match passed {
-                Ok(bytes) if room.take(bytes)? => None,
+                Ok(bytes) if budget.take(bytes)? => None,
                 Ok(_) => Some(Halt::NoRoom),
                 Err(halt) => Some(halt),
             };
@@ -128,12 +128,12 @@ impl<'e> Flow<'e> {
     ///
     /// # Errors
     /// [`PlanError::Overloaded`] when the node has no memory for them.
-    pub(super) fn finish(self, room: &Room<'_>) -> Result<Vec<Verdict>, PlanError> {
+    pub(super) fn finish(self, budget: &PlanBudget<'_>) -> Result<Vec<Verdict>, PlanError> {
         let mut has_ended = false;
         let verdicts = self.passages.into_iter().map(|passage| {
             let mut verdict = passage.verdict;
             if has_ended {
-                return Ok(Verdict::no_room());
+                return Ok(Verdict::over_budget());
             }
             verdict.said = verdict.said.map(|decision| match decision {
                 Decision::Outputs(outputs) if self.is_stateful => {
@@ -141,7 +141,7 @@ impl<'e> Flow<'e> {
                 }
                 other => other,
             });
-            let verdict = kept(room, verdict)?;
+            let verdict = kept(budget, verdict)?;
             has_ended = self.is_stateful && !matches!(verdict.said, Ok(Decision::Handled(..)));
             Ok(verdict)
         });
@@ -149,7 +149,7 @@ impl<'e> Flow<'e> {
     }
 }
 
-impl<'e> Passage<'e> {
+impl<'e> EventRun<'e> {
     /// Makes the inputs of the next stage, and returns the memory that they take.
     fn pass_on<'p>(
         &mut self,

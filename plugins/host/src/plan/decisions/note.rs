@@ -1,15 +1,15 @@
-//! [`Note`]: what a subscription did with an event, for the topic's record and for explanations.
+//! [`DecisionNote`]: what a subscription did with an event, for the topic's record and for explanations.
 
 use millrace_model::Name;
 use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
 use millrace_model::router::Explained;
 
 use crate::output::targets::Target;
-use crate::plan::planner::Here;
+use crate::plan::planner::EventAtSubscription;
 
 /// What a subscription did with an event.
 #[derive(Clone, Copy)]
-pub(super) struct Note<'n> {
+pub(super) struct DecisionNote<'n> {
     pub(super) outcome: Word,
     pub(super) to: &'n [&'n Target],
     /// Payload and delay for each of them. Empty when all get the event as it came.
@@ -23,7 +23,7 @@ pub(super) struct Note<'n> {
     pub(super) edited_bytes: usize,
 }
 
-impl<'n> Note<'n> {
+impl<'n> DecisionNote<'n> {
     pub(super) fn of(outcome: Word, reason: Option<&'n str>) -> Self {
         Self {
             outcome,
@@ -37,7 +37,11 @@ impl<'n> Note<'n> {
     }
 
     /// The note as a decision for the topic to keep.
-    pub(super) fn decision(self, here: Here<'_>, has_details: bool) -> decision::Decision {
+    pub(super) fn decision(
+        self,
+        here: EventAtSubscription<'_>,
+        has_details: bool,
+    ) -> decision::Decision {
         let topic = |target: &&Target| match target {
             Target::Topic(id, _) => Some(*id),
             _ => None,
@@ -66,7 +70,7 @@ impl<'n> Note<'n> {
     /// The note as an explanation for the publisher to the topic `asked`.
     pub(super) fn explained(
         self,
-        here: Here<'_>,
+        here: EventAtSubscription<'_>,
         asked: &Name,
         plugin: Option<String>,
     ) -> Explained {
@@ -81,7 +85,7 @@ impl<'n> Note<'n> {
                 .map(|target| target.name().to_string())
                 .collect(),
             forms: match self.forms {
-                [] => vec![here.traveller.form(); self.to.len()],
+                [] => vec![here.routed.form(); self.to.len()],
                 forms => forms.to_vec(),
             },
             fuel: here.fuel,

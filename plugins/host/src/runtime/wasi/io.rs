@@ -49,8 +49,8 @@ pub(super) fn streams(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
         let pollable = |_: Store<'_>, _: (Handle,)| Ok((handle(),));
         interface.func_wrap(&format!("[method]{stream}.subscribe"), pollable)?;
     }
-    let room = |_: Store<'_>, _: (Handle,)| -> Answer<u64> { Ok((Ok(WRITE_BYTES_MAX as u64),)) };
-    interface.func_wrap("[method]output-stream.check-write", room)?;
+    let budget = |_: Store<'_>, _: (Handle,)| -> Answer<u64> { Ok((Ok(WRITE_BYTES_MAX as u64),)) };
+    interface.func_wrap("[method]output-stream.check-write", budget)?;
     for write in ["write", "blocking-write-and-flush"] {
         let print = |mut store: Store<'_>, (to, bytes): (Handle, WasmList<u8>)| -> Answer<()> {
             let bytes = bytes.as_le_slice(&store);

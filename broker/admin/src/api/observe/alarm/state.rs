@@ -4,7 +4,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{Kind, LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::observe::alarm::{NewsKind, Record, Seen, Severity, Telling};
+use millrace_model::observe::alarm::{AlarmDelivery, NewsKind, ObjectValue, Record, Severity};
 use millrace_model::{Name, Timestamp};
 use millrace_service::{AlarmState, AlarmStatesQuery, AlarmView};
 use serde::Serialize;
@@ -242,8 +242,8 @@ impl<'a> From<&'a Record> for AlarmRecordView<'a> {
     }
 }
 
-impl<'a> From<&'a Seen> for SeenView<'a> {
-    fn from(seen: &'a Seen) -> Self {
+impl<'a> From<&'a ObjectValue> for SeenView<'a> {
+    fn from(seen: &'a ObjectValue) -> Self {
         Self {
             name: &seen.name,
             value: &seen.value,
@@ -253,8 +253,8 @@ impl<'a> From<&'a Seen> for SeenView<'a> {
     }
 }
 
-impl<'a> From<&'a Telling> for TellingView<'a> {
-    fn from(telling: &'a Telling) -> Self {
+impl<'a> From<&'a AlarmDelivery> for TellingView<'a> {
+    fn from(telling: &'a AlarmDelivery) -> Self {
         let at: Option<Timestamp> = telling.ended_at;
         Self {
             notifier: &telling.notifier,

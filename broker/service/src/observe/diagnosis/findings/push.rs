@@ -19,6 +19,10 @@ impl Facts<'_> {
             self.command("attempts", &self.queue.name)
         );
         if let Some(outage) = self.outage().or_else(|| self.outage_without_attempts()) {
+            let fix = match self.counters.entries() {
+                0 => format!("{fix} If it works again, the next message ends this finding."),
+                _ => fix,
+            };
             return vec![outage.with(fix)];
         }
         let retries = self.again().map(|it| {

@@ -1,12 +1,12 @@
 //! What commands of the catalog do, in the words of policies.
 
 use super::CatalogCommand;
-use crate::auth::access::{Action, Deed, Resource};
+use crate::auth::access::{AccessRequest, Action, Resource};
 
 impl CatalogCommand {
     /// The action and the thing; none for what the broker orders by itself.
     #[must_use]
-    pub fn deed(&self) -> Option<Deed<'_>> {
+    pub fn access_request(&self) -> Option<AccessRequest<'_>> {
         use CatalogCommand as C;
         let (action, resource) = match self {
             C::PutTopic { name, .. } => (Action::Put, Resource::Topic(name.as_str())),
@@ -53,7 +53,7 @@ impl CatalogCommand {
             }
             C::AddKey { user, .. } => (Action::CreateKey, Resource::User(user.as_str())),
             C::DeleteKey { user, .. } => (Action::DeleteKey, Resource::User(user.as_str())),
-            C::Before { command, .. } => return command.deed(),
+            C::Before { command, .. } => return command.access_request(),
             C::Forget { .. }
             | C::PutPart { .. }
             | C::RaiseVersion { .. }
@@ -69,6 +69,6 @@ impl CatalogCommand {
             | C::By { .. }
             | C::Note { .. } => return None,
         };
-        Some(Deed::new(action, resource))
+        Some(AccessRequest::new(action, resource))
     }
 }

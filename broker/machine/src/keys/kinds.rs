@@ -1,0 +1,179 @@
+//! The declaration of all kinds of rows, but those of named resources, which the model declares.
+
+use millrace_model::log::command::Part;
+use millrace_model::{NamedConfig, for_each_named};
+
+/// Invokes the macro `$with` on the table of row kinds.
+///
+/// A row gives the constant, the first byte of the keys, and the type of the values if they refer
+/// to payloads, which snapshots and backups then copy. The comment gives the rest of the key.
+/// The section says what happens when the row's owner moves to another group:
+///
+/// - `local` rows stay in their group.
+/// - `queue` rows name the [`Part`] that carries them, or from which the target rebuilds them.
+/// - `topic` rows name their [`TopicRow`], which both sides of a move must handle.
+macro_rules! row_kinds {
+    ($with:ident) => {
+        $with! {
+            local {
+                /// The state of the group.
+                GROUP_STATE = b'a', NoPayload;
+                /// `queue`: a queue's configuration (JSON). Each group gets it from the catalog.
+                QUEUE_CONFIG = b'c', NoPayload;
+                /// `kind id`: rows to be swept.
+                SWEEP = b'z', NoPayload;
+                /// `group`: the cursors of the outbox for a group.
+                OUTBOX = b'w', NoPayload;
+                /// `group sequence`: an event for another group.
+                OUTGOING = b'o', Outgoing;
+                /// `group`: how much of another group's outbox has arrived.
+                INBOX = b'i', NoPayload;
+                /// `subscription`: a deleted one, whose late parked events are dropped.
+                GONE = b'y', NoPayload;
+                /// `queue`: the group to which a queue has moved, and its deliveries are forwarded.
+                AWAY = b'f', NoPayload;
+                /// `queue`: a queue that will be handed over to this group.
+                AWAITED = b'g', NoPayload;
+                /// `queue`: what has not arrived yet of a queue that moves here.
+                COMING = b'm', NoPayload;
+                /// `topic`: a topic that moves, or has left (JSON).
+                TOPIC_MOVE = b'^', NoPayload;
+                /// `topic`: a topic of the catalog (JSON).
+                TOPIC = b'T', NoPayload;
+                /// `topic subscription`: a subscription (JSON).
+                SUBSCRIPTION = b'S', NoPayload;
+                /// `topic`: the last revision that changed its subscriptions.
+                ROUTED = b'R', NoPayload;
+                /// `number`: a subscription as it was before a change (JSON).
+                FORMER = b'H', NoPayload;
+                /// `queue`: a queue of the catalog (JSON).
+                CATALOG_QUEUE = b'Q', NoPayload;
+                /// `name 0 version`: a plugin version (JSON).
+                PLUGIN = b'P', NoPayload;
+                /// `digest 0 ordinal`: bytes of a component. Alone: the incomplete uploads (JSON).
+                COMPONENT = b'B', NoPayload;
+                /// `revision ordinal`: a catalog change for the data groups (JSON).
+                NEWS = b'N', NoPayload;
+                /// `name`: the status of an alarm (JSON).
+                STANDING = b'F', NoPayload;
+                /// `number`: a record of the alarm log (JSON).
+                ALARM_RECORD = b'E', NoPayload;
+                /// `key`: a key of a user (JSON).
+                KEY = b'K', NoPayload;
+                /// `sequence`: a record of the audit log (JSON).
+                RECORD = b'L', NoPayload;
+                /// The cluster's format version; with `l` its layout, with `r` its restore.
+                CLUSTER = b'V', NoPayload;
+            }
+            queue {
+                /// `queue`: a queue's cursors and counts.
+                QUEUE = b'q', NoPayload, Begin;
+                /// `queue`: its last redrives.
+                REDRIVES = b'D', NoPayload, Begin;
+                /// `queue sequence`: an entry.
+                ENTRY = b'e', Entry, Entries;
+                /// `queue due sequence`: an entry that is delayed until `due`.
+                DELAY = b'd', NoPayload, Entries;
+                /// `queue accepted sequence`: for retention, an entry older than its neighbours.
+                LATE = b'r', NoPayload, Entries;
+                /// `queue expires sequence`: an entry that expires then.
+                EXPIRES = b'b', NoPayload, Entries;
+                /// `queue sequence`: an entry that was taken out of its lane and may come back.
+                HELD = b'h', NoPayload, Entries;
+                /// `queue lane sequence`: an entry that waits in its lane.
+                WAITING = b'j', NoPayload, Entries;
+                /// `queue turn`: the lane whose turn this is.
+                TURN = b's', NoPayload, Entries;
+                /// `queue lane`: the turn of a lane.
+                OPEN_LANE = b'u', NoPayload, Entries;
+                /// `queue sequence`: an acked entry that a rewind can bring back.
+                ACKED = b'n', AckedEntry, Acked;
+                /// `expires scope key`: when the result of a request is forgotten.
+                EXPIRY = b'x', NoPayload, Keys;
+            }
+            topic {
+                /// `topic`: its sequence, and how many events it retains.
+                TOPIC_EVENTS = b't', NoPayload, Header;
+                /// `topic sequence`: retained events, up to this one.
+                KEPT = b'v', Kept, Events;
+                /// `scope key`: the result of a request with an idempotency key; also of a queue.
+                REMEMBERED = b'k', NoPayload, Results;
+                /// `subscription`: the cursors of its parked list.
+                PARKED_LIST = b'l', NoPayload, ParkedList;
+                /// `subscription sequence`: a parked event.
+                PARKED = b'p', Parked, Parked;
+                /// `subscription`: its position in the events of its topic.
+                CURSOR = b'X', NoPayload, Cursor;
+                /// `subscription`: its last redo.
+                REDO = b'_', NoPayload, Redo;
+                /// `space key`: a value of a plugin's state.
+                VALUE = b'Y', NoPayload, Value;
+                /// `space expires key`: a value that expires then.
+                VALUE_EXPIRES = b'Z', NoPayload, ValueExpiry;
+            }
+        }
+    };
+}
+
+pub(crate) use row_kinds;
+
+macro_rules! declare {
+    (
+        local { $($(#[$l_doc:meta])* $local:ident = $l_tag:literal, $_l:ident;)* }
+        queue { $($(#[$q_doc:meta])* $queue:ident = $q_tag:literal, $_q:ident, $part:ident;)* }
+        topic { $($(#[$t_doc:meta])* $topic:ident = $t_tag:literal, $_t:ident, $row:ident;)* }
+    ) => {
+        $($(#[$l_doc])* pub(crate) const $local: u8 = $l_tag;)*
+        $($(#[$q_doc])* pub(crate) const $queue: u8 = $q_tag;)*
+        $($(#[$t_doc])* pub(crate) const $topic: u8 = $t_tag;)*
+
+        $(const _: fn(&Part) -> bool = |part| matches!(part, Part::$part { .. });)*
+
+        const _: () = check_tags(&[
+            &[$($local,)* $($queue,)* $($topic,)*],
+            &for_each_named!(C => C::TAG),
+        ]);
+
+        /// The kinds of rows that move with a topic.
+        #[derive(Clone, Copy)]
+        pub(crate) enum TopicRow {
+            $($row,)*
+        }
+
+        impl TopicRow {
+            pub(crate) const ALL: &[Self] = &[$(Self::$row,)*];
+
+            pub(crate) fn of(key: &[u8]) -> Option<Self> {
+                match *key.first()? {
+                    $($topic => Some(Self::$row),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+row_kinds!(declare);
+
+/// Every row of a machine has a key from here …
+pub(crate) const FIRST: &[u8] = b"A";
+/// … to before here. Lower first bytes are left to the store.
+pub(crate) const END: &[u8] = b"\xff";
+
+/// Stops the build if a tag is used twice, or is out of range.
+const fn check_tags(mut lists: &[&[u8]]) {
+    let mut is_used = [false; 256];
+    while let [list, later @ ..] = lists {
+        let mut tags = *list;
+        while let [tag, rest @ ..] = tags {
+            assert!(
+                FIRST[0] <= *tag && *tag < END[0],
+                "a row tag is out of range"
+            );
+            assert!(!is_used[*tag as usize], "two kinds of rows have one tag");
+            is_used[*tag as usize] = true;
+            tags = rest;
+        }
+        lists = later;
+    }
+}
