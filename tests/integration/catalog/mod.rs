@@ -4,6 +4,7 @@ pub(crate) mod compiled;
 pub(crate) mod components;
 pub(crate) mod config_file;
 pub(crate) mod configuration;
+mod named;
 pub(crate) mod patterns;
 pub(crate) mod shipped_plugins;
 pub(crate) mod topics;

@@ -166,10 +166,8 @@ impl Observe<'_> {
                 ..Cause::new(code, detail)
             });
         };
-        let figures = self
-            .state
-            .watch
-            .now(StatsKey::Subscription(subscription.id));
+        let key = StatsKey::Subscription(subscription.id);
+        let figures = self.state.watch.now(key);
         if let Some(parked @ 1..) = figures
             .and_then(|it| SubscriptionFigures::read(&it))
             .map(|it| it.parked_events)
