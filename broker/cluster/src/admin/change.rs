@@ -1,4 +1,4 @@
-//! Changes of the members and leaders of all groups, and how all groups stand.
+//! Membership changes, leadership transfers and status queries across all groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::raft::types::Member;
 use crate::routing::forward::{self, Reply, Request};
 use crate::routing::route::Route;
 
-/// How long the status of a group is waited for.
+/// Timeout for the status of a group.
 const STATUS_MAX: Duration = Duration::from_secs(1);
 
-/// How long a change of members of one group may take, at its leader and on the way.
+/// Timeout for a membership change in one group, including forwarding to its leader.
 const CHANGE_MAX: Duration = Duration::from_secs(20);
 
-/// The status of a group, from its leader. If the leader does not answer, this node reports which
+/// The status of a group, from its leader. If the leader does not respond, this node reports which
 /// members it reaches itself, so that an operator sees which nodes are missing.
 pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
     let mut has_refused = false;
@@ -57,8 +57,7 @@ pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
 /// Changes the members or leaders of all groups that `change` concerns.
 ///
 /// # Errors
-/// [`ChangeError`]; groups that were changed before stay so, and the same change can be asked for
-/// again.
+/// [`ChangeError`]. Groups that were already changed stay changed, and the request can be repeated.
 pub(crate) async fn change_members(
     node: &Node,
     change: MemberChange,
@@ -74,8 +73,8 @@ pub(crate) async fn change_members(
             GroupChange::Add(new, probe(node, new, address).await?)
         }
         MemberChange::Remove { node } => {
-            // Group 0 last, and not before all others have let it go: while a node is a member
-            // there, connections to it are kept.
+            // Remove the node from group 0 last, once all other groups have removed it: connections
+            // to a node are kept only while it is a member of group 0.
             groups.reverse();
             GroupChange::Remove(node)
         }
@@ -96,8 +95,7 @@ pub(crate) async fn change_members(
     change_all(node, &groups, change).await
 }
 
-/// Changes one group after the other. A change that was cut off before is finished: some groups
-/// have it already.
+/// Changes one group at a time. This also finishes an interrupted change that some groups have.
 async fn change_all(
     node: &Node,
     groups: &[Arc<Route>],
@@ -127,8 +125,8 @@ async fn change_all(
     {
         reason.push_str("; other groups have made the change: repeat the request to finish it");
     }
-    // A change that is unfinished in one group is told first: an operator who hears only that a
-    // node is no member stops the node, and its vote is lost.
+    // Report an unfinished change first: an operator who is only told that a node is not a member
+    // would stop it, and a group would lose its vote.
     match refused.or(needless.filter(|_| done == 0)) {
         Some(error) => Err(error),
         None => Ok(()),
@@ -149,8 +147,8 @@ async fn change_group(
         outcome = change_once(node, group, change.clone(), deadline).await;
     }
     if matches!((&change, &outcome), (GroupChange::Transfer(_), Ok(()))) {
-        // The same request, sent to the new leader, pins the leadership there: `balance` leaves it
-        // alone. The transfer counts as done even if this second request fails.
+        // Repeating the request at the new leader pins the leadership there, so that balancing
+        // leaves it alone. The transfer counts as done even if this second request fails.
         let told = change_once(node, group, change, deadline).await;
         if let Err(error) = told {
             tracing::info!(
@@ -189,7 +187,7 @@ pub(crate) async fn change_once(
     changed.map_err(|error| ChangeError::Unavailable(error.to_string()))?
 }
 
-/// Checks that the node to be added answers at its address, and gets its incarnation.
+/// Checks that the node to be added responds at its address, and gets its incarnation.
 async fn probe(node: &Node, new: u64, address: String) -> Result<Member, ChangeError> {
     let membership = node.membership();
     let hello = membership.hello(new, None, Purpose::Greeting);

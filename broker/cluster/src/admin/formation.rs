@@ -1,9 +1,9 @@
-//! How the first members become a cluster: once, in whatever order they start.
+//! Forms a cluster from its initial members, once, in whatever order they start.
 //!
-//! Each greets all others of its list until it has heard every one of them, and all lists were the
-//! same. Then each for itself writes down the same first members in every group; the id of the
-//! cluster is a digest of them. A node that crashes in between does the rest at its next start.
-//! Nobody forms a cluster with a node that is in one already: it is told to wait until it is added.
+//! Each node greets the others in its list until it has heard from all and their lists match. It
+//! then writes the same initial membership to every group; the cluster id is a digest of the
+//! members. A node that crashes in between finishes at its next start. If another node already
+//! belongs to a cluster, no new one is formed, and this node waits until it is added.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use crate::node::Node;
 use crate::raft::fence::Fence;
 use crate::raft::types::{ClusterId, Member};
 
-/// Wait between two rounds of greetings.
+/// Pause between two rounds of greetings.
 const GREET_EVERY: Duration = Duration::from_millis(300);
 
 /// Forms a cluster of this node alone.
 ///
 /// # Errors
-/// A [`Fault`] when it cannot be written down.
+/// A [`Fault`] if the membership cannot be stored.
 pub(crate) async fn alone(
     node: &Node,
     membership: &MembershipView,
@@ -40,7 +40,7 @@ pub(crate) async fn alone(
     form(node, membership, founders).await
 }
 
-/// Greets the others until there is a cluster, formed with them or by those who took this node in.
+/// Greets the other nodes until this node has formed a cluster with them, or was added to one.
 pub(crate) async fn together(node: Arc<Node>, membership: Arc<MembershipView>) {
     let mut cluster = membership.own.cluster();
     while cluster.borrow().is_none() {
@@ -74,21 +74,21 @@ async fn greet(membership: &MembershipView, node: u64, address: &str) {
     let hello = membership.hello(node, None, Purpose::Greeting);
     match handshake::greet(address, &hello, &membership.encryption).await {
         Ok((_, welcome)) if welcome.cluster.is_none() => {
-            // Two nodes of one number: the refusal is in the log, and the cluster is not formed
-            // while both are there.
+            // If two nodes have the same number, the refusal is logged, and the cluster is not
+            // formed while both are running.
             let _ = membership.hear(node, welcome.incarnation);
         }
-        // The other node is in a cluster that knows this node, and will take this node in.
+        // The other node's cluster knows this node, and will admit it.
         Ok(_) => {}
         Err(NoConnection::Io(error)) => tracing::trace!(node, %error, "no contact yet"),
         Err(error) => membership.object(node, &error.to_string()),
     }
 }
 
-/// Writes down who the first members are, here and in every group.
+/// Stores the initial members in the identity file and in every group.
 ///
 /// # Errors
-/// A [`Fault`] when that fails.
+/// A [`Fault`] if they cannot be stored.
 pub(crate) async fn form(
     node: &Node,
     membership: &MembershipView,

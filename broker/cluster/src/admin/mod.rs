@@ -1,6 +1,6 @@
 //! Changes to the cluster as a whole: its formation, members, format version and hold.
 //!
-//! It may use `node` and the folders below that.
+//! It may use `node`, `routing`, `group`, `peer`, `membership`, `raft` and `waiting`.
 
 pub(crate) mod change;
 pub(crate) mod formation;

@@ -1,9 +1,8 @@
-//! A node that was removed hears so from the leader: whoever is no member gets no entry that would
-//! tell it.
+//! Detects this node's removal by polling the leader, since a removed node gets no more entries.
 //!
-//! While it knows that it was removed it says so, and does not stand for election. What a leader
-//! said counts for a while only: a removal that was not agreed on after all must not keep a voter
-//! from being elected. The same poll shows a follower when its leader has lost its majority.
+//! A removed node reports its removal and does not stand for election. The leader's response
+//! expires, so that a removal that was never committed cannot keep a voter from being elected. The
+//! same poll shows a follower that its leader has lost its majority.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +15,19 @@ use crate::node::Node;
 use crate::raft::leadership::Leader;
 use crate::routing::forward::{self, Reply, Request};
 
-/// Interval in which a node that does not lead asks whether it is still a member.
+/// Interval at which a follower asks whether it is still a member.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// The shorter polling interval, used while the node is unready until the leader responds.
+/// The shorter interval, used while the node is unready because it doubts the leader.
 const ASK_IN_DOUBT: Duration = Duration::from_millis(100);
 
-/// How long one member may take to answer.
+/// Timeout for one member's response.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// How long an answer counts.
+/// How long a reported removal stays valid.
 const COUNTS_FOR: Duration = Duration::from_secs(10);
 
-/// Asks again and again whether this node is a member, for as long as it lives.
+/// Polls whether this node is still a member. Never ends.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut removed_at, members) = (None, &node.membership().members);
     loop {
@@ -72,7 +71,7 @@ fn note(node: &Node, is_removed: bool) {
     }
 }
 
-/// What the leader of group 0 says; `None` when there is none that can say.
+/// Asks the leader of group 0 whether this node is a member; `None` if no leader responds.
 async fn is_member(node: &Node) -> Option<bool> {
     let membership = node.membership();
     membership.own.cluster_now()?;
@@ -86,7 +85,7 @@ async fn is_member(node: &Node) -> Option<bool> {
         .keys()
         .copied()
         .filter(|one| *one != membership.own.node);
-    // The one that is believed to lead first: most often it does.
+    // Ask the presumed leader first.
     let mut others: Vec<_> = others.collect();
     others.sort_by_key(|other| Some(*other) != leader);
     for other in others {
@@ -97,7 +96,7 @@ async fn is_member(node: &Node) -> Option<bool> {
     None
 }
 
-/// What `other` says, if it leads.
+/// Whether this node is a member according to `other`; `None` unless `other` leads.
 async fn ask(node: &Node, other: u64) -> Option<bool> {
     let group = GroupId::CATALOG;
     let Reply::Status(status) = answer(node, other, &Request::Status { group }).await? else {
@@ -114,7 +113,7 @@ async fn ask(node: &Node, other: u64) -> Option<bool> {
     if members.any(|member| member.node == node.options().node) {
         return Some(true);
     }
-    // A leader that leads no more does not know who is a member: is it sure?
+    // A deposed leader's membership may be outdated, so have it confirm its leadership.
     match answer(node, other, &Request::ReadIndex { group }).await? {
         Reply::Index(_) => Some(false),
         _ => None,

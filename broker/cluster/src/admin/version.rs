@@ -1,14 +1,12 @@
-//! The version gate: the cluster writes a newer format when all of its members can read it, and not
-//! before.
+//! The version gate: the cluster writes a newer format only once all members can read it.
 //!
-//! Each node tells in its hello which formats it supports. When all members of group 0, learners
-//! too, have supported a newer one for a while, its leader lets each of them write that down
-//! (`prepare`): from then on no older broker starts on their data, and no node that does not
-//! support it is added. Then it proposes the raise, which every node applies as a revision of the
-//! catalog. So nothing of a version is in any log before all who may get it have it written down.
+//! Each node announces its supported formats in its hello. Once all members of group 0, including
+//! learners, have supported a newer one for a while, the leader has each of them record it
+//! (`prepare`). From then on no older broker starts on their data, and no node that lacks support
+//! is added. The leader then proposes the raise, which every node applies as a catalog revision. So
+//! no log contains data in a format before every possible recipient has recorded that format.
 //!
-//! **Invariant**: applied version <= version written down <= newest version supported, on every
-//! node.
+//! **Invariant**: on every node, applied version <= recorded version <= newest supported version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,21 +26,21 @@ use crate::raft::types::Member;
 use crate::routing::catalog_follower;
 use crate::routing::forward::{self, Reply, Request};
 
-/// The time between two checks whether the version can be raised.
+/// Interval of the check whether the version can be raised.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The same while a cluster forms, so that it is raised before its first clients write.
+/// The interval while a cluster forms, so that the version is raised before clients first write.
 const FORMING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a member may take to write a version down.
+/// Timeout for a member to record a version.
 const PREPARE_MAX: Duration = Duration::from_secs(2);
 
-/// How long a start waits for the raise of a single node.
+/// Longest wait at startup for the raise of a single-node cluster.
 const ADOPT_MAX: Duration = Duration::from_secs(5);
 
-/// Writes down each version that is applied here, and raises it while this node leads group 0; for
-/// as long as the node lives. A node that `is_new` to any cluster raises without a wait: nobody can
-/// be about to go back to an older broker.
+/// Records each version that is applied here, and raises it while this node leads group 0. Never
+/// ends. A node that `is_new` raises the version of a new cluster without waiting, since nobody can
+/// be about to roll it back to an older broker.
 pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
     let mut revisions = node.meta().view().revision.subscribe();
     let mut supported = None;
@@ -122,15 +120,15 @@ async fn common(node: &Node) -> Option<FormatVersion> {
     (common > node.catalog().version).then_some(common)
 }
 
-/// All other members of group 0, learners too.
+/// All other members of group 0, including learners.
 async fn others(node: &Node) -> Result<BTreeSet<u64>, Unavailable> {
     let (mut members, _) = node.meta().members().await?;
     members.remove(&node.options().node);
     Ok(members)
 }
 
-/// Lets all members write `to` down, this node first: from then on it adds nobody who does not
-/// support it. Then raises.
+/// Has all members record `to`, then raises the version. This node records it first, so that it no
+/// longer adds nodes that lack support.
 async fn raise(node: &Node, to: FormatVersion) -> Result<(), Unavailable> {
     let _gate = node.membership().formats.gate.lock().await;
     // At the start, `raise_alone` and `run` may both get here.
@@ -165,7 +163,7 @@ async fn prepare(node: &Node, other: u64, version: FormatVersion) -> Result<(), 
 /// that the members have recorded. That version is not raised during the change.
 ///
 /// # Errors
-/// As [`members::change`]; a newcomer that is not there, or too old.
+/// As [`members::change`], or the new node is unreachable or too old.
 pub(crate) async fn change_members(
     node: &Node,
     group: &Arc<Group>,

@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::platform;
 use crate::routing::forward::placement::PlacementReply;
 
-/// Most open snapshots: four backups, if this node leads every group.
+/// Maximum number of open snapshots: enough for four backups if this node leads every group.
 const OPEN_MAX: usize = 4 * (limit::DATA_GROUPS_MAX as usize + 1);
 /// The log releases the segments of a snapshot after this time anyway.
 const AGE_MAX: Duration = Duration::from_secs(30 * 60);

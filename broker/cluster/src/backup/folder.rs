@@ -10,31 +10,31 @@ use millrace_model::Timestamp;
 use millrace_store::snapshot::{CHUNK_HEADER_BYTES, Contents, Reader, chunk_bytes};
 use serde::{Deserialize, Serialize};
 
-/// Name of the file that lists the others.
+/// The file that lists the group files.
 const MANIFEST: &str = "manifest.json";
 
 /// The format version of the folder. This broker refuses any other version.
 const FORM: u32 = 1;
 
-/// Why there is no backup, or none that can be used.
+/// An error in writing, reading or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The contents differ from what was written.
     #[error("the backup is damaged: {0}")]
     Damaged(String),
-    /// It was broken off, or files are missing.
+    /// The backup was interrupted, or files are missing.
     #[error("the backup is incomplete: {0}")]
     Incomplete(String),
-    /// The directory that is to be written has something in it.
+    /// The target directory is not empty.
     #[error("{} is not empty", .0.display())]
     NotEmpty(PathBuf),
     /// The data directories for an offline backup cannot be used.
     #[error("{0}")]
     Source(String),
-    /// The disk refused.
+    /// A file operation failed.
     #[error("cannot use {}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
-    /// The tables refused.
+    /// An operation on the log or the tables failed.
     #[error(transparent)]
     Fault(#[from] Fault),
 }
@@ -47,13 +47,13 @@ impl BackupError {
     }
 }
 
-/// What a backup holds.
+/// The list of a backup's contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     form: u32,
-    /// When it was complete, in RFC 3339.
+    /// The completion time, in RFC 3339.
     pub taken_at: String,
-    /// When it was requested, unless it was made of a stopped broker.
+    /// The time of the request; `None` for an offline backup.
     #[serde(
         default,
         with = "millrace_model::time::text::optional",
@@ -64,29 +64,28 @@ pub struct Manifest {
     pub groups: Vec<GroupBackup>,
 }
 
-/// What a backup holds of one group.
+/// The manifest entry of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupBackup {
     /// The group.
     pub group: u32,
-    /// Index of the last entry that it knows of.
+    /// Index of the last applied entry.
     pub applied: u64,
-    /// Its rows and stored events.
+    /// Number of rows and stored events.
     pub records: u64,
-    /// Bytes of its file.
+    /// Size of its file, in bytes.
     pub bytes: u64,
     /// Digest of its records (BLAKE3), as hex.
     pub digest: String,
 }
 
-/// Writes a backup as it comes, and checks all of it. What was written is removed again, unless
-/// [`BackupWriter::finish`] comes to its end.
+/// Writes and verifies a backup as it arrives. Deletes its files unless [`Self::finish`] succeeds.
 #[derive(Debug)]
 pub struct BackupWriter {
     folder: PathBuf,
     /// See [`Manifest::began_at`].
     pub began_at: Option<Timestamp>,
-    /// Bytes that make no whole chunk yet.
+    /// The bytes of an incomplete chunk.
     carry: BytesMut,
     open: Option<GroupFile>,
     /// The highest group that may come next; `None` before the first one.
@@ -105,7 +104,7 @@ struct GroupFile {
 }
 
 impl BackupWriter {
-    /// Begins a backup in `folder`, which is made, or empty.
+    /// Begins a backup in `folder`, which must be empty or is created.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -121,10 +120,10 @@ impl BackupWriter {
         })
     }
 
-    /// Takes the next bytes, cut anywhere.
+    /// Appends the next bytes, which need not end at a chunk boundary.
     ///
     /// # Errors
-    /// [`BackupError`]; begin again then.
+    /// [`BackupError`]; the backup must then be restarted.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
         self.carry.extend_from_slice(bytes);
         while let Some(header) = self.carry.first_chunk::<CHUNK_HEADER_BYTES>() {
@@ -138,7 +137,7 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Bytes that are written so far.
+    /// The bytes written so far.
     #[must_use]
     pub fn written(&self) -> u64 {
         let open = self.open.as_ref().map_or(0, |open| open.bytes);
@@ -148,7 +147,7 @@ impl BackupWriter {
     /// Ends the backup: checks that all groups have arrived, then writes and syncs the manifest.
     ///
     /// # Errors
-    /// [`BackupError`]; there is no backup then.
+    /// [`BackupError`]; the partial backup is then deleted.
     pub fn finish(mut self, taken_at: String) -> Result<Manifest, BackupError> {
         if self.next.is_some() || self.groups.is_empty() || !self.carry.is_empty() {
             let reason = "the broker broke it off; its log may say why";
@@ -178,7 +177,7 @@ impl BackupWriter {
     }
 
     fn chunk(&mut self, chunk: &Bytes) -> Result<(), BackupError> {
-        // The file stays in `self` until it is whole: what fails here is removed.
+        // The file stays in `self` until it is complete, so that `drop` removes it after a failure.
         let open = match &mut self.open {
             Some(open) => {
                 open.reader.check(chunk).map_err(damaged)?;
@@ -201,7 +200,7 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Begins the file of the group that this first chunk is of.
+    /// Creates the file of a group, given its first chunk.
     fn begin(&mut self, chunk: &Bytes) -> Result<GroupFile, BackupError> {
         let mut reader = Reader::default();
         reader.check(chunk).map_err(damaged)?;
@@ -236,7 +235,7 @@ impl Drop for BackupWriter {
     }
 }
 
-/// Makes a folder, unless it is there and empty.
+/// Creates a folder, or checks that the existing one is empty.
 pub(super) fn make_empty(folder: &Path) -> Result<(), BackupError> {
     fs::create_dir_all(folder).map_err(BackupError::at(folder))?;
     let mut entries = fs::read_dir(folder).map_err(BackupError::at(folder))?;
@@ -250,10 +249,10 @@ pub(super) fn make_empty(folder: &Path) -> Result<(), BackupError> {
     }
 }
 
-/// Reads all of a backup, and compares it with what was written down when it was taken.
+/// Reads a whole backup, and verifies it against its manifest.
 ///
 /// # Errors
-/// [`BackupError`]: what is damaged or missing.
+/// A [`BackupError`] that names the damaged or missing part.
 pub fn verify(folder: &Path) -> Result<Manifest, BackupError> {
     let manifest = manifest(folder)?;
     for listed in &manifest.groups {
@@ -338,7 +337,7 @@ fn next_chunk(file: &mut BufReader<File>, path: &Path) -> Result<Option<Bytes>, 
     Ok(Some(chunk.into()))
 }
 
-/// Compares what was read of a group with what is listed.
+/// Compares the data read for a group with its manifest entry.
 pub(super) fn compare(
     listed: &GroupBackup,
     reader: &Reader,

@@ -1,7 +1,7 @@
 //! A backup from the leaders of all groups, when no node has all the data.
 //!
-//! Pausing the relays makes it likely that the snapshots fit together. Correctness rests on the
-//! check of their marks alone, so a pause may expire or miss a new leader.
+//! Pausing the relays makes it likely that the snapshots are consistent. Correctness depends only
+//! on the check of their marks, so a pause may expire or miss a new leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) struct OpenSnapshots {
     open: Vec<(u64, u64)>,
 }
 
-/// Opens a snapshot of each group; `None` if they do not fit together.
+/// Opens a snapshot of each group; `None` if they are inconsistent.
 pub(super) async fn attempt(
     node: &Arc<Node>,
     exports: &Arc<Exports>,

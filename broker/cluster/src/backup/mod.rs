@@ -1,18 +1,14 @@
-//! Backups of all groups, taken while they are used, and new clusters made of them.
+//! Online and offline backups, restores, and the offline check of a data directory.
 //!
-//! A backup is the snapshots of all groups ([`millrace_store::snapshot`]), one right behind the
-//! other: the last data group first, group 0 last. So a reader knows from the last chunk that
-//! nothing is missing.
+//! A backup is the concatenated snapshots of all groups ([`millrace_store::snapshot`]), from the
+//! last data group down to group 0, so the last chunk shows a reader that nothing is missing.
 //!
-//! # One moment
-//! Groups carry deliveries to each other: the outbox of one and the inbox of the other must fit, or
-//! deliveries would be lost, or come twice. So all views are taken of this node's own replicas
-//! while nothing is applied to any of them, which takes milliseconds. A replica may be behind
-//! another one by some entries; then it is tried again a moment later. With balancing on, no node
-//! has all replicas, and `gather` collects the views from the leaders.
+//! The snapshots must be consistent: each outbox must match its target's inbox, or deliveries would
+//! be lost or duplicated. So they are taken from this node's replicas while all are locked, which
+//! takes milliseconds, and retried shortly if one replica lags behind another. With balancing on,
+//! no node has all replicas, and `gather` collects the snapshots from the leaders.
 //!
-//! This folder also holds the offline check of a data directory. It may use `node` and the folders
-//! below that.
+//! It may use `node`, `routing`, `group`, `peer`, `membership`, `raft` and `waiting`.
 
 mod exports;
 mod folder;
@@ -44,14 +40,14 @@ pub use salvage::{SalvageReport, SalvagedGroup, salvage};
 pub(crate) use exports::Exports;
 pub(crate) use gather::pause_relays;
 
-/// How long to try for a moment at which the groups are consistent with each other. Such moments
-/// come many times a second, unless the catalog keeps changing.
+/// Timeout for finding a moment at which the groups are consistent. Such moments occur many times a
+/// second, unless the catalog keeps changing.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Pause between two tries.
+/// Pause between two attempts.
 const RETRY: Duration = Duration::from_millis(5);
 
-/// Most chunks that are buffered for the reader: 2 MiB.
+/// Maximum number of chunks buffered for the reader (2 MiB).
 const CHUNKS_WAITING: usize = 2;
 
 /// Takes a backup: see [`millrace_model::ClusterAdmin::backup`].
@@ -90,7 +86,7 @@ pub(crate) async fn take(
     }
 }
 
-/// Views of all groups as of one moment, group 0 first; `None` when they do not fit together now.
+/// Simultaneous views of all groups, group 0 first; `None` if they are inconsistent right now.
 fn views(groups: &[Arc<Group>]) -> Result<Option<Vec<SnapshotSource>>, Fault> {
     // Flush the rows in memory first, so that little is left to do while the groups are locked.
     for group in groups {
@@ -115,8 +111,8 @@ fn view(group: &Group) -> Result<SnapshotSource, Fault> {
     SnapshotSource::take(lane.tables(), lane.log().clone(), references, false)
 }
 
-/// Whether every data group has adopted the catalog as it is, and whatever one group has accepted
-/// for another waits there or has arrived.
+/// Whether every data group has adopted the current catalog, and every delivery between groups is
+/// still in its outbox or has arrived.
 fn fit(marks: &[Marks]) -> bool {
     let Some((meta, data)) = marks.split_first() else {
         return false;
@@ -162,7 +158,7 @@ fn send(views: Vec<SnapshotSource>) -> BackupStream {
     BackupStream(Some(take))
 }
 
-/// A backup on its way; `None` once something has failed.
+/// The chunks of a running backup; `None` after a failure.
 struct BackupStream(Option<mpsc::Receiver<Result<Bytes, Fault>>>);
 
 impl Pieces for BackupStream {

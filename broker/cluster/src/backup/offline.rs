@@ -1,4 +1,4 @@
-//! The audit of a data directory, with no node running on it.
+//! Checks the data directory of a stopped node.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -29,20 +29,19 @@ pub struct GroupReport {
     pub group: GroupId,
     /// Index of the last entry of its log.
     pub last: u64,
-    /// Rows of its tables, brought up to `last`.
+    /// Number of rows in its tables, after applying the log up to `last`.
     pub rows: u64,
     /// Payloads that were moved out of the log, as of the tables on disk.
     pub payloads_outside: u64,
     /// Their bytes.
     pub bytes_outside: u64,
-    /// Snapshots that a crash left incomplete, and that opening removed. No fault of the data.
+    /// Snapshots that a crash left incomplete, and that opening removed. They are not damage.
     pub leftovers: usize,
-    /// Digest of its tables, brought up to `last`.
+    /// Digest of its tables, after applying the log up to `last`.
     pub digest: Digest,
-    /// Digest of empty tables to which the whole log was applied; none when the log no longer
-    /// begins at its start.
+    /// Digest after replaying the whole log on empty tables; `None` if the log has been purged.
     pub replay: Option<Digest>,
-    /// Invariants that do not hold, in words.
+    /// Descriptions of the violated invariants.
     pub violations: Vec<String>,
 }
 
@@ -52,15 +51,15 @@ pub fn is_in_use(dir: &Path) -> bool {
     Log::is_in_use(&dir.join("log"))
 }
 
-/// Opens the data directory, verifies every record of the log, brings the tables up to its end **in
-/// memory**, audits them, and compares them with a replay of the log. Changes nothing but what
-/// opening itself recovers.
+/// Opens the data directory, verifies every log record, applies the rest of the log to the tables
+/// **in memory**, audits them, and compares them with a full replay. The only writes are those of
+/// the normal recovery on opening.
 ///
 /// # Errors
 /// A [`Fault`] that says what is damaged, or that a node is running on the directory.
 pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
     let stored = identity::stored(&options.dir, options.format_version_max)?;
-    // Makes nothing anew.
+    // `true`: fail on missing tables instead of creating them.
     let (log, tables) = node::open(options, true)?;
     let missing = || Fault::damage("open the data", "the file `identity` is missing");
     let dropped = stored.ok_or_else(missing)?.dropped;
@@ -95,7 +94,7 @@ pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
         .collect()
 }
 
-/// What does not hold of payloads and references, as of the tables on disk.
+/// The violated invariants of payloads and references, as of the tables on disk.
 fn audit_payloads(log: &Log, tables: &TableHandle) -> Result<Vec<String>, Fault> {
     let snapshot = tables.snapshot(false)?;
     spill::audit(&snapshot, log, millrace_machine::references)
@@ -110,7 +109,7 @@ fn replay_all(group: GroupId, entries: &GroupLog) -> Result<Option<Digest>, Faul
     Ok(Some(machine.digest()?.0))
 }
 
-/// Applies all entries after `applied`; the index of the last one.
+/// Applies all entries after `applied`, and returns the last index.
 fn replay(
     machine: &mut Machine<dyn Tables>,
     group: GroupId,

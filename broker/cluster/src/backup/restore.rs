@@ -1,4 +1,4 @@
-//! A new cluster of one node from a backup.
+//! Restores a backup as a new single-node cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::options::ClusterOptions;
 use crate::raft::types::{self, Incarnation, Member, Membership, StoredMembership};
 use crate::{node, platform, raft::codec, raft::position};
 
-/// What a restore has found.
+/// The result of a restore.
 #[derive(Debug)]
 pub struct Restored {
     /// The backup's manifest.
@@ -29,18 +29,18 @@ pub struct Restored {
     pub expired_messages: BTreeMap<Name, u64>,
     /// The retained events of each topic that are older than its retention.
     pub expired_events: BTreeMap<Name, u64>,
-    /// The cluster's restore and hold.
+    /// The cluster's restore and hold status.
     pub recovery: Recovery,
 }
 
-/// Makes the data of a node from the backup in `folder`. The node is the only member of a new
-/// cluster, so nodes of the old one have nothing to do with it.
+/// Creates a data directory from the backup in `folder`. The node is the only member of a new
+/// cluster, unrelated to the nodes of the old one.
 ///
-/// A marker stays in the directory until the end. No broker starts on it, and the next restore
-/// replaces what is there.
+/// A marker file stays in the directory until the restore is complete. While it exists, no broker
+/// starts there, and another restore replaces the contents.
 ///
 /// # Errors
-/// [`BackupError`]: the backup is damaged, the data directory is not empty, or the disk refused.
+/// [`BackupError`]: the backup is damaged, the data directory is not empty, or I/O failed.
 pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Restored, BackupError> {
     let manifest = verify(folder)?;
     let (dir, marker) = (&options.dir, options.dir.join(RESTORE_MARKER));
@@ -168,7 +168,7 @@ fn old_events(
     Ok(counts)
 }
 
-/// Puts what the backup has of a group into its tables.
+/// Loads a group's snapshot from the backup into its tables.
 fn fill(folder: &Path, tables: &mut GroupTables) -> Result<(), BackupError> {
     let mut incoming = Incoming::begin(&tables.handle())?;
     each_chunk(folder, tables.id().0, |chunk| incoming.push(chunk))?;
@@ -176,8 +176,8 @@ fn fill(folder: &Path, tables: &mut GroupTables) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// Makes a node the only member of a group. Terms begin anew, as votes do; indexes go on, since
-/// stored events are named by them.
+/// Makes a node the only member of a group. Terms and votes are reset, but indexes continue, since
+/// they identify stored events.
 fn found(tables: &mut GroupTables, (node, own): (u64, &Member)) -> Result<(), Fault> {
     let applied = tables.applied();
     let at = types::position(0, applied);

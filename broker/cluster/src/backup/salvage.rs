@@ -21,16 +21,16 @@ use crate::raft::bad_entry::BadEntry;
 use replica::{Replica, Replicas};
 use source::Source;
 
-/// What an offline backup contains, and what it may lack.
+/// The contents and possible gaps of an offline backup.
 #[derive(Debug, Default, Serialize)]
 pub struct SalvageReport {
     /// The groups, group 0 first.
     pub groups: Vec<SalvagedGroup>,
-    /// What the comparison of the groups found.
+    /// The discrepancies found between the groups.
     pub findings: Vec<Discrepancy>,
-    /// Why directories or replicas could not be used.
+    /// The directories and replicas that could not be used, with the reasons.
     pub skipped: Vec<String>,
-    /// The damage in directories that were used all the same.
+    /// The damage in directories that were used anyway.
     pub damage: Vec<String>,
 }
 
@@ -50,7 +50,7 @@ pub struct SalvagedGroup {
     pub absent_nodes: BTreeSet<u64>,
     /// Whether the absent voters are less than a majority, so no acknowledged entry is missing.
     pub complete: bool,
-    /// The entry before which the replica ends.
+    /// The entry that could not be applied; the replica ends before it.
     pub bad_entry: Option<BadEntry>,
     /// The queues that have a partition in the group.
     pub queues: BTreeSet<Name>,

@@ -1,6 +1,7 @@
-//! The node as the other rooms see it: any node takes any request, wherever the group is led.
+//! [`Cluster`], the API that other crates use, and the port that serves other nodes. Any node
+//! accepts any request, wherever the group's leader is.
 //!
-//! This folder also holds the port that serves other nodes. It may use every other folder.
+//! It may use every other folder.
 
 mod log;
 pub(crate) mod peer_port;
@@ -48,7 +49,7 @@ use crate::{
     raft::spill, routing::catalog_follower, transfer::reservation,
 };
 
-/// Longest time that a leader that stops takes to hand over one group.
+/// Timeout for transferring the leadership of one group at shutdown.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -65,30 +66,29 @@ pub struct Cluster {
     exports: Arc<Exports>,
     /// Whether peers can connect to it.
     pub(crate) listens: bool,
-    /// The tasks in the background. They end with the node.
+    /// The background tasks, which end with the node.
     tasks: std::sync::Mutex<JoinSet<()>>,
 }
 
 impl Cluster {
-    /// Makes the metrics of log, tables, groups and peers known to `registry`, which reads them at
-    /// each scrape.
+    /// Registers the metrics of the log, tables, groups and peers, which are read at each scrape.
     pub fn register_metrics(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(Metrics(Arc::clone(&self.node))));
     }
 
-    /// The present figures of the queues and topics of each group.
+    /// The current queue and topic stats of each group.
     #[must_use]
     pub fn boards(&self) -> Vec<Arc<Board>> {
         self.node.routes().iter().map(|it| it.board()).collect()
     }
 
-    /// Opens log and tables and starts every group. A node alone returns when what was acknowledged
-    /// before is applied; a member of a larger cluster at once: until it knows a leader it answers
-    /// that it is not ready.
+    /// Opens the log and tables, and starts every group. A single node returns once all previously
+    /// acknowledged entries are applied. A member of a larger cluster returns at once, and reports
+    /// that it is not ready until it knows a leader.
     ///
     /// # Errors
-    /// A [`Fault`] that says what is damaged, lost, in use, or of another node. Nothing is repaired
-    /// by forgetting.
+    /// A [`Fault`] if data is damaged, lost, in use, or belongs to another node. Data is never
+    /// discarded as a repair.
     pub fn start(options: ClusterOptions) -> BoxFuture<'static, Result<Self, Fault>> {
         Box::pin(Self::open(options))
     }
@@ -122,7 +122,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether the list of first members names no other node.
+    /// Whether the list of initial members names no other node.
     fn is_first_alone(&self) -> bool {
         let mut list = self.membership.founding.list.keys();
         list.all(|node| *node == self.membership.own.node)
@@ -189,7 +189,7 @@ impl Cluster {
             .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Forms the cluster, or goes on with it.
+    /// Forms, joins or resumes the cluster.
     async fn begin(&self) -> Result<(), Fault> {
         let has_cluster = self.membership.own.cluster_now().is_some();
         let founders = self.membership.own.founders();
@@ -223,8 +223,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a node that is the only voter has applied what its log held. Others cannot tell
-    /// before they hear from a leader, and a leader applies all before it answers anything.
+    /// Waits until the log is applied in each group whose only voter is this node. Other groups
+    /// need a leader to know what is committed, and a leader applies all of it before it serves.
     async fn recover(&self) -> Result<(), Fault> {
         for group in self.node.groups() {
             let recovered = self.recover_group(&group).await;
@@ -234,7 +234,7 @@ impl Cluster {
     }
 
     async fn recover_group(&self, group: &Group) -> Result<(), Fault> {
-        /// A log of many segments takes a while to be applied again.
+        /// Replaying a log of many segments takes a while.
         const PATIENCE: Duration = Duration::from_secs(600);
         let (_, voters) = group.members().await?;
         if !voters.iter().eq([&self.membership.own.node]) || !group.is_past_fence() {
@@ -254,8 +254,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Warns if `--cluster` differs from the actual members. The list counts at the first start
-    /// only.
+    /// Warns if `--cluster`, which applies only to the first start, differs from the members.
     async fn warn_of_list(&self) -> Result<(), Fault> {
         let (members, _) = self.node.meta().members().await?;
         let list = &self.membership.founding.list;
@@ -273,8 +272,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ready when a group has failed, with the reason. The process must end then: it never serves
-    /// on without agreement.
+    /// Resolves with the reason when a group has failed. The process must then exit, since it must
+    /// not serve without consensus.
     pub fn failed(&self) -> BoxFuture<'_, Fault> {
         // Raft's metrics change with every batch, so this polls.
         Box::pin(async move {
@@ -302,8 +301,8 @@ impl Cluster {
         self.node.meta_route().bad_entry()
     }
 
-    /// Hands every group that this node leads to another voter that is up to date, if there is one;
-    /// within a few seconds. For a planned stop: nobody waits for an election then.
+    /// Transfers each group that this node leads to an up-to-date voter, if there is one, within a
+    /// few seconds. This avoids the wait for an election after a planned stop.
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async { drop(join_all(self.node.groups().map(hand_over)).await) })
     }
@@ -327,13 +326,13 @@ impl Cluster {
         Err(ChangeError::Conflict(reasons.join("; ")))
     }
 
-    /// Which formats each member supports.
+    /// The format versions that each member supports.
     fn formats(&self) -> Vec<NodeFormats> {
         let members = self.membership.members.get();
         self.membership.formats.of(members.keys().copied())
     }
 
-    /// Ends the long polls: each answers with what it has.
+    /// Ends all long polls, each of which returns what it has.
     pub fn drain(&self) {
         self.node.waiters().close();
     }
@@ -341,7 +340,7 @@ impl Cluster {
     /// Stops the groups, makes everything durable and closes log and tables.
     ///
     /// # Errors
-    /// A [`Fault`] when something could not be made durable.
+    /// A [`Fault`] if data could not be made durable.
     pub fn stop(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(self.close())
     }

@@ -1,4 +1,4 @@
-//! The port for the other nodes: lets members of the cluster in, and answers their requests.
+//! The peer port: admits members and joining nodes, and serves their requests.
 
 mod requests;
 
@@ -34,7 +34,7 @@ use crate::raft::incoming_snapshot::{self, IncomingSnapshot};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Entry, TypeConfig, Vote};
 
-/// Lets members of the cluster in.
+/// Admits members and joining nodes.
 #[derive(Clone)]
 pub(crate) struct PeerPort {
     pub(crate) node: Arc<Node>,
@@ -97,7 +97,7 @@ impl Admission for PeerPort {
     }
 }
 
-/// Nobody speaks as a node whose certificate it does not have.
+/// Rejects a hello whose sender is not among the nodes that the caller's certificate names.
 fn check_certificate(caller: &Caller, hello: Hello) -> Result<Hello, Refused> {
     match &caller.nodes {
         Some(nodes) if !nodes.contains(&hello.from) => {
@@ -112,7 +112,7 @@ fn check_certificate(caller: &Caller, hello: Hello) -> Result<Hello, Refused> {
     }
 }
 
-/// Answers the requests of one peer over one connection.
+/// Serves the requests of one peer over one connection.
 pub(crate) struct PeerHandler {
     port: Arc<PeerPort>,
     /// The stream of appends to each group.
@@ -201,8 +201,8 @@ impl PeerHandler {
         None
     }
 
-    /// Refuses entries that this node's log has no room for: Raft would treat the log's refusal as
-    /// a disk failure, and shut down.
+    /// Rejects entries that exceed the size limit of this node's log. Raft would treat the log's
+    /// refusal as a disk failure, and shut down.
     fn check_sizes(
         &self,
         group: u32,
@@ -301,8 +301,7 @@ impl PeerHandler {
         Ok(())
     }
 
-    /// Hands an append to the stream that it belongs to; a new stream takes the place of the one
-    /// before.
+    /// Passes an append to its stream. A new stream replaces the group's previous one.
     async fn stream_append(
         &mut self,
         id: u64,
@@ -324,13 +323,13 @@ impl PeerHandler {
             requests.serve(|answers| append_in_order(raft, receiver, answers));
             self.streams.insert(group, Appends { stream, appends });
         }
-        // A stream that has ended takes nothing more; its sender has seen why.
+        // An ended stream drops the append; the sender has already received the reason.
         let _ = self.streams[&group].appends.send((id, request)).await;
         Ok(())
     }
 }
 
-/// Installs the snapshot that came in.
+/// Installs the received snapshot.
 async fn install(
     arriving: &IncomingSnapshot,
     group: &Group,
@@ -347,8 +346,7 @@ async fn install(
     Ok(Installed::new(&response.vote))
 }
 
-/// Takes appends in their order, many before the first is on the disk, and answers in the same
-/// order.
+/// Pipelines appends: submits them in order without waiting for the disk, and responds in order.
 async fn append_in_order(
     raft: Raft,
     requests: mpsc::Receiver<(u64, AppendEntriesRequest<TypeConfig>)>,

@@ -1,5 +1,5 @@
-//! Events that topics keep give way when the disk of a member is nearly full: no queue refuses an
-//! event for lack of room while a topic of its group keeps some.
+//! Drops retained topic events when a member's disk is nearly full, so that no queue rejects an
+//! event for lack of disk space while a topic of its group retains any.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,16 +13,16 @@ use crate::group::Group;
 use crate::node::Node;
 use crate::routing::forward::{self, Reply, Request};
 
-/// How often the leader looks whether there is room.
+/// Interval at which the leader checks the free disk space.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// How long the disk takes to follow: the log gets room back once the tables are flushed.
+/// Pause after dropping events: the log regains the space only once the tables are flushed.
 const REST: Duration = Duration::from_secs(15);
 
-/// How long a member may take to tell how much room it has.
+/// Timeout for a member to report its disk shortfall.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// Checks the disks for as long as the group lives. Skips the check while topics keep no events.
+/// Checks the disks until the replica stops. Skips the check while topics retain no events.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     loop {
         tokio::time::sleep_until(millrace_transport::next_tick(LOOK_EVERY)).await;
@@ -51,12 +51,12 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     }
 }
 
-/// Bytes of events that the topics of the group keep.
+/// Bytes of events retained by the topics of the group.
 fn kept(group: &Group) -> u64 {
     group.view().kept_bytes.load(Ordering::Relaxed)
 }
 
-/// Bytes of events that topics keep in all groups on node `member`.
+/// Bytes of events retained by the topics of all groups on node `member`.
 fn kept_on(node: &Node, member: u64) -> u64 {
     let catalog = node.catalog();
     let held = node
@@ -66,15 +66,15 @@ fn kept_on(node: &Node, member: u64) -> u64 {
     held.map(|route| route.kept_bytes()).sum()
 }
 
-/// The part of `lacking` bytes that a group drops, if it keeps `own` of `all` kept bytes. All
-/// groups share the disk and look at it at the same time, so none drops all that is lacking.
+/// The share of `lacking` bytes that a group drops if it retains `own` of `all` bytes. The groups
+/// share the disk and check it at the same time, so each drops only its proportion.
 fn share(lacking: u64, own: u64, all: u64) -> u64 {
     let share = (u128::from(lacking) * u128::from(own)).div_ceil(u128::from(all.max(own).max(1)));
     u64::try_from(share).unwrap_or(lacking)
 }
 
-/// Bytes that the fullest disk of the group lacks, and its node. Silent members do not count, nor
-/// do replicas that the controller is adding or removing.
+/// Returns the bytes that must be freed on the group's fullest disk, and its node. Ignores members
+/// that do not respond, and replicas that the controller is adding or removing.
 async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> {
     let ((mut members, voters), own) = (group.members().await?, node.options().node);
     if let Some(assigned) = node.catalog().layout.replicas.get(&group.id()) {

@@ -1,11 +1,10 @@
-//! Starts and deletes the replicas of this node as the layout changes.
+//! Starts and deletes this node's replicas as the layout changes, and runs their background tasks.
 //!
-//! A replica is deleted only if the layout excludes this node and the group's leader, confirmed by
-//! a majority, does too. The deletion is recorded in the identity first, so a restart finishes it.
-//! A dissolved group needs no confirmation, because the catalog has checked that it is empty.
+//! A replica is deleted only if both the layout and the group's leader, confirmed by a majority,
+//! exclude this node. The deletion is first recorded in the identity file, so a restart finishes
+//! it. A dissolved group needs no confirmation, because the catalog has checked that it is empty.
 //!
-//! This folder also holds the background tasks of a replica. It may use `transfer`, `node` and the
-//! folders below that.
+//! It may use `transfer`, `node`, `routing`, `group`, `peer`, `membership`, `raft` and `waiting`.
 
 pub(crate) mod disk_relief;
 pub(crate) mod reconcile;
@@ -115,7 +114,7 @@ impl Replicas {
             .get_mut(&id)
             .filter(|_| route.bad_entry().is_some())
         {
-            // Its data stays, whatever the layout says.
+            // A halted replica keeps its data, regardless of the layout.
             slot.stop().await?;
             return spill::remove(node.spiller(), id).await.map(|()| true);
         }
@@ -170,7 +169,7 @@ impl Replicas {
     }
 }
 
-/// Follows the layout. Never ends.
+/// Adjusts the replicas whenever the layout changes. Never ends.
 pub(crate) async fn run(node: Arc<Node>, replicas: Arc<tokio::sync::Mutex<Replicas>>) {
     let mut layouts = node.meta().view().layout.subscribe();
     loop {
@@ -356,7 +355,7 @@ impl Slot {
         self.route.set_replica(None);
         self.tasks.shutdown().await;
         group.shut_down().await?;
-        // A new Raft instance would take entries that still wait for the disk to be durable.
+        // A new Raft instance would treat entries that are not synced yet as durable.
         durable(|done| self.lane.log().append(Vec::new(), done))
             .await
             .map_err(stop_failed)?;
@@ -367,8 +366,8 @@ impl Slot {
         Ok(())
     }
 
-    /// If the write fails, the file may have either state. So the replica counts as dropped from
-    /// before the write of a deletion until after the write of a return.
+    /// Records a deletion or a return in the identity file. A failed write may leave either state,
+    /// so the replica counts as dropped before a deletion is written and until a return is written.
     fn record(&mut self, node: &Node, dropped: Dropped) -> Result<(), Fault> {
         self.dropped = Some(Dropped {
             has_returned: false,
@@ -382,7 +381,7 @@ impl Slot {
         Ok(())
     }
 
-    /// Deletes the data. The tables go first, because their rows refer to the log.
+    /// Deletes the data, the tables first, because their rows refer to the log.
     async fn erase(&mut self, node: &Node) -> Result<(), Fault> {
         self.record(
             node,

@@ -18,14 +18,14 @@ use crate::node::request;
 use crate::raft::types::Member;
 
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
-/// The members of the cluster can change without a new layout.
+/// Polling interval, since the cluster's members can change without a new layout.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 enum Step {
     Add(u64, Member),
     Promote(u64),
     Remove(u64),
-    /// This node was elected while it lost its vote.
+    /// This node was elected while it was being removed from the voters.
     HandOver(u64),
 }
 
@@ -77,7 +77,7 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
     if let Some(learner) = wanted.difference(&voters).next() {
         return Some(Step::Promote(*learner));
     }
-    // Silent voters go first, and the leader last, so that it hands over to a voter that stays.
+    // Remove unresponsive voters first and the leader last, so that its successor stays.
     let surplus = voters.difference(wanted).copied();
     surplus
         .min_by_key(|it| (*it == node.options().node, group.hears(*it)))

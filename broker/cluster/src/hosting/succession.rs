@@ -1,5 +1,5 @@
-//! What happens when another node leads a group: those who wait here are woken, a new leader goes
-//! on with what the former has begun, and a leader that can answer nobody hands over.
+//! Handles leadership changes: wakes waiting requests, lets a new leader finish its predecessor's
+//! membership changes, and transfers leadership away from a node whose disk hangs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use crate::raft::state_machine::Raft;
 use crate::raft::types::Member;
 use crate::routing::route::Route;
 
-/// A leader that no majority has answered for this long refuses requests at once, until a majority
-/// answers again. The others stand for election at about the same time.
+/// A leader that has not heard from a majority for this long rejects requests at once, until it
+/// does again. The other voters start an election at about the same time.
 const FORSAKEN_AFTER: Duration = Duration::from_millis(1500);
 
-/// A leader hands over if its own disk has synced no pending entry for this long. It could answer
-/// no request, yet its heartbeats would keep the others from electing a new leader.
+/// A leader hands over if its own disk has synced no pending entry for this long. It could serve no
+/// request, yet its heartbeats would keep the others from electing a new leader.
 const DISK_HANGS_AFTER: Duration = Duration::from_secs(1);
 
 /// How often a leader checks whether it has lost its majority, or its disk hangs.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Keeps the group's leadership up to date, wakes those who wait here when it has gone elsewhere,
-/// and lets the members of group 0 be known to all connections, for as long as the group lives.
+/// Tracks the group's leader and wakes waiting requests when it changes, until the replica stops.
+/// For group 0, it also keeps the peer connections in line with the members.
 pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peers>) {
     let mut metrics = group.raft().server_metrics();
     let mut disk = OwnDisk::new();
@@ -85,14 +85,14 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
     }
 }
 
-/// Openraft's leaders lead until they hear of a newer term, which one that is cut off never does.
+/// Whether the leader has lost its majority. Openraft keeps a partitioned leader in that role.
 fn is_forsaken(raft: &Raft) -> bool {
     let answered = raft.metrics().borrow_watched().last_quorum_acked;
     answered.is_some_and(|answered| answered.elapsed() > FORSAKEN_AFTER)
 }
 
-/// Detects a hanging disk: the last index of the group that this node has synced, since when that
-/// index has been stuck, and when the last handover was tried.
+/// Detects a hanging disk from the last index that this node has synced, the time since which it
+/// has been stuck, and the time of the last handover attempt.
 struct OwnDisk {
     synced: Option<u64>,
     since: Instant,
@@ -108,7 +108,7 @@ impl OwnDisk {
         }
     }
 
-    /// Whether it has synced nothing for too long, of a group that this node leads.
+    /// Whether no pending entry has been synced for too long. This node must lead the group.
     fn hangs(&mut self, raft: &Raft) -> bool {
         let metrics = raft.metrics().borrow_watched().clone();
         let replication = metrics.replication.as_ref();
@@ -122,7 +122,7 @@ impl OwnDisk {
         self.since.elapsed() > DISK_HANGS_AFTER
     }
 
-    /// Whether to hand over now: at once, and again when nobody has taken over.
+    /// Whether to hand over now: immediately at first, then periodically until a node takes over.
     fn is_to_flee(&mut self) -> bool {
         let is_time = self
             .fled

@@ -1,4 +1,4 @@
-//! The leader proposes a tick when something is due, and only then.
+//! Proposes a tick on the leader, only when something is due.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,14 +9,13 @@ use millrace_model::{Command, Proposal, Timestamp};
 use crate::group::Group;
 use crate::node::Node;
 
-/// Longest sleep before the clock is looked at again: it may go a little faster or slower than the
-/// timer.
+/// Longest sleep before the clock is read again, since it may drift from the timer.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// How long to wait after a tick could not be proposed.
+/// Retry delay after a tick could not be proposed.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Proposes ticks for as long as the group lives. Sleeps while nothing is due.
+/// Proposes ticks until the replica stops. Sleeps while nothing is due.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     let mut due = group.view().due.subscribe();
     loop {

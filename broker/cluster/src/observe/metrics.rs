@@ -1,5 +1,4 @@
-//! What the node counts: read at each scrape, from counters that log, tables and groups keep
-//! anyway.
+//! Prometheus metrics, read at each scrape from counters in the log, tables and groups.
 
 mod page;
 
@@ -154,7 +153,7 @@ fn groups(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     page.times(family, node.groups().map(sample))
 }
 
-/// The deliveries that wait to be carried to other groups.
+/// The deliveries waiting to be relayed to other groups.
 fn outboxes(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let outboxes = || {
         let of_group = |group: Arc<Group>| {
@@ -211,7 +210,7 @@ fn peers(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     page.many(family, samples)
 }
 
-/// Terms, and how far each member of a group is behind, which the leader of the group knows.
+/// Raft terms, and the replication lag of each member of the groups that this node leads.
 fn members(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let statuses: Vec<_> = node.groups().map(|group| group.status()).collect();
     let family = gauge(

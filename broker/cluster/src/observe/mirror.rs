@@ -18,7 +18,7 @@ use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
 use crate::routing::route::Route;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Rest for each page of a round, so that a million queues are copied every 20 s.
+/// Pause after a round, per copied page, so that a million queues are copied every 20 s.
 const PAGE_REST: Duration = Duration::from_millis(20);
 
 struct Mirror {

@@ -23,10 +23,10 @@ use crate::platform;
 use crate::raft::apply::Applier;
 use crate::routing::forward::{self, Reply, Request};
 
-/// How long another node may take to answer.
+/// Timeout for a request to another node.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The log of this node; empty when no plugin runs here.
+/// The plugin log of this node; empty if no plugin runs here.
 pub(crate) fn own_log(node: &Node, query: &LogQuery) -> NodeLog {
     let log = node.options().plugin_log.as_ref();
     log.map_or_else(NodeLog::default, |log| log.read(node.options().node, query))
@@ -47,7 +47,7 @@ pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
     }
 }
 
-/// The logs of all members, by node; `None` for one that cannot be asked.
+/// The plugin logs of all members, by node; `None` for an unreachable one.
 pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<NodeLog>> {
     let own = own_log(node, &query);
     let read = |reply| match reply {
@@ -57,7 +57,7 @@ pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<N
     all(node, own, Request::PluginLog(query), read).await
 }
 
-/// The scores of a deployment on all members, by node; `None` for one that cannot be asked.
+/// The scores of a deployment on all members, by node; `None` for an unreachable one.
 pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u64, Option<Score>> {
     let own = own_score(node, deployment);
     let read = |reply| match reply {
@@ -88,7 +88,7 @@ pub(crate) fn own_backtests(node: &Node, wanted: &BacktestsWanted) -> Vec<Backte
     backtests.map_or_else(Vec::new, |backtests| backtests.query(wanted))
 }
 
-/// The backtests of all members, by node; `None` for one that cannot be asked.
+/// The backtests of all members, by node; `None` for an unreachable one.
 pub(crate) async fn backtests(
     node: &Node,
     wanted: BacktestsWanted,
@@ -101,7 +101,7 @@ pub(crate) async fn backtests(
     all(node, own, Request::Backtests(wanted), read).await
 }
 
-/// The push attempts of all members, by node; `None` for one that cannot be asked.
+/// The push attempts of all members, by node; `None` for an unreachable one.
 pub(crate) async fn push_attempts(
     node: &Node,
     queue: QueueId,
@@ -125,12 +125,12 @@ pub(crate) async fn push_attempts(
     all(node, own, Request::PushAttempts(queue), read).await
 }
 
-/// The links of this node, for another one.
+/// The link activity of this node, as a reply to a peer.
 pub(crate) fn own_links(node: &Node) -> Reply {
     Reply::Links(serde_json::to_vec(&*node.options().push_status.links.lock()).unwrap_or_default())
 }
 
-/// The links of all members, by node; `None` for one that cannot be asked.
+/// The link activity of all members, by node; `None` for an unreachable one.
 pub(crate) async fn links(node: &Node) -> BTreeMap<u64, Option<BTreeMap<u64, Activity>>> {
     let own = node.options().push_status.links.lock().clone();
     let read = |reply| match reply {
@@ -140,7 +140,7 @@ pub(crate) async fn links(node: &Node) -> BTreeMap<u64, Option<BTreeMap<u64, Act
     all(node, own, Request::Links, read).await
 }
 
-/// Why replicas on this node have halted.
+/// The halted replicas of this node, each with the reason.
 pub(crate) fn own_halted(node: &Node) -> BTreeMap<GroupId, String> {
     let routes = node.routes();
     let halted = routes
@@ -149,8 +149,8 @@ pub(crate) fn own_halted(node: &Node) -> BTreeMap<GroupId, String> {
     halted.collect()
 }
 
-/// The halted replicas of this node, and those of other nodes in `groups` without a leader. A
-/// follower does not halt if its leader did so before it announced the commit of the bad entry.
+/// The halted replicas of this node, plus those of other nodes for the leaderless `groups`. A
+/// follower does not halt if its leader halted before announcing the commit of the bad entry.
 pub(crate) async fn halted(node: &Node, groups: &[GroupStatus]) -> BTreeMap<GroupId, String> {
     let mut halted = own_halted(node);
     let is_leaderless = |id: &GroupId| groups.iter().any(|it| it.id == *id && it.leader.is_none());
@@ -174,7 +174,7 @@ pub(crate) async fn halted(node: &Node, groups: &[GroupStatus]) -> BTreeMap<Grou
     halted
 }
 
-/// What this node tells of itself.
+/// Builds this node's report.
 pub(crate) async fn own_report(node: &Node) -> Report {
     let groups = node.statuses();
     let certificates = node.options().certificates.as_ref();
@@ -190,7 +190,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
         node: NodeFigures {
             up: 1,
             ready: node.reasons(&groups).is_empty().into(),
-            // What is left of a full disk is reserved for acks, however large its share is.
+            // A full disk reports as full whatever its free share: the rest is kept for acks.
             disk_used: match node.is_full() {
                 true => NodeFigures::DISK_FULL,
                 false => node.log().disk_used().unwrap_or_default(),
@@ -224,7 +224,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
     report
 }
 
-/// What this node has taken of its machine.
+/// This node's use of system resources.
 fn usage(node: &Node) -> Usage {
     Usage {
         syncs: node.log().metrics().syncs().spent(),
@@ -232,7 +232,7 @@ fn usage(node: &Node) -> Usage {
     }
 }
 
-/// Who receives from queues at this node, pushes among them.
+/// The receiver stats of each queue on this node, including failing pushes.
 fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
     let mut receivers = node.waiters().figures();
     for queue in node.options().push_status.failing() {
@@ -241,7 +241,7 @@ fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
     receivers
 }
 
-/// The figures of a group that this node leads.
+/// The stats of a group that this node leads.
 fn figures(group: &Group) -> GroupFigures {
     let status = group.status();
     let known = status.members.iter().map(|it| it.match_index.unwrap_or(0));
@@ -256,7 +256,7 @@ fn figures(group: &Group) -> GroupFigures {
     }
 }
 
-/// What all members tell of themselves, by node; `None` for one that cannot be asked.
+/// The reports of all members, by node; `None` for an unreachable one.
 pub(crate) async fn reports(node: &Node) -> BTreeMap<u64, Option<Report>> {
     let here = node.options().node;
     let members = node.membership().members.get();
@@ -277,8 +277,8 @@ async fn report_of(node: &Node, member: u64) -> Option<Report> {
     Some(*report)
 }
 
-/// The least possible difference between this clock and another one, which said `at` at some moment
-/// between `before` and `after`.
+/// The minimum offset between this clock and another one, which read `at` at some moment between
+/// `before` and `after`.
 fn apart(at: u64, before: u64, after: u64) -> u64 {
     before.saturating_sub(at).max(at.saturating_sub(after))
 }

@@ -1,7 +1,7 @@
 //! The placement controller, which runs at the leader of group 0.
 //!
-//! It surveys the nodes, lets the pure `policy` choose a step, and commits it as a new layout.
-//! The groups' leaders (`reconcile`) and the nodes (`hosting`) then carry it out.
+//! It surveys the nodes, lets the pure `policy` choose a step, and commits it as a new layout. The
+//! groups' leaders (`hosting::reconcile`) and the nodes (`hosting`) then carry it out.
 
 mod admission;
 mod automatic;
@@ -51,7 +51,7 @@ const EVICT_MAX: Duration = Duration::from_secs(20);
 
 pub(crate) struct Controller {
     node: Arc<Node>,
-    /// Locked from a survey until the commit that rests on it, so changes happen one at a time.
+    /// Locked from a survey until the resulting commit, so that changes happen one at a time.
     observer: Mutex<Observer>,
     inventory: Mutex<inventory::Inventory>,
 }
@@ -238,8 +238,8 @@ impl Controller {
         Ok(change::change_once(&self.node, route, change, Instant::now() + CHANGE_MAX).await?)
     }
 
-    /// Waits until no delivery can pass through an empty group any more. At the current revision no
-    /// group starts one, so only those in the outboxes are left.
+    /// Waits until no delivery can pass through an empty group any more. Groups at the current
+    /// revision send none to it, so only those already in outboxes remain.
     async fn await_deliveries(&self, group: GroupId) -> Result<(), Unavailable> {
         catalog_follower::adopted(
             self.node.data_routes(),

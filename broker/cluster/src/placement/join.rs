@@ -112,7 +112,7 @@ pub fn enrol(
 }
 
 /// Whether a node that is also listed as a founder must join instead: it has no cluster yet, and
-/// the member belongs to one that has formed without it, such as a restored one.
+/// the member's cluster has formed without it, for example by a restore.
 ///
 /// # Errors
 /// A [`Fault`] if the identity in `dir` cannot be read, or that cluster refuses the node.

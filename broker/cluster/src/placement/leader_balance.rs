@@ -1,10 +1,9 @@
-//! Leaders of data groups are spread over the nodes.
+//! Spreads the leaders of data groups over the nodes while balancing is off.
 //!
-//! Whoever is elected first would lead everything: one node would write every entry and answer
-//! every request. A node that leads at least two data groups more than another voter hands one of
-//! them over, one at a time and only when all has been quiet for a while. The difference shrinks
-//! with every step and stays below two then, so it ends. Groups that a node was made the leader of
-//! by hand stay there for ten minutes, or until it leads them no more.
+//! Otherwise the first elected node could lead every group and serve every request. A node that
+//! leads at least two data groups more than another voter hands one over, one at a time and only
+//! while the leaders are stable. Each step reduces the difference, so the process terminates. A
+//! manually chosen leader is left alone for ten minutes, or until it loses the leadership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::raft::leadership::Leader;
 /// are the same as at the previous check.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// How long handing one group over may take.
+/// Timeout for one leadership transfer.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
 /// Spreads leaders until the controller takes over. Does nothing if there is only one data group.
@@ -69,7 +68,7 @@ pub(crate) fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
     leaders.collect()
 }
 
-/// A group to hand over, and to whom: the voter that leads least, if it is up to date.
+/// Picks a group to hand over, and its new leader: the up-to-date voter that leads fewest groups.
 pub(crate) fn choose(node: &Node, leaders: &BTreeMap<GroupId, u64>) -> Option<(Arc<Group>, u64)> {
     if leaders.len() < node.data().len() {
         return None;

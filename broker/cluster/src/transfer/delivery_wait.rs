@@ -1,8 +1,8 @@
 //! Waits until deliveries between groups have reached their queues.
 //!
-//! One fresh read brings this node's replica of the home group up to date. The rest is observed on
-//! the local replicas: a group takes in a delivery, and forwards it if its queue has left, within
-//! one log entry. With balancing on, the leaders of the groups are asked instead.
+//! One linearizable read updates this node's replica of the home group. The rest is observed on the
+//! local replicas: a group accepts a delivery, and forwards it if its queue has left, in a single
+//! log entry. With balancing on, the leaders of the groups are asked instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -99,7 +99,7 @@ async fn flush_all(node: &Node, groups: &BTreeSet<GroupId>) -> Result<(), Unavai
     Ok(())
 }
 
-/// Waits until the groups `to` have taken in all that is in the outboxes of `from` now.
+/// Waits until the groups `to` have accepted everything that is now in the outboxes of `from`.
 async fn flush(node: &Node, from: GroupId, to: &BTreeSet<GroupId>) -> Result<(), Unavailable> {
     if node.is_dissolved(from) {
         return Ok(());
@@ -158,8 +158,8 @@ fn last_sent(from: &Group, to: GroupId) -> Result<u64, Unavailable> {
         .ask(|applier| Ok(applier.machine.outbox(to).next - 1))?)
 }
 
-/// The current form of those `queues` that the catalog has rewritten, as far as `groups` know it.
-/// Every step of a move rewrites a queue, so the others have not moved.
+/// The current versions of the `queues` that changed in the catalog, up to the revisions that
+/// `groups` have adopted. Every step of a move rewrites its queue, so the others have not moved.
 async fn changed(
     node: &Node,
     groups: &BTreeSet<GroupId>,

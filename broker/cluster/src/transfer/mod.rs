@@ -1,7 +1,6 @@
-//! Moves data between groups: deliveries through outboxes, and queues and topics that change their
-//! group.
+//! Moves data between groups: relays deliveries from outboxes, and moves queues and topics.
 //!
-//! It may use `node` and the folders below that.
+//! It may use `node`, `routing`, `group`, `peer`, `membership`, `raft` and `waiting`.
 
 pub(crate) mod delivery_wait;
 pub(crate) mod outbox_relay;

@@ -23,13 +23,13 @@ use crate::node::Node;
 use crate::node::request::commit_once;
 use crate::routing::route::Route;
 
-/// How long to wait after something could not be carried.
+/// Retry delay after a failed relay.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Pause before a node that does not lead checks again whether it leads.
+/// Interval at which a follower rechecks whether it leads.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// How long the other group may take to adopt the catalog before it is asked again.
+/// Longest wait for the target group to adopt the catalog before retrying.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a relay for each group to which `home` has ever delivered.
@@ -51,7 +51,7 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
     }
 }
 
-/// Carries from `home` to `to` for as long as both live. Sleeps while the outbox is empty.
+/// Relays deliveries from `home` to `to` until the replica stops. Sleeps while the outbox is empty.
 async fn relay(node: &Node, home: &Group, to: &Route) {
     let mut outbox = home.view().outboxes.subscribe();
     loop {
@@ -76,8 +76,8 @@ async fn relay(node: &Node, home: &Group, to: &Route) {
     }
 }
 
-/// Carries until the outbox is empty. While one cargo is committed in `to`, the previous cargo is
-/// dropped from `home`.
+/// Relays until the outbox is empty. While one batch is committed in `to`, the previous one is
+/// removed from `home`.
 async fn carry(node: &Node, home: &Group, to: &Route) -> Result<(), Unavailable> {
     let mut taken = home.view().outbox(to.id()).first - 1;
     loop {
@@ -110,7 +110,7 @@ async fn resumed(home: &Route) {
     }
 }
 
-/// Commits a cargo in `to`. Returns the last sequence that `to` has accepted.
+/// Commits a batch of deliveries in `to`. Returns the last sequence that `to` has accepted.
 async fn deliver(node: &Node, home: &Group, to: &Route, cargo: Cargo) -> Result<u64, Unavailable> {
     let (first, last, revision) = (cargo.deliver.first, cargo.last(), cargo.deliver.revision);
     let proposal = Proposal {

@@ -1,13 +1,11 @@
-//! A queue that leaves a data group is handed over by that group's leader to the group that it
-//! moves to.
+//! Hands queues over to their new data groups. It runs on the leader of the source group.
 //!
-//! The queue leaves only when the target group says that it is ready, and is served here until
-//! then. So a target group without a majority does not make the queue unavailable.
+//! The source serves a queue until the target reports that it is ready, so a target without a
+//! majority does not make the queue unavailable.
 //!
-//! The queue no longer changes in the source group, and the target group records how much it has
-//! taken over. So the mover reads a part and commits it in the target group, whose answer says
-//! which part comes next. The mover keeps no state: a new leader asks again. When the target group
-//! has everything, group 0 is told that the move is over.
+//! The queue is then frozen in the source. The mover reads one part at a time and commits it in the
+//! target, which records the progress and returns the next part that it needs. The mover keeps no
+//! state, so a new leader simply asks again. Finally it ends the move in group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,16 +26,16 @@ use crate::node::request::commit_once;
 use crate::routing::route::Route;
 use crate::transfer::reservation;
 
-/// How long to wait after something could not be handed over.
+/// Retry delay after a failed handover.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Pause before a node that does not lead checks again whether it leads.
+/// Interval at which a follower rechecks whether it leads.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// How long this group may take to adopt the next step of a move before it is looked at again.
+/// Longest wait for a group to adopt the next step of a move before retrying.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
 
-/// Hands over the queues that leave `home`, for as long as the group lives. Sleeps while none does.
+/// Hands over the queues that leave `home`, until the replica stops. Sleeps while there are none.
 pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
     let mut departures = home.view().departures.subscribe();
     let mut revisions = node.meta().view().revision.subscribe();
@@ -79,7 +77,7 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
     }
 }
 
-/// The queues of each move that are to leave `home`, and where they go.
+/// For each move, the target group and the queues that have yet to leave `home`.
 type Bound = BTreeMap<Revision, (GroupId, Vec<QueueId>)>;
 
 fn bound(node: &Node, home: &Group) -> Bound {
@@ -96,8 +94,7 @@ fn bound(node: &Node, home: &Group) -> Bound {
     moves
 }
 
-/// Lets the queues of the oldest move leave, once their new group is ready for all of them. Before,
-/// they are served where they are.
+/// Freezes the queues of the oldest move, once the target group is ready for all of them.
 async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavailable> {
     if let Some((revision, (to, queues))) = bound.into_iter().next() {
         let footprints = Vec::from_iter(queues.iter().copied().map(Query::QueueFootprint));
@@ -117,7 +114,7 @@ async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavai
     Ok(())
 }
 
-/// Hands over everything that leaves, one move after the other.
+/// Hands over all departing queues, one move at a time.
 async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(), Unavailable> {
     let moves: BTreeSet<_> = leaving.iter().map(|it| it.revision).collect();
     for revision in moves {
@@ -136,7 +133,7 @@ async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(
     Ok(())
 }
 
-/// Tells group 0 how far a move is.
+/// Commits the next step of a move in group 0.
 async fn tell(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
     commit_once(
         node,
@@ -163,7 +160,7 @@ fn begun(portion: &Portion) -> Vec<QueueId> {
     }
 }
 
-/// Hands over one queue, from where it stands in the other group to its end.
+/// Hands over the rest of one queue, starting at the target's progress `taken`.
 async fn hand_queue_over(
     node: &Node,
     home: &Group,
@@ -186,7 +183,7 @@ async fn hand_queue_over(
     }
 }
 
-/// Commits a part in the target group. The answer says which part comes next.
+/// Commits a part in the target group, and returns which part each queue needs next.
 async fn take_over(
     node: &Node,
     home: &Group,

@@ -15,8 +15,8 @@ use crate::group::Group;
 use crate::node::Node;
 use crate::routing::forward::{self, Reply, Request};
 
-/// A member that takes longer does not hold up the move: it is not needed for a majority, or the
-/// move waits for it anyway.
+/// Timeout for a member's reply. A slower member is skipped: either the majority does not need it,
+/// or the move waits for it anyway.
 const REPLY_MAX: Duration = Duration::from_millis(500);
 
 /// How long one request waits for the segments.

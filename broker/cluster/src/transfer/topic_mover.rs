@@ -1,4 +1,4 @@
-//! Hands topics over to their new groups, at the leader of the old one.
+//! Hands topics over to their new groups. It runs on the leader of the source group.
 //!
 //! The target records the progress, so a new leader simply starts again.
 
@@ -27,7 +27,7 @@ const ADOPT_MAX: Duration = Duration::from_secs(1);
 struct Mover {
     node: Arc<Node>,
     home: Arc<Group>,
-    /// Keeps one part with payloads in memory, however many topics move.
+    /// Ensures that only one part with payloads is in memory, however many topics move.
     copying: Mutex<()>,
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Replica {
     /// The node that it comes from; `None` for a lost group.
     pub(super) node: Option<u64>,
     pub(super) bad_entry: Option<BadEntry>,
-    /// Whether its log may have had further entries, which damage has destroyed.
+    /// Whether damage may have destroyed the end of its log.
     pub(super) is_cut: bool,
     log: GroupLog,
 }
@@ -43,8 +43,8 @@ impl Replica {
         Self::of_tables(tables, log)
     }
 
-    /// Opens what a damaged directory has of a group. Damaged tables are rebuilt from the log,
-    /// unless that has been truncated.
+    /// Opens a group in a damaged directory. Damaged tables are rebuilt from the log, unless it has
+    /// been truncated.
     fn open_leniently(group: GroupId, source: &Source, spare: &TableStore) -> Result<Self, Fault> {
         let purged = source.log.group(group).purged().map_or(0, |it| it.index);
         let open = |tables: &TableStore| {
@@ -100,7 +100,7 @@ impl Replica {
                     .lenient
                     .as_ref()
                     .is_some_and(|it| it.damage.may_lack_end);
-                // Rows may refer to lost entries, whose indexes must not get other payloads.
+                // Rows may refer to lost entries, whose indexes must not be reused for payloads.
                 while replica.log.last().map_or(0, |it| it.index)
                     < replica.machine.tables().applied()
                 {

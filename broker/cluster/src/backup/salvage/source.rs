@@ -38,7 +38,7 @@ pub(super) struct Lenient {
     pub(super) spare: TableStore,
 }
 
-/// Stands in for an event that cannot be read, at the same length.
+/// A placeholder of the same length for an unreadable event.
 pub(super) fn lost_event(len: u32) -> Bytes {
     let event = r#"{"specversion":"1.0","id":"0","source":"/","type":"lost"}"#;
     let mut bytes = Vec::from(event);

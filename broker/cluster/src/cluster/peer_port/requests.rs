@@ -1,5 +1,5 @@
-//! Answers to requests of clients that another node has forwarded to this one, since it leads the
-//! group.
+//! Serves forwarded client requests, and the peers' own requests for reports, placement and
+//! backups.
 
 use std::io;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use crate::{
     placement::controller, transfer::delivery_wait, transfer::reservation,
 };
 
-/// Longest wait of a forwarded receive, whatever the frame says.
+/// Upper limit on the wait time of a forwarded receive.
 const WAIT_MAX: Duration = Duration::from_secs(millrace_model::limit::WAIT_SECONDS_MAX as u64);
 
-/// Does what a peer asks, if this node leads; the parts of the answer.
+/// Serves a peer's request, and returns the parts of the response.
 pub(crate) async fn answer(port: &PeerPort, body: Bytes) -> Vec<Bytes> {
     let answered = match message::open::<Request>(&body) {
         Ok((request, follows)) => serve(port, request, follows).await,
@@ -145,7 +145,7 @@ fn leads(node: &Node, group: GroupId) -> Result<&Node, Unavailable> {
     }
 }
 
-/// Proposes all commands, and waits for their outcomes then: they go into one batch.
+/// Proposes all commands before awaiting any outcome, so that they share one batch.
 async fn commit(node: &Node, group: GroupId, commands: Vec<Vec<u32>>, follows: Bytes) -> Served {
     let proposals = proposals(commands, follows);
     let proposals = proposals.map_err(|error| Unavailable::NotReady(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! One scrape's text: families, each with its samples.
+//! Encodes the metric families and samples of one scrape.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use prometheus_client::encoding::{
 };
 use prometheus_client::metrics::MetricType;
 
-/// The head of a family. The name of a counter is without `_total`; the help is a whole sentence.
+/// A metric family's descriptor. A counter's name omits `_total`; the help is a full sentence.
 #[derive(Clone, Copy)]
 pub(super) struct Family {
     kind: MetricType,
@@ -17,30 +17,30 @@ pub(super) struct Family {
     help: &'static str,
 }
 
-/// A family of values that only grow.
+/// A counter family.
 pub(super) const fn counter(name: &'static str, help: &'static str) -> Family {
     let kind = MetricType::Counter;
     Family { kind, name, help }
 }
 
-/// A family of values that go up and down.
+/// A gauge family.
 pub(super) const fn gauge(name: &'static str, help: &'static str) -> Family {
     let kind = MetricType::Gauge;
     Family { kind, name, help }
 }
 
-/// A family of durations, in seconds.
+/// A histogram family of durations, in seconds.
 pub(super) const fn time(name: &'static str, help: &'static str) -> Family {
     let kind = MetricType::Histogram;
     Family { kind, name, help }
 }
 
-/// A number that a counter or a gauge can have.
+/// The value of a counter or gauge.
 pub(super) trait Number: Copy + EncodeCounterValue + EncodeGaugeValue {}
 
 impl<N: Copy + EncodeCounterValue + EncodeGaugeValue> Number for N {}
 
-/// Where families are written, in order.
+/// Writes metric families in order.
 pub(super) struct Page<'a>(pub(super) DescriptorEncoder<'a>);
 
 impl Page<'_> {
@@ -50,7 +50,7 @@ impl Page<'_> {
         sample(family.kind, samples, value)
     }
 
-    /// Writes a family with a sample for each set of labels; the head also when there is none.
+    /// Writes a family with one sample per label set. The descriptor is written even without any.
     pub(super) fn many<L: EncodeLabelSet, N: Number>(
         &mut self,
         family: Family,

@@ -1,4 +1,4 @@
-//! The decision that starts every move of topics and queues, whoever asks for it.
+//! Admission of all topic and queue moves, whoever requests them.
 //!
 //! It measures what would be copied, picks the side that moves, and checks the target's disks and
 //! how long consumers would wait.
@@ -39,7 +39,7 @@ pub(super) async fn measure(
     let moving: Vec<_> = catalog.moving().map(|(it, _)| (it, false)).collect();
     let measured = stream::iter(moving.into_iter().chain(asked)).map(|(it, is_asked)| async move {
         match footprint(node, catalog, &it).await {
-            // A stuck move of others must not prevent this one.
+            // Another move that is stuck must not prevent this one.
             Err(_) if !is_asked => Ok((it, Footprint::default())),
             measured => measured.map(|footprint| (it, footprint)),
         }
@@ -77,7 +77,7 @@ async fn footprint(
 /// The resources that move and their target, if the move is admitted.
 ///
 /// # Errors
-/// The objection to the cheapest way, with its remedy.
+/// The objection to the cheapest option, with its remedy.
 pub(super) fn decide(
     catalog: &Arc<Catalog>,
     request: &MoveRequest,
@@ -113,7 +113,7 @@ pub(super) fn decide(
             Some(_) => request.resources.clone(),
             None => copied.into_iter().map(|(it, _)| it).collect(),
         };
-        // With one way only, the command itself gets the catalog's refusal.
+        // With an explicit target, the catalog refuses the command itself later.
         let refused = || {
             request
                 .to
@@ -168,7 +168,7 @@ pub(super) fn move_command(resource: &Movable, to: GroupId) -> String {
     format!("millrace cluster move {what} {to}{flag}")
 }
 
-/// Why the catalog would refuse a move.
+/// The reason why the catalog would refuse a move, if any.
 fn refusal(catalog: &Arc<Catalog>, resources: &[Movable], to: GroupId) -> Option<String> {
     let resources = resources.to_vec();
     let mut copy = Machine::<dyn Tables>::copy_catalog(Arc::clone(catalog));

@@ -19,7 +19,7 @@ impl Controller {
     pub(super) async fn request_balancing(&self) {
         let node = &self.node;
         let own = node.options().node;
-        // This update changes nothing where balancing is on, so it cannot undo an operator's.
+        // This update has no effect if balancing is on, so it cannot undo an operator's change.
         let change = LayoutChange::Balance(BalancingUpdate::default());
         while !node.is_balanced() {
             let has_layout = node.catalog().has(Feature::Layout);
@@ -67,7 +67,7 @@ impl Controller {
                 && node.meta().is_leader()
                 && !node.is_balanced()
             {
-                // Whatever fails here is tried again in the next round.
+                // Failures are retried in the next round.
                 let members = node.meta().members().await;
                 if members.is_ok_and(|(all, _)| all.len() > 1) {
                     let _ = self

@@ -9,7 +9,7 @@ use super::state::{State, reserve};
 use crate::node::Node;
 use crate::transfer::reservation::with_overhead;
 
-/// The log keeps this much of a disk from events, although it counts as free.
+/// Disk space that is reported as free, but that the log does not use for events.
 const UNUSABLE_BYTES: u64 = 256 << 20;
 
 /// The disks that hold each group.
@@ -56,7 +56,7 @@ impl Disks {
         }
     }
 
-    /// Also refuses a copy that would cost topics their retained events.
+    /// Also refuses a copy that would force topics to drop retained events.
     pub(super) fn sparing_retention(mut self, node: &Node) -> Self {
         if node.data_routes().iter().any(|it| it.kept_bytes() > 0) {
             self.retention_margin = node.log().copy_margin_bytes();
@@ -64,7 +64,7 @@ impl Disks {
         self
     }
 
-    /// Counts a copy that is under way.
+    /// Subtracts a copy in progress from the free space.
     pub(super) fn promise(&mut self, group: GroupId, bytes: u64) {
         for node in self.groups.get(&group).into_iter().flatten() {
             if let Some(disk) = self.nodes.get_mut(node) {
@@ -80,7 +80,7 @@ impl Disks {
         disks.any(|it| is_full(*it))
     }
 
-    /// Why `group` cannot take a copy of `bytes`. Disks that have not been reported do not count.
+    /// Explains why `group` cannot take a copy of `bytes`. Ignores disks without a report.
     pub(super) fn shortage(&self, group: GroupId, bytes: u64) -> Option<String> {
         let nodes = self.groups.get(&group)?.iter();
         let mut disks = nodes.filter_map(|node| Some((node, self.nodes.get(node)?)));

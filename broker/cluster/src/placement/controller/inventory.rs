@@ -27,11 +27,11 @@ const SCAN_REST: Duration = Duration::from_micros(50);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time constant of the average load, in seconds.
 const LOAD_SECONDS: f64 = 60.0;
-/// What an event costs besides its bytes, in bytes.
+/// The fixed cost of an event in addition to its size, in bytes.
 const EVENT_BYTES: u64 = 512;
-/// How long a resource does not move again for the sake of balance.
+/// Cooldown before a resource may move again for balance.
 const QUIET: Duration = Duration::from_secs(600);
-/// How long a resource is left alone after its step was refused.
+/// Cooldown for a resource after its step was refused.
 const REFUSED: Duration = Duration::from_secs(30);
 /// How long a measured size replaces a smaller estimate.
 const MEASURED: Duration = Duration::from_secs(60);
@@ -108,7 +108,7 @@ impl Inventory {
         &self.resources
     }
 
-    /// Remembers measured sizes. Returns whether they change what the policy knew.
+    /// Records measured sizes. Returns whether they change the policy's input.
     pub(super) fn note_sizes(&mut self, footprints: Footprints) -> bool {
         let mut is_news = false;
         for (resource, footprint) in footprints {
@@ -133,7 +133,7 @@ impl Inventory {
         Some(sample)
     }
 
-    /// Remembers the resources of a step, and why it was refused.
+    /// Records the resources of a step as moved, or as refused with the reason.
     pub(super) fn note(&mut self, command: CatalogCommand, refusal: Option<&str>) {
         let resources = match command {
             CatalogCommand::Move { resources, .. } => resources,
@@ -167,7 +167,7 @@ impl Inventory {
         let weight = 1.0 - (-seconds / LOAD_SECONDS).exp();
         for resource in scan.all() {
             let earlier = before.get(&resource).copied();
-            // A resource that moves has no figures for a moment.
+            // A moving resource briefly has no stats.
             let Some(mut sample) = self
                 .sample(scan, &resource)
                 .filter(|it| it.total > 0)
@@ -290,7 +290,7 @@ impl Inventory {
     }
 }
 
-/// A FIFO queue cannot move during a raise, so tied resources move to its group.
+/// A FIFO queue cannot move while it gains partitions, so tied resources move to its group.
 fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
     let queue = catalog
         .queues
@@ -301,7 +301,7 @@ fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
     })
 }
 
-/// The size of a resource by its statistics, where its group cannot be asked.
+/// Estimates the size of a resource from its stats, for when its group cannot be queried.
 pub(super) fn estimate(node: &Node, catalog: &Arc<Catalog>, resource: &Movable) -> Footprint {
     let sample = Scan::new(node, Arc::clone(catalog)).sample(resource);
     sample.unwrap_or_default().size

@@ -92,7 +92,7 @@ impl Controller {
                 Ok(_) if inventory.note_sizes(footprints.clone()) => return Ok(None),
                 Ok(_) => {}
                 Err(objection) => {
-                    // With the true sizes, the policy may find another step.
+                    // With the measured sizes, the policy may find another step.
                     if is_stray || !inventory.note_sizes(footprints) {
                         inventory.note(command, Some(&objection.to_string()));
                     }

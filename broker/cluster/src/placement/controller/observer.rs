@@ -30,17 +30,17 @@ const DEFAULT_DEAD_AFTER_SECONDS: u32 = 900;
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// How long a node must respond after a silence before it gets replicas.
 const RECOVERY: Duration = Duration::from_secs(30);
-/// How long other steps go first after a backlog has prevented a dissolution.
+/// Other steps take precedence for this long after a backlog has prevented a dissolution.
 const BACKLOG_PAUSE: Duration = Duration::from_secs(30);
 /// After a longer gap between surveys, another node has led, and all timers start again.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// How long a replica does not move back for the sake of balance, in milliseconds.
+/// Cooldown before a replica may move back for balance, in milliseconds.
 const QUIET_MS: u64 = 600_000;
 /// How long a disk may take to show the space that a move has freed, in milliseconds.
 const RELIEF_MS: u64 = 60_000;
 /// The time constant of the average of a group's traffic, in seconds.
 const TRAFFIC_SECONDS: f64 = 60.0;
-/// How long a count of a group's bytes stays valid, for each of its queues.
+/// Cache lifetime of a group's byte count, per queue in the group.
 const COUNT_REST: Duration = Duration::from_micros(50);
 
 #[derive(Default)]

@@ -1,4 +1,4 @@
-//! Explains why topics and queues stay where the controller does not want them.
+//! Explains why the controller cannot move topics and queues as it should.
 
 use std::cmp::Reverse;
 
@@ -26,8 +26,8 @@ pub(super) fn warnings(state: &State, resources: &Resources) -> Vec<String> {
         .collect()
 }
 
-/// Names a move that cannot begin because its target has a full disk. One that has begun has its
-/// space.
+/// Reports a move that is blocked by a full disk at its target. Moves that have begun have already
+/// reserved their space.
 pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
     let disks = Disks::of_state(state);
     let mut moves = catalog.moving();
@@ -40,7 +40,7 @@ pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
     ))
 }
 
-/// Why the retiring group cannot be emptied, if so.
+/// The reason why the retiring group cannot be emptied, if any.
 pub(super) fn retirement(state: &State, resources: &Resources) -> Option<String> {
     let stuck = resources.leaving.first()?;
     let (group, first) = (stuck.group, stuck.members.first()?);
@@ -66,7 +66,7 @@ pub(super) fn retirement(state: &State, resources: &Resources) -> Option<String>
     ))
 }
 
-/// Why a group with several busy resources carries most of the load.
+/// Explains why one group with several busy resources still carries most of the load.
 fn busy_group(state: &State, resources: &Resources) -> Option<String> {
     let bundles = &resources.bundles;
     if spread::unsettled_group(state).is_some() || spread::even_out(state, bundles).is_some() {
@@ -89,7 +89,7 @@ fn busy_group(state: &State, resources: &Resources) -> Option<String> {
     Some(format!("group {group} carries most of the load: {cause}"))
 }
 
-/// What keeps a bundle from moving to `to`, with the remedy. `None` if that ends by itself.
+/// The obstacle to moving a bundle to `to`, with the remedy; `None` if it resolves itself.
 fn cause(state: &State, bundle: &Bundle, to: GroupId) -> Option<String> {
     let first = bundle.members.first()?;
     let by_hand = |it: &Movable| format!("run `{}` at a suitable time", move_command(it, to));

@@ -1,7 +1,7 @@
 //! Chooses the controller's next step: a pure function of the cluster's state.
 //!
-//! The concerns are ordered, and no step makes an earlier one worse. Each step strictly improves
-//! its own concern, so an unchanging cluster reaches a state without steps.
+//! The goals are ordered by priority, and no step harms an earlier one. Each step strictly improves
+//! its own goal, so a stable cluster eventually needs no more steps.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ use super::leader_spread;
 use super::retirement;
 use super::state::{GroupState, State, reserve, step};
 
-/// Most groups that copy data at the same time.
+/// Maximum number of groups that copy data at the same time.
 pub(super) const MOVES_MAX: usize = 2;
-/// A required replica may use all of a disk's reserve but one part of so many.
+/// A required replica may use a disk's reserve, except for `1 / RESERVE_PARTS` of it.
 const RESERVE_PARTS: u64 = 8;
 
 pub(super) fn next_step(state: &State) -> Option<PlacementStep> {
@@ -103,14 +103,14 @@ struct Target {
     reserve: u64,
 }
 
-/// Why a replica needs a new node.
+/// The reason why a replica needs a new node.
 #[derive(Clone, Copy, PartialEq)]
 enum MoveReason {
     /// For safety or for a drain: any node with space will do.
     Required,
-    /// For balance: the zones must stay as good, and the disk must keep twice its reserve.
+    /// For balance: zone diversity must not drop, and the disk must keep twice its reserve.
     Optional,
-    /// For a full disk: as for balance, but without waiting until the replica may return to a node.
+    /// For a full disk: like `Optional`, but the replica may return to a node that it just left.
     Relief,
 }
 

@@ -13,7 +13,7 @@ use super::policy;
 use super::retirement;
 use super::state::{GroupState, State};
 
-/// Most steps that a plan lists.
+/// Maximum number of steps in a plan.
 const STEPS_MAX: usize = 200;
 const MOVES_LISTED_MAX: usize = 100;
 
@@ -66,7 +66,7 @@ pub(super) fn moves(catalog: &Catalog) -> Vec<ResourceMove> {
     moves.take(MOVES_LISTED_MAX).collect()
 }
 
-/// The problems that remain in a state without steps.
+/// The problems that remain once no step is left.
 fn warnings(state: &State) -> Vec<String> {
     if state.is_isolated() {
         return vec![

@@ -20,7 +20,7 @@ pub(super) const BUSY: u64 = 1 << 20;
 pub(super) const STORED_PER_LOAD: u64 = 1 << 10;
 /// A queue gets more partitions when one of them has this load.
 const PARTITION_BUSY: u64 = 4 * BUSY;
-/// Most bytes that one step copies for the sake of balance.
+/// Maximum bytes that one balancing step copies.
 pub(super) const STEP_BYTES_MAX: u64 = 4 << 30;
 
 /// Resources that move together.
@@ -39,7 +39,7 @@ pub(super) struct Bundle {
     pub(super) hub: Option<Movable>,
 }
 
-/// Why the controller does not move a bundle.
+/// The reason why the controller does not move a bundle.
 #[derive(Clone, Debug)]
 pub(super) enum Pin {
     /// It has moved recently, or its move was refused.
@@ -62,20 +62,20 @@ pub(super) struct Growable {
     pub(super) group: GroupId,
     pub(super) partitions: u32,
     pub(super) most: u32,
-    /// What is sent to its busiest partition.
+    /// The traffic sent to its busiest partition.
     pub(super) bytes_per_second: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resources {
-    /// Resources that are apart from those they are tied to, with the group of the latter.
+    /// Resources that are separated from those they are tied to, with the group to move them to.
     pub(super) strays: Vec<Bundle>,
-    /// Empty while no group is busy, or something moves.
+    /// Empty while no group is busy, or during a move.
     pub(super) bundles: Vec<Bundle>,
     pub(super) growable: Vec<Growable>,
-    /// What the retiring group holds. Empty while something moves.
+    /// The contents of the retiring group. Empty during a move.
     pub(super) leaving: Vec<Bundle>,
-    /// Why recent steps were refused.
+    /// The reasons why recent steps were refused.
     pub(super) refusals: Vec<String>,
 }
 
@@ -185,8 +185,8 @@ fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
     ))
 }
 
-/// Moves bundles from a busy group to the lightest one. Each leaves the target below four fifths of
-/// what the source had, which lowers the sum of the squared loads.
+/// Moves bundles from a busy group to the lightest one. Each move leaves the target below four
+/// fifths of the source's previous load, which lowers the sum of the squared loads.
 pub(super) fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
     // If every node has every group, moving stored bytes relieves no disk.
     let bytes_count = state.nodes.len() > state.settings.replicas as usize;

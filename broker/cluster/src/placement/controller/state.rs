@@ -126,7 +126,7 @@ impl State {
         self.nodes.get(&node)?.zone.as_deref()
     }
 
-    /// How many of `replicas`, other than `except`, are in the zone of `node`.
+    /// The number of `replicas`, other than `except`, in the zone of `node`.
     pub(super) fn in_zone(
         &self,
         replicas: &BTreeSet<u64>,
@@ -151,8 +151,8 @@ impl State {
             .saturating_sub(arriving.map(|it| it.bytes).sum())
     }
 
-    /// The cost of one replica of each data group: the sum of the group's shares of all groups, of
-    /// all bytes and of all traffic, in millionths. With one number, no move undoes another.
+    /// The cost of one replica of each data group: the sum of its shares of the group count, the
+    /// bytes and the traffic, in millionths. A single measure ensures that no move undoes another.
     pub(super) fn weights(&self) -> BTreeMap<GroupId, u64> {
         let total =
             |of: fn(&GroupState) -> u64| self.data_groups().map(|(_, it)| of(it)).sum::<u64>();

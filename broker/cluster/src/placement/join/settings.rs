@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::SharedSettings;
 
-/// Follows an application. Releases before format 3 neither send nor read it.
+/// Sent after an application. Releases before format 3 neither send nor read it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Details {
     /// The node's peer address, known before it listens there.
@@ -29,7 +29,7 @@ pub(super) fn sign(
 }
 
 impl Details {
-    /// Why the node's settings do not match those of the member.
+    /// Describes how the node's settings differ from those of the member, if they do.
     pub(super) fn mismatch(&self, own: &[(String, Vec<[u8; 32]>)]) -> Option<String> {
         let differences = own.iter().filter_map(|(name, own)| {
             let (_, theirs) = self.settings.iter().find(|(other, _)| other == name)?;

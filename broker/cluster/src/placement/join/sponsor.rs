@@ -98,8 +98,8 @@ impl Sponsor {
         Ok(Enrolment { node, data_groups })
     }
 
-    /// Refuses a new node with the address of a member, or with other settings. The variant tells
-    /// [`super::must_join`] that the node is not a founder of this cluster.
+    /// Refuses a new node with the address of a member, or with different settings. The error
+    /// variant signals to [`super::must_join`] that the node is not a founder of this cluster.
     fn check_details(&self, node: Option<u64>, details: &Details) -> Result<(), ChangeError> {
         let members = self.node.membership().members.get();
         if node.is_some_and(|it| members.contains_key(&it)) {
@@ -141,7 +141,7 @@ impl Sponsor {
         match (&self.caller.nodes, application.node) {
             (Some(certified), Some(node)) if certified.contains(&node) => {}
             (Some(_), _) => return Err("the certificate is for another node"),
-            // Also while members may still connect without encryption.
+            // This applies even while members may still connect without encryption.
             (None, _) if options.encryption.guard.is_some() => {
                 return Err("the cluster requires --peer-cert, --peer-key and --peer-ca");
             }

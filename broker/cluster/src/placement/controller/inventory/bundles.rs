@@ -68,8 +68,8 @@ impl Inventory {
         Some(pin(member.clone()))
     }
 
-    /// The queues that get less than half of what their several topics take, each with the busiest
-    /// of those. Such a queue stays with that topic, and does not keep the others together.
+    /// Maps each queue with several topics and less than half of their load to the busiest topic.
+    /// The queue stays with that topic, and does not bind the others into one bundle.
     fn owners_of_quiet_queues(&self, catalog: &Catalog) -> BTreeMap<Name, Name> {
         let load = |it: &Movable| self.samples.get(it).map_or(0, |it| it.bytes_per_second);
         let owners = catalog.queues.keys().filter_map(|name| {
@@ -83,7 +83,7 @@ impl Inventory {
     }
 }
 
-/// How many topics and queues lead to a resource.
+/// The number of topics and queues that lead to a resource.
 fn inflows(catalog: &Catalog, resource: &Movable) -> usize {
     let sources = match resource {
         Movable::Queue(name) => catalog.uses.sources_of(name).count(),
