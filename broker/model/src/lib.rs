@@ -3,6 +3,24 @@
 //!
 //! This crate has no IO, clock, randomness or async runtime. The rules of topics and queues are in
 //! `millrace-machine`. Events, filters and JSON helpers are re-exported from `millrace-event`.
+//!
+//! Each folder uses only folders that stand above it in this table:
+//!
+//! | folder | contents |
+//! |---|---|
+//! | [`limit`] | every limit of the broker |
+//! | [`base`] | names, ids, encodings, format versions, errors |
+//! | [`admin`] | the cluster's layout, restores and holds |
+//! | [`auth`] | users, policies, the audit log |
+//! | [`messaging`] | receipts, dead letters, decisions, plugin state |
+//! | [`jobs`] | cursors, redrives, the state of long jobs |
+//! | [`config`] | the configuration of resources, and its validation |
+//! | [`observe`] | stats, reports, alarms, findings, logs |
+//! | [`rollout`] | trials, backtests, deployments, redos |
+//! | [`catalog`] | the [`Catalog`] of all resources |
+//! | [`log`] | commands, batches, outcomes, queries |
+//! | [`scope`] | one account's view of the catalog |
+//! | [`ports`] | the traits between the crates |
 
 pub mod admin;
 pub mod auth;

@@ -1,7 +1,7 @@
 //! The layout of a cluster: which nodes should hold each Raft group.
 //!
-//! The layout states the intent, and each group's Raft membership the fact. The `cluster` crate
-//! closes the difference.
+//! The layout is the desired state, and each group's Raft membership is the actual one. The
+//! `cluster` crate reconciles them.
 
 mod plan;
 
@@ -24,7 +24,7 @@ pub struct Layout {
     pub version: u64,
     /// The highest node number that was used or reserved.
     pub last_node: u64,
-    /// Whether the number of groups follows the nodes and their cores. Balancing then turns itself
+    /// Whether the number of groups is derived from the nodes and their cores. Balancing then turns
     /// on as soon as there is a second node.
     pub is_automatic: bool,
     /// `None` until balancing is on: every node then holds every group.

@@ -1,6 +1,6 @@
-//! The state of the cluster as a whole: which nodes hold each group, restores and holds.
+//! The state of the cluster as a whole: the layout of groups on nodes, restores and holds.
 //!
-//! It may use `base`.
+//! It may use `base` and `limit`.
 
 pub mod layout;
 pub mod recovery;

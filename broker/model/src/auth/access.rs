@@ -1,4 +1,4 @@
-//! Access control: actions, things, and the policies that allow or deny actions on things.
+//! Access control: actions, resources, and the policies that allow or deny access.
 
 mod pattern;
 mod policy;
@@ -31,10 +31,10 @@ macro_rules! words {
         }
 
         impl $name {
-            /// All of them.
+            /// All variants.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// The word for it in a policy.
+            /// Its name in a policy.
             #[must_use]
             pub const fn word(self) -> &'static str {
                 match self {
@@ -46,9 +46,9 @@ macro_rules! words {
 }
 
 words! {
-    /// What somebody wants to do with a thing.
+    /// An operation that a policy can allow or deny.
     Action {
-        /// List things of a kind.
+        /// List resources of a kind.
         List = "list",
         /// Read configuration, counters or state.
         Get = "get",
@@ -62,37 +62,37 @@ words! {
         Send = "send",
         /// Lease messages.
         Receive = "receive",
-        /// End leases: the messages are done.
+        /// Acknowledge leased messages.
         Ack = "ack",
-        /// End leases: the messages are ready again.
+        /// Make leased messages ready again.
         Nack = "nack",
-        /// End leases: the messages are dead letters.
+        /// Turn leased messages into dead letters.
         Reject = "reject",
-        /// Set the end of leases anew.
+        /// Change when leases expire.
         Extend = "extend",
-        /// Look at entries, parked events, or events that a topic keeps.
+        /// Read entries, parked events or retained events.
         Peek = "peek",
         /// Delete entries of a queue.
         Purge = "purge",
-        /// Move dead letters, bring acked entries back, or deliver parked events again.
+        /// Move dead letters, restore acked entries, or deliver parked events again.
         Redrive = "redrive",
         /// Drop parked events.
         Discard = "discard",
-        /// Say who may do what with a queue or topic.
+        /// Set the policy of a queue or topic.
         PutPolicy = "put_policy",
-        /// Make a key of a user.
+        /// Create a key for a user.
         CreateKey = "create_key",
         /// Delete a key of a user.
         DeleteKey = "delete_key",
         /// Bind a plugin version to a subscription, or a notifier to an alarm.
         Use = "use",
-        /// Check a component without storing it, or try a notifier.
+        /// Check a component without storing it, or test a notifier.
         Check = "check",
         /// Add a node.
         AddMember = "add_member",
         /// Remove a node.
         RemoveMember = "remove_member",
-        /// Hand the leadership over.
+        /// Transfer the leadership.
         Transfer = "transfer",
         /// Move a queue to another data group.
         MoveQueue = "move_queue",
@@ -102,7 +102,7 @@ words! {
 }
 
 words! {
-    /// A kind of thing.
+    /// A kind of resource.
     Kind {
         /// A topic.
         Topic = "topic",
@@ -118,7 +118,7 @@ words! {
         Link = "link",
         /// An alarm.
         Alarm = "alarm",
-        /// A notifier, which is told of alarms.
+        /// A notifier, which sends notifications of alarms.
         Notifier = "notifier",
         /// A silence of alarms.
         Silence = "silence",
@@ -128,31 +128,31 @@ words! {
         Team = "team",
         /// A policy.
         Policy = "policy",
-        /// A user of another account who may do something here.
+        /// A user of another account who has permissions in this one.
         Collaborator = "collaborator",
         /// An account.
         Account = "account",
         /// The cluster with its nodes. There is one, which has no name.
         Cluster = "cluster",
-        /// The trail of changes. There is one, which has no name.
+        /// The audit log. There is one, which has no name.
         Audit = "audit",
     }
 }
 
 impl Kind {
-    /// Whether there can be several things of this kind.
+    /// Whether there can be several resources of this kind.
     #[must_use]
     pub const fn has_names(self) -> bool {
         !matches!(self, Self::Cluster | Self::Audit)
     }
 
-    /// Whether things of this kind belong to the broker as a whole, and so to the default account.
+    /// Whether resources of this kind belong to the whole broker, and so to the default account.
     #[must_use]
     pub const fn is_of_broker(self) -> bool {
         matches!(self, Self::Cluster | Self::Audit | Self::Account)
     }
 
-    /// What can be done with things of this kind.
+    /// The actions that apply to resources of this kind.
     #[must_use]
     pub const fn actions(self) -> &'static [Action] {
         use Action as A;
@@ -222,7 +222,7 @@ impl Kind {
     }
 }
 
-/// A thing that somebody wants to do something with.
+/// The target of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// A topic; for a list the prefix of its names.
@@ -255,26 +255,26 @@ pub enum Resource<'a> {
     Account(&'a str),
     /// The cluster with its nodes.
     Cluster,
-    /// The trail of changes.
+    /// The audit log.
     Audit,
 }
 
-/// An action on a thing, as policies see it.
+/// An action on a resource, which policies allow or deny.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessRequest<'a> {
     /// The action.
     pub action: Action,
-    /// The kind of the thing.
+    /// The kind of the resource.
     pub kind: Kind,
-    /// The name of the thing within its kind. For a list it is `PREFIX*`, with a literal asterisk:
-    /// a policy that matches this text allows listing every name with the prefix.
+    /// The name of the resource within its kind. For a list it is `PREFIX*`, with a literal
+    /// asterisk: a policy that matches this text allows listing every name with the prefix.
     pub name: Cow<'a, str>,
-    /// The account that owns the thing.
+    /// The account that owns the resource.
     pub owner: Account,
-    /// The account whose policies are evaluated. If it is not `owner`, these policies must name the
-    /// thing by its full name.
+    /// The account whose policies are evaluated. If it is not `owner`, these policies must use the
+    /// resource's full name.
     pub reader: Account,
-    /// The address that the request comes from, if it is known.
+    /// The source address of the request, if known.
     pub from: Option<IpAddr>,
     /// Whether the request came over TLS. Deliveries inside the broker count as encrypted.
     pub is_tls: bool,
@@ -283,7 +283,7 @@ pub struct AccessRequest<'a> {
 }
 
 impl<'a> AccessRequest<'a> {
-    /// What somebody wants to do with a thing.
+    /// A request for `action` on `resource`, in the default account.
     #[must_use]
     pub fn new(action: Action, resource: Resource<'a>) -> Self {
         let (kind, name) = match resource {
@@ -358,7 +358,7 @@ impl<'a> AccessRequest<'a> {
         }
     }
 
-    /// The same, as the policies of `account` see it.
+    /// The same request, to be evaluated against the policies of `account`.
     #[must_use]
     pub fn read_by(&self, account: Account) -> Self {
         Self {
@@ -367,21 +367,21 @@ impl<'a> AccessRequest<'a> {
         }
     }
 
-    /// The same, asked for from an address.
+    /// The same request with a source address.
     #[must_use]
     pub fn from(self, from: Option<IpAddr>) -> Self {
         Self { from, ..self }
     }
 
-    /// Parses an action and a thing as policies write them: `queue:receive` and `queue/orders`.
+    /// Parses an action and a resource in policy syntax: `queue:receive` and `queue/orders`.
     ///
     /// # Errors
-    /// What is wrong with the words, for people.
+    /// A human-readable message if either is invalid.
     pub fn parse(action: &str, thing: &'a str) -> Result<Self, String> {
         let (kind, name) = pattern::thing(thing)?;
         let action = action.parse::<ActionPattern>()?.single(kind)?;
         let name = match name.rsplit_once(':') {
-            // The last number is the collaborator's home, not the owner of the entry.
+            // The last number is the collaborator's home account, not the owner of the entry.
             Some((home, user)) if kind == Kind::Collaborator => format!("{home}.{user}").into(),
             _ => name.into(),
         };
@@ -396,7 +396,7 @@ impl AccessRequest<'_> {
         format!("{}:{}", self.kind.word(), self.action.word())
     }
 
-    /// The thing, as in `queue/orders`.
+    /// The resource, as in `queue/orders`.
     #[must_use]
     pub fn thing_text(&self) -> String {
         let kind = self.kind.word();

@@ -1,4 +1,4 @@
-//! The trail: who changed what, as the group of the catalog keeps it.
+//! The audit log of changes, which the catalog group stores.
 
 use std::net::IpAddr;
 
@@ -10,20 +10,20 @@ use crate::base::name::Name;
 use crate::base::row;
 use crate::time::Timestamp;
 
-/// Who asked for a change.
+/// The principal who requested a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
-    /// The user, if the request had the token or the certificate of one.
+    /// The user, if the request had a user's token or certificate.
     pub user: Option<Name>,
     /// The key that the token belongs to.
     pub key: Option<KeyId>,
-    /// Whom an identity provider knows, if it was no user, as in `github/repo:acme/shop`.
+    /// The subject of an identity provider, if not a user, as in `github/repo:acme/shop`.
     pub subject: Option<String>,
-    /// Whether the request had a token of the node's own file.
+    /// Whether the request had a token from the node's own file.
     pub is_operator: bool,
-    /// The address that the request came from.
+    /// The source address of the request.
     pub from: Option<IpAddr>,
-    /// The action of another protocol that the request asked for, as in `sqs:CreateQueue`.
+    /// The requested action of another protocol, as in `sqs:CreateQueue`.
     pub via: Option<String>,
 }
 
@@ -34,43 +34,42 @@ pub struct Record {
     pub sequence: u64,
     /// When it was made.
     pub at: Timestamp,
-    /// Who asked.
+    /// Who requested it.
     pub actor: Actor,
     /// The action, as in `queue:put`.
     pub action: String,
-    /// The thing, as in `queue/orders`.
+    /// The resource, as in `queue/orders`.
     pub resource: String,
     /// The revision of the catalog after the change.
     pub revision: Revision,
 }
 
-/// A record with what binds it to the one before.
+/// A record with the hash that chains it to the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainedRecord {
     /// The record.
     pub record: Record,
-    /// The digest of the record and of the hash before. Whoever changes, drops or reorders records
-    /// changes all hashes behind them.
+    /// The digest of the record and the previous hash. Changing, dropping or reordering records
+    /// changes all later hashes.
     pub hash: Digest,
 }
 
 impl ChainedRecord {
-    /// The record behind the one with the hash `before`; the first one follows none.
+    /// Chains `record` to the one with the hash `before`, which is `None` for the first record.
     #[must_use]
     pub fn new(before: Option<Digest>, record: Record) -> Self {
         let hash = link(before, &record);
         Self { record, hash }
     }
 
-    /// Whether this is the record that was written behind the one with the hash `before`.
+    /// Whether this record was written directly after the one with the hash `before`.
     #[must_use]
     pub fn follows(&self, before: Option<Digest>) -> bool {
         self.hash == link(before, &self.record)
     }
 }
 
-/// BLAKE3 of the hash before, as 64 hex digits (none for the first record), and of the record as
-/// JSON.
+/// BLAKE3 of the previous hash as 64 hex digits (empty for the first record) and the record's JSON.
 fn link(before: Option<Digest>, record: &Record) -> Digest {
     let before = before.map_or_else(String::new, |hash| hash.to_string());
     digest::of(&[before.as_bytes(), &row::encode_json(record)].concat())

@@ -1,6 +1,6 @@
 //! Users, policies and the audit log.
 //!
-//! It may use `base`.
+//! It may use `base` and `limit`.
 
 pub mod access;
 pub mod audit;

@@ -1,4 +1,4 @@
-//! Users, their teams, and the keys that prove who asks.
+//! Users, their teams, and the keys that authenticate them.
 
 mod account;
 mod limits;
@@ -138,7 +138,7 @@ pub struct Key {
     /// The digest of the secret, which belongs to a token or to an access key. The broker does not
     /// keep the secret itself.
     pub digest: Digest,
-    /// When it was made.
+    /// When it was created.
     pub created_at: Timestamp,
     /// The expiry, the restriction and the kind of the key.
     pub config: KeyConfig,
@@ -152,7 +152,7 @@ impl Key {
         Some(AccessKeyId { key: self.id, salt })
     }
 
-    /// Whether the key has ended at `now`.
+    /// Whether the key has expired at `now`.
     #[must_use]
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.config.expires_at.is_some_and(|end| end <= now)

@@ -1,8 +1,8 @@
-//! Accounts: each has queues, topics, plugins, schedules and users of its own, and does not see
-//! those of others.
+//! Accounts: each has its own queues, topics, plugins, schedules and users, and does not see those
+//! of others.
 //!
-//! The catalog knows a thing of an account by its full name, `123456789012:orders`. Whoever works
-//! in the account calls it `orders`; [`crate::scope`] changes one form into the other.
+//! The catalog stores a resource under its full name, `123456789012:orders`. Within the account it
+//! is called `orders`; [`crate::scope`] converts between the two forms.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,13 +11,13 @@ use std::str::FromStr;
 /// Digits of the number of an account.
 const DIGITS: usize = 12;
 
-/// An account, by its number. Ordered as its text is.
+/// An account, identified by its number. It sorts like its text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Account(u64);
 
 impl Account {
-    /// The account of everybody who never makes another one. It owns the cluster and the other
-    /// accounts, and its things have plain names.
+    /// The account that always exists. It owns the cluster and the other accounts, and the names of
+    /// its resources have no prefix.
     pub const DEFAULT: Self = Self(0);
 
     /// Whether this is [`Account::DEFAULT`].
@@ -26,7 +26,7 @@ impl Account {
         self == Self::DEFAULT
     }
 
-    /// Takes the account off a full name, if it has one: `123456789012:orders`.
+    /// Splits the account prefix, if any, off a name such as `123456789012:orders`.
     #[must_use]
     pub fn split(text: &str) -> (Option<Self>, &str) {
         let bytes = text.as_bytes();
@@ -50,7 +50,7 @@ impl Account {
         }
     }
 
-    /// What a full name is called in this account: its own things have short names.
+    /// The form of a full name within this account, whose own resources have no prefix.
     #[must_use]
     pub fn short(self, full: &str) -> Cow<'_, str> {
         let (account, short) = Self::split(full);

@@ -22,7 +22,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// Digests rows in the order that they are given: key and value are framed by their lengths.
+/// Digests rows in the given order. Key and value are each prefixed with their length.
 #[derive(Default)]
 pub struct Digester(blake3::Hasher);
 
@@ -48,7 +48,7 @@ pub fn of(bytes: &[u8]) -> Digest {
     Digest(*blake3::hash(bytes).as_bytes())
 }
 
-/// A digest that only those can make who have the key.
+/// A keyed digest (MAC), which cannot be computed without the key.
 #[must_use]
 pub fn keyed(key: &[u8; 32], bytes: &[u8]) -> Digest {
     Digest(*blake3::keyed_hash(key, bytes).as_bytes())

@@ -1,23 +1,22 @@
-//! How commands and rows are written, so that their structs can grow.
+//! The binary encoding of commands and rows, which lets their structs gain fields.
 //!
-//! A struct that may grow is written as its length in bytes, and then its fields in order, as
-//! postcard writes them. A field that is missing at the end reads as zero: `None`, 0, `false`, an
-//! empty list. So a new field goes to the end of its struct, zero says what was true before it
-//! existed, and what was written before stays readable. A struct with more fields than the reader
-//! knows is refused.
+//! A struct that may grow is written as its length in bytes, followed by its fields in postcard. A
+//! field that is missing at the end reads as zero: `None`, 0, `false` or an empty list. Old data
+//! therefore stays readable if a new field is appended and its zero value means the old behavior. A
+//! struct with more fields than the reader knows is rejected.
 //!
-//! Commands, rows and the items of their lists ([`list`]) grow. A struct inside another one has no
-//! length of its own, so it keeps its fields: a new one goes to the end of the outer struct.
+//! Commands, rows and the items of their lists ([`list`]) can grow. A nested struct has no length
+//! of its own and cannot grow: append the new field to the outer struct instead.
 
 use postcard::de_flavors::Flavor;
 use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Structs of at most so many bytes are written without an allocation: nearly all.
+/// Structs up to this size, which is nearly all of them, are written without an allocation.
 const SHORT_BYTES: usize = 128;
 
-/// Most bytes that may be missing at the end of a struct. Damaged data could ask for any number.
+/// Most bytes that may be missing at the end of a struct. Corrupt data could require any number.
 const MISSING_BYTES_MAX: u8 = 64;
 
 /// A struct that may grow.
@@ -109,10 +108,10 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Growing<T> {
     }
 }
 
-/// The fields of a struct that may have had fewer when it was written.
+/// The encoded fields of a struct, which may have had fewer when it was written.
 struct Fields<'de> {
     left: &'de [u8],
-    /// Bytes that were read behind the end.
+    /// Bytes read past the end.
     missing: u8,
 }
 
@@ -148,7 +147,7 @@ impl<'de> Flavor<'de> for Fields<'de> {
 pub mod list {
     use super::{Deserialize, Deserializer, Growing, Serialize, Serializer};
 
-    /// Writes each item behind its length.
+    /// Writes each item with a length prefix.
     ///
     /// # Errors
     /// Those of the serializer.
@@ -162,7 +161,7 @@ pub mod list {
     /// Inverse of [`serialize()`].
     ///
     /// # Errors
-    /// An item is damaged, or has fields that are not known.
+    /// An item is corrupt, or has unknown fields.
     pub fn deserialize<'de, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
     where
         T: Deserialize<'de>,
@@ -173,7 +172,7 @@ pub mod list {
     }
 }
 
-/// A value as JSON text inside the binary form, which cannot leave fields out.
+/// A value as JSON text inside the binary form, which cannot omit fields.
 pub(crate) mod json_text {
     use std::sync::Arc;
 
@@ -208,7 +207,7 @@ pub(crate) mod json_text {
         }
     }
 
-    /// Gives types their JSON text.
+    /// Implements [`Text`] for these types.
     macro_rules! texts {
         ($($value:ty),*) => {$(
             impl crate::base::encoding::json_text::Text for $value {
@@ -299,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_length_that_lies_ends() {
-        // A list of very many items, none of which is there.
+        // A huge list length, followed by no items.
         let bytes = postcard::to_stdvec(&Growing((1_u64, u64::MAX >> 1))).expect("a form");
         assert!(read::<First>(&bytes).is_err());
     }

@@ -1,9 +1,9 @@
-//! What must not happen: IO errors and damage.
+//! IO errors and data corruption.
 
 use std::sync::Arc;
 
-/// An IO error or damage. Below Raft a fault stops the node: it never answers from what it cannot
-/// trust.
+/// An IO error or data corruption. Below Raft a fault stops the node, so that it never serves data
+/// that it cannot trust.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{context}: {reason}")]
 pub struct Fault {
@@ -13,7 +13,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// A fault met while doing `context`, for `reason`.
+    /// A fault that occurred while doing `context`.
     pub fn new(context: &str, reason: impl std::fmt::Display) -> Self {
         Self {
             context: context.into(),
@@ -22,8 +22,7 @@ impl Fault {
         }
     }
 
-    /// As [`Fault::new`], when what is on disk is not what was written: it will be no better next
-    /// time.
+    /// As [`Fault::new`], for corrupt data on disk. A retry will not help.
     pub fn damage(context: &str, reason: impl std::fmt::Display) -> Self {
         Self {
             is_damage: true,
@@ -31,7 +30,7 @@ impl Fault {
         }
     }
 
-    /// Whether something on disk is known to be damaged.
+    /// Whether data on disk is known to be corrupt.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         self.is_damage

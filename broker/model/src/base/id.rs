@@ -1,4 +1,4 @@
-//! Numbers that stand for things inside the broker. They are never reused.
+//! Numeric ids inside the broker. They are never reused.
 
 use std::fmt;
 
@@ -50,11 +50,11 @@ number! {
     SubscriptionId(u32)
 }
 number! {
-    /// A key of a user: the revision of the catalog that made it.
+    /// A key of a user: the catalog revision that created it.
     KeyId(u64)
 }
 number! {
-    /// Counts the changes of the catalog. A plan names the revision that it was made against.
+    /// Counts the changes of the catalog. A plan records the revision that it is based on.
     Revision(u64)
 }
 
@@ -82,9 +82,8 @@ impl GroupId {
     pub const DATA: Self = Self(1);
 }
 
-/// Where a stored event lies: in the body of the log entry `index` of the group, at `offset` bytes
-/// from the body's start. The same on every node, since the bodies are the same; where the entry
-/// lies on disk is the node's own business.
+/// The location of a stored event: `offset` bytes into the body of the group's log entry `index`.
+/// It is the same on every node, since the bodies are. Where the entry is on disk differs by node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PayloadRef {
     /// Index of the log entry.
@@ -104,7 +103,7 @@ pub enum KeyScope {
     Queue(QueueId),
 }
 
-/// A digest of an `Idempotency-Key`, and one of the request it came with.
+/// The digests of an `Idempotency-Key` and of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DeduplicationKey {
     /// First half of the BLAKE3 digest of the key.

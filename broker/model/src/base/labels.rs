@@ -1,4 +1,4 @@
-//! [`Labels`]: what clients note on a topic, a subscription or a queue.
+//! [`Labels`]: client-defined metadata of a topic, subscription or queue.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,19 @@ impl Labels {
     /// The label of a topic that selects the digest with which its notifications are signed.
     pub const SIGNATURE_VERSION: &str = "aws:sns:SignatureVersion";
 
-    /// Whether there is none.
+    /// Whether there are no labels.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The text of a key.
+    /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str)
     }
 
-    /// What is wrong with the labels of a configuration.
+    /// Validates the labels.
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
         let problem = |detail: String| Problem::new("/labels", "out_of_range", detail);
         let (most, count) = (limit::LABELS_MAX, self.0.len());

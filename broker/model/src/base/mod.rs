@@ -1,6 +1,6 @@
 //! Names, ids, encodings, format versions and errors.
 //!
-//! Every other folder may use this one, which uses only `limit`.
+//! It may use `limit`. Every other folder may use it.
 
 pub mod account;
 pub mod digest;

@@ -10,9 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::base::account::Account;
 use crate::limit;
 
-/// A name: `[A-Za-z0-9_-][A-Za-z0-9._-]{0,255}` (`docs/reference/api.md`, Conventions), so that those of
-/// topics and queues of SNS, SQS and CMQ are names here. A name in another account has the account
-/// number in front: `123456789012:orders`. Cheap to clone; ordered by its bytes.
+/// A name: `[A-Za-z0-9_-][A-Za-z0-9._-]{0,255}` (`docs/reference/api.md`, Conventions), which
+/// covers the topic and queue names of SNS, SQS and CMQ. A name in another account has the account
+/// number as a prefix: `123456789012:orders`. Cheap to clone; ordered by its bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Name(Arc<str>);
 
@@ -25,7 +25,7 @@ pub struct Name(Arc<str>);
 pub struct BadName(String);
 
 impl Name {
-    /// Checks `text` and makes it a name.
+    /// Validates `text` as a name.
     ///
     /// # Errors
     /// [`BadName`] when the text is empty, too long or holds a character that is not allowed.
@@ -44,7 +44,7 @@ impl Name {
         &self.0
     }
 
-    /// The account in front of the name, if there is one.
+    /// The account prefix, if there is one.
     #[must_use]
     pub fn account(&self) -> Option<Account> {
         Account::split(&self.0).0
@@ -62,7 +62,7 @@ impl Name {
         self.called(&account.short(&self.0))
     }
 
-    /// The name with small letters in place of capital ones.
+    /// The name in lower case.
     #[must_use]
     pub fn in_small_letters(&self) -> Self {
         self.called(&self.0.to_ascii_lowercase())
@@ -134,7 +134,7 @@ impl utoipa::PartialSchema for Name {
 
 impl utoipa::ToSchema for Name {}
 
-/// Whether a name fits a pattern in which `*` stands for anything but another account.
+/// Whether a name matches a pattern of the same account, in which `*` matches any text.
 #[must_use]
 pub fn fits<'n>(pattern: &str, name: &'n str) -> bool {
     let ((account, pattern), (own, name)) = (Account::split(pattern), Account::split(name));
@@ -145,7 +145,7 @@ pub fn fits<'n>(pattern: &str, name: &'n str) -> bool {
         return pattern == name;
     };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    // The leftmost match of each part leaves the most room for the following parts.
+    // The leftmost match of each part leaves the most text for the following parts.
     let after = |name: Option<&'n str>, part: &str| Some(name?.split_once(part)?.1);
     let left = middle.split('*').fold(name.strip_prefix(first), after);
     left.is_some_and(|left| left.ends_with(last))

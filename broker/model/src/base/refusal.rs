@@ -1,4 +1,4 @@
-//! The expected "no": deterministic, with a stable code.
+//! Expected rejections of commands: deterministic, and with stable codes.
 
 use std::fmt;
 
@@ -33,10 +33,10 @@ pub enum Refusal {
     /// Something else uses it.
     #[error("{0}")]
     InUse(String),
-    /// `If-Match` or `If-None-Match` did not hold; carries the present version, if there is one.
+    /// `If-Match` or `If-None-Match` failed; carries the current version, if there is one.
     #[error("If-Match or If-None-Match failed: read the current version and use its ETag")]
     PreconditionFailed(Option<Revision>),
-    /// The subscription would close a cycle of topics.
+    /// The subscription would create a cycle of topics.
     #[error(
         "the subscription would create a cycle of topics through {0:?}: choose another destination"
     )]
@@ -46,14 +46,13 @@ pub enum Refusal {
         "the subscription would create a chain of more than {0} topics: choose another destination"
     )]
     TooManyHops(u64),
-    /// A limit on the number of things is reached.
+    /// A limit on the number of resources is reached.
     #[error("the limit of {1} {0} is reached: delete some first")]
     LimitReached(String, u64),
-    /// The plan was made against another revision of the catalog than the group stands at: plan
-    /// again.
+    /// The plan is based on a catalog revision other than the group's, and must be made again.
     #[error("the configuration changed while the request was handled: try again")]
     StalePlan(Revision),
-    /// The queue holds as many entries as it may.
+    /// The queue has reached its size limit.
     #[error("queue {0:?} is full: consume or purge, or raise its limits")]
     QueueFull(String),
     /// The key was used with another request within its window.
@@ -62,7 +61,7 @@ pub enum Refusal {
     /// The receipt's lease has ended, or a newer one has begun.
     #[error("the lease of this receipt has ended: receive the message again")]
     ReceiptExpired,
-    /// The receipt is not one of this queue.
+    /// The receipt does not belong to this queue.
     #[error("invalid receipt for this queue: pass it exactly as the receive returned it")]
     ReceiptInvalid,
     /// The parked list of a subscription is full.
@@ -71,17 +70,17 @@ pub enum Refusal {
     /// Entries cannot be redriven there.
     #[error("{0}")]
     CannotRedrive(String),
-    /// Too much waits already to be carried to a group that takes nothing in.
+    /// The outbox is full of deliveries that the target group has not accepted.
     #[error("group {0} is behind with deliveries from this group: try again later")]
     OutboxFull(GroupId),
-    /// What is asked for is on its way to another group with its queue.
+    /// The requested data is moving to another group with its queue.
     #[error("queue {0} is moving to another group: try again in a moment")]
     QueueMoving(WhichQueue),
-    /// It cannot be changed before a move is over.
+    /// The resource cannot be changed until a move ends.
     #[error("{0}")]
     MoveInProgress(String),
-    /// The event was refused before the command was made, under an `Idempotency-Key` that remembers
-    /// it.
+    /// The event was rejected before the command was built. The result is stored under the
+    /// request's `Idempotency-Key`.
     #[error("{}", .0.detail)]
     Declined(Box<Declined>),
     /// Two queues are of different kinds.
@@ -93,16 +92,16 @@ pub enum Refusal {
     /// No such transaction in the queue.
     #[error("the queue has no transaction {0}: it has ended, or never existed")]
     TransactionNotFound(u64),
-    /// The transaction ended in the other way.
+    /// The transaction has already ended with the opposite outcome.
     #[error("transaction {0} has already ended with the opposite outcome")]
     TransactionClosed(u64),
-    /// Dead letters would go round in a circle.
+    /// The dead-letter queues would form a cycle.
     #[error("the dead-letter queues would form a cycle: {0}. Choose another queue")]
     DeadLetterCycle(String),
-    /// A consumer has the message.
+    /// The message is leased to a consumer.
     #[error("message {0} is leased: only its consumer can ack or reject it")]
     MessageLeased(u64),
-    /// A queue does not take the dead letters of another one.
+    /// A queue does not accept dead letters from another one.
     #[error(
         "queue {to:?} does not accept dead letters from {from:?}: add it to its \
          `dead_letter_sources`"
@@ -110,7 +109,7 @@ pub enum Refusal {
     DeadLetterNotAllowed {
         /// The dead-letter queue.
         to: String,
-        /// The other one.
+        /// The source queue.
         from: String,
     },
     /// A redrive of the queue is running.
@@ -149,13 +148,13 @@ pub enum Refusal {
     /// No such collaborator.
     #[error("there is no collaborator {0:?}")]
     CollaboratorNotFound(String),
-    /// Something of another account stands where that cannot be.
+    /// A resource of another account is named where that is not allowed.
     #[error("{0}")]
     OtherAccount(String),
-    /// Only the default account has such things, which are those of the broker.
+    /// Only the default account can have alarms on objects of the whole broker.
     #[error("only the default account can have alarms on a {0}")]
     DefaultAccountOnly(String),
-    /// A subscription cannot run over events that its topic does not keep.
+    /// A subscription cannot read events that its topic does not retain.
     #[error("{0}")]
     EventsNotStored(String),
     /// A redo of the subscription is running.
@@ -164,7 +163,7 @@ pub enum Refusal {
     /// The subscription had no redo.
     #[error("the subscription has no redo")]
     RedoNotFound,
-    /// The request needs rows of a topic that are in another group, or on their way.
+    /// The request needs rows of a topic that are in another group, or in transit.
     #[error("the topic is moving to another group: try again in a moment")]
     TopicMoving,
     /// The key of the event belongs to this later partition. The service sends it there.
@@ -181,12 +180,12 @@ pub enum Refusal {
     LinkMoved,
 }
 
-/// How a refusal names a queue.
+/// The queue that a refusal refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WhichQueue {
-    /// As data groups do, which know queues by their ids.
+    /// By id, which is all that data groups know.
     Id(QueueId),
-    /// As people do.
+    /// By name.
     Name(String),
 }
 
@@ -217,23 +216,23 @@ impl From<&Name> for WhichQueue {
     }
 }
 
-/// The answer about an event that was refused before its command was made: by a check of the event,
-/// a schema or a plugin.
+/// The response for an event that was rejected before its command was built, by validation, a
+/// schema or a plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declined {
     /// The stable code.
     pub code: String,
-    /// A sentence for people.
+    /// A human-readable message.
     pub detail: String,
-    /// Where: a JSON Pointer, or the name of a header.
+    /// The location of the error: a JSON Pointer, or the name of a header.
     pub pointer: Option<String>,
-    /// Each thing that is wrong.
+    /// The individual errors.
     pub errors: Vec<Problem>,
 }
 
 impl Declined {
-    /// Cuts `detail` to [`limit::DECLINED_BYTES_MAX`] bytes, and `errors` with `pointer` to as
-    /// many. The last errors are dropped first, then the pointer.
+    /// Truncates `detail` to [`limit::DECLINED_BYTES_MAX`] bytes, and likewise `errors` and
+    /// `pointer` together. The last errors are dropped first, then the pointer.
     #[must_use]
     pub fn shortened(mut self) -> Self {
         let most = limit::DECLINED_BYTES_MAX;

@@ -1,5 +1,5 @@
-//! The forms of rows: binary (`crate::base::encoding`) for rows that are written often, JSON for
-//! configuration. Both can grow; the tables as a whole have a format version.
+//! Row encodings: binary (`crate::base::encoding`) for rows that are written often, and JSON for
+//! configuration. Both can gain fields; the tables as a whole have a format version.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -8,11 +8,10 @@ use crate::base::encoding::Growing;
 pub use crate::base::encoding::list;
 use crate::base::fault::Fault;
 
-/// Room for most rows, so that encoding one allocates once.
+/// Enough capacity for most rows, so that encoding one allocates once.
 const ROW_BYTES: usize = 64;
 
-/// The binary form of a row. Inverse of [`decode`]. Fields must not be left out by serde
-/// attributes.
+/// The binary form of a row. Inverse of [`decode`]. Serde attributes must not skip fields.
 #[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let row = Vec::with_capacity(ROW_BYTES);
@@ -23,7 +22,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 /// Reads the binary form of a row that holds `what`.
 ///
 /// # Errors
-/// A [`Fault`] when the row is not one that [`encode`] made: the tables are damaged, or newer.
+/// A [`Fault`] if [`encode`] did not produce the row: the tables are corrupt, or newer.
 pub fn decode<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
     let fault =
         |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);
@@ -43,7 +42,7 @@ pub fn encode_json<T: Serialize>(value: &T) -> Vec<u8> {
 /// Reads the JSON form of a row that holds `what`.
 ///
 /// # Errors
-/// A [`Fault`] when the row is not one that [`encode_json`] made: the tables are damaged, or newer.
+/// A [`Fault`] if [`encode_json`] did not produce the row: the tables are corrupt, or newer.
 pub fn decode_json<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
     let fault =
         |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);

@@ -1,12 +1,11 @@
-//! The format version of a cluster: what its files and messages may hold, and which features are
-//! on.
+//! The format version of a cluster, which determines its data formats and enabled features.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A version of everything that nodes write: files, log entries, messages to each other. A cluster
-/// has one, which its members agree on and which is only ever raised, see
+/// A version of everything that nodes write: files, log entries and peer messages. The members of a
+/// cluster agree on one version, which can only be raised, by
 /// [`CatalogCommand::RaiseVersion`](crate::log::command::CatalogCommand).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -18,8 +17,8 @@ impl FormatVersion {
     /// The newest that this broker reads and writes.
     pub const MAX: Self = Self(3);
     /// The number after the newest; 4 is skipped, since it means "the newest" in the settings of
-    /// release 0.1.0. It changes no format and brings [`Feature::Rehearsal`] alone.
-    /// Nodes that are told to support it go through a whole upgrade, so that tests can watch the
+    /// release 0.1.0. It changes no format and enables only [`Feature::Rehearsal`]. Nodes
+    /// configured to support it go through a whole upgrade, so that tests can exercise the feature
     /// gate.
     pub const REHEARSAL: Self = Self(5);
 
@@ -42,14 +41,14 @@ impl fmt::Display for FormatVersion {
     }
 }
 
-/// What is off until every member of the cluster understands it. Ask
-/// [`Catalog::has`](crate::Catalog::has) before something of it is proposed. A new command is
-/// applied without asking; a changed rule asks the format that its group has adopted.
+/// A feature that is off until every member of the cluster supports it. Check
+/// [`Catalog::has`](crate::Catalog::has) before proposing a command that uses it. A new command is
+/// applied without a check; a changed rule checks the format that its group has adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// Does nothing: tests of the gate watch it go on.
+    /// Has no effect. Tests of the feature gate observe it being enabled.
     Rehearsal,
-    /// Only a queue that keeps transactions can commit or roll back an entry.
+    /// Only a transaction queue can commit or roll back an entry.
     CheckedTransactions,
     /// `drop_oldest` drops a bounded number of entries per arrival; ticks drop the rest.
     BoundedOverflow,
@@ -73,7 +72,7 @@ pub enum Feature {
     PushCredentials,
     /// A receive drops the expired entries that it finds, without waiting for a tick.
     ExpiryOnReceive,
-    /// Redrives go by sequence and keep a cursor.
+    /// Redrives proceed in sequence order and keep a cursor.
     RedriveCursor,
     /// A move hands over the redrives and the acked entries of a queue.
     CompleteMoves,
@@ -98,7 +97,7 @@ pub enum Feature {
     DeliveryRecord,
     /// A subscription, a canary or a redo can have several plugins.
     Pipelines,
-    /// No plugin is a version: it can be a canary, have one, be restored, and decide in a redo.
+    /// An empty pipeline is a version: it can be a canary, have one, be restored, or run a redo.
     EmptyPipelines,
     /// A trial can have a stateful version on one side only.
     MixedTrials,
@@ -112,13 +111,13 @@ pub enum Feature {
     Partitions,
     /// A node forwards acknowledgements and the next receive in one request.
     SettleAndReceive,
-    /// The command that redrives chosen dead letters.
+    /// The command that redrives selected dead letters.
     SelectiveRedrive,
     /// Nodes ask each other for the recent attempts of a push queue.
     PushAttempts,
     /// Links, with their commands, queries, reports and alarms.
     Links,
-    /// A repair drops no message, ignores an expiry that has passed, and keeps to the limits of
+    /// A repair drops no message, ignores an expiry that has passed, and respects the limits of
     /// queues in other groups. `max_bytes` counts entries that are moving.
     SafeRepairs,
     /// A move copies entries in two passes, and its queue delivers and expires acked entries
@@ -126,8 +125,8 @@ pub enum Feature {
     TwoPassMoves,
     /// The queries for the size of a topic or queue, and for the events of a moving topic.
     MoveQueries,
-    /// A cluster can be on hold, and tells its receipts and transaction ids from those before its
-    /// restore.
+    /// A cluster can be on hold, and distinguishes its receipts and transaction ids from those
+    /// before its restore.
     Recovery,
     /// Links keep the state of pulled messages, give their dead letters a reason, and store what
     /// they have transferred and lost. A topic or queue has a limited number of streams.
@@ -141,7 +140,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// The version that brought it.
+    /// The version that introduced it.
     #[must_use]
     pub const fn since(self) -> FormatVersion {
         match self {
@@ -154,7 +153,7 @@ impl Feature {
             | Self::VersionedDestinations
             | Self::RedoIds
             | Self::SchemaAnchors => FormatVersion(3),
-            // Release 0.2.0 closed this list.
+            // This list is final since release 0.2.0.
             Self::CheckedTransactions
             | Self::BoundedOverflow
             | Self::ExclusiveKeys

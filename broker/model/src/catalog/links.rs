@@ -22,7 +22,7 @@ impl Link {
         self.settings.config.parts(&self.name)
     }
 
-    /// The refusal to use or change one of those resources directly.
+    /// The error for using or changing one of those resources directly.
     #[must_use]
     pub fn reserved(&self) -> Refusal {
         Refusal::InUse(format!(

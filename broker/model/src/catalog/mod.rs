@@ -1,7 +1,7 @@
-//! The catalog: topics, subscriptions, queues and plugins, as group 0 keeps them and all other
-//! rooms read them.
+//! The catalog: topics, subscriptions, queues, plugins and the other resources. Group 0 stores it,
+//! and the other crates read it.
 //!
-//! This folder may use every other one but `log`, `scope` and `ports`.
+//! It may use every folder except `log`, `scope` and `ports`.
 
 mod links;
 mod movable;
@@ -45,18 +45,17 @@ use crate::observe::alarm::{self};
 use crate::rollout::deployment::{Deployment, OldState};
 use crate::time::Timestamp;
 
-/// An ordered map whose copies share all that did not change since: a copy costs nothing, and a
-/// change the logarithm of the size.
+/// An ordered map with structural sharing: a clone takes constant time, a change logarithmic time.
 pub type SharedMap<K, V> = imbl::OrdMap<K, V>;
 
 /// Configuration with its version, which is its `ETag`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versioned<T> {
-    /// The revision of the catalog that set it last.
+    /// The catalog revision that last changed it.
     pub version: Revision,
     /// When it was created.
     pub created_at: Timestamp,
-    /// When it was set last.
+    /// When it was last changed.
     pub updated_at: Timestamp,
     /// The configuration.
     pub config: T,
@@ -95,7 +94,7 @@ impl Topic {
     }
 
     /// The deployments of its admission plugin, oldest first. Format 1 records none, so a plugin
-    /// from then appears as a first deployment, at the topic's last change.
+    /// set under that format appears as a first deployment, dated at the topic's last change.
     #[must_use]
     pub fn history(&self) -> Cow<'_, [Deployment]> {
         let stages = self.settings.config.stages();
@@ -119,13 +118,13 @@ impl Topic {
     }
 
     /// Identifies its admission in scores and backtests. These ids count down from the largest one,
-    /// so they never meet those of subscriptions.
+    /// so they never collide with those of subscriptions.
     #[must_use]
     pub fn admission_id(&self) -> SubscriptionId {
         SubscriptionId(u32::MAX - self.id.0)
     }
 
-    /// Whether the topic takes what subscriptions of another topic bring, as [`Queue::takes_from`].
+    /// Whether it accepts events from the subscriptions of `topic`. See [`Queue::takes_from`].
     #[must_use]
     pub fn takes_from(&self, topic: &Name) -> bool {
         let access = AccessRequest::new(Action::Publish, Resource::Topic(self.name.as_str()));
@@ -154,19 +153,19 @@ pub struct Subscription {
     pub name: Name,
     /// Its configuration.
     pub settings: Versioned<SubscriptionConfig>,
-    /// The last changes of its plugin, oldest first. The last of them is the present plugin.
+    /// The recent changes of its plugin, oldest first. The last one is the current plugin.
     pub deployments: Vec<Deployment>,
 }
 
 impl Subscription {
-    /// Whether it runs over the events that its topic keeps.
+    /// Whether it is asynchronous: it reads the retained events of its topic.
     #[must_use]
     pub fn is_follower(&self) -> bool {
         !self.settings.config.run.is_at_publish()
     }
 }
 
-/// The policy of a queue or topic, under the name of this queue or topic.
+/// The policy of a queue or topic, named after that resource.
 pub type ResourcePolicy = Named<ResourcePolicyConfig>;
 
 json_text::texts!(Topic, Subscription, Queue, ResourcePolicy);
@@ -183,15 +182,14 @@ pub struct TopicRoute {
 }
 
 impl TopicRoute {
-    /// The subscriptions that run over the events which the topic keeps.
+    /// The asynchronous subscriptions, which read the topic's retained events.
     pub fn followers(&self) -> impl Iterator<Item = &Arc<Subscription>> {
         let subscriptions = self.subscriptions.values();
         subscriptions.filter(|subscription| subscription.is_follower())
     }
 }
 
-/// A subscription as it was before it was changed or deleted: decisions that it made are explained
-/// with it.
+/// A subscription as it was before a change or deletion, kept to explain its past decisions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerSubscription {
     /// The topic.
@@ -219,8 +217,8 @@ impl FormerSubscription {
     }
 }
 
-/// Everything that routing must know, at one revision. Immutable; a change makes a new one that
-/// shares all that did not change.
+/// The catalog at one revision. It is immutable: a change creates a new catalog that shares the
+/// unchanged parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// The revision of the catalog.
@@ -239,11 +237,11 @@ pub struct Catalog {
     pub links: SharedMap<Name, Arc<Link>>,
     /// Schedules by name.
     pub schedules: SharedMap<Name, Arc<Schedule>>,
-    /// Alarms by name, those among them that every account has ([`alarm::shipped`]).
+    /// Alarms by name, including the built-in ones of every account ([`alarm::shipped`]).
     pub alarms: SharedMap<Name, Arc<Alarm>>,
     /// The state of each alarm that has ever fired. It changes without a revision, as the log does.
     pub standing: SharedMap<Name, Arc<alarm::AlarmStatus>>,
-    /// What alarms have said, by the number of the record.
+    /// The alarm log, by record number.
     pub alarm_log: SharedMap<u64, Arc<alarm::Record>>,
     /// Notifiers by name.
     pub notifiers: SharedMap<Name, Arc<Notifier>>,
@@ -253,7 +251,7 @@ pub struct Catalog {
     pub users: SharedMap<Name, Arc<User>>,
     /// Teams by name.
     pub teams: SharedMap<Name, Arc<Team>>,
-    /// Policies by name, without those that every broker has ([`crate::auth::access::shipped`]).
+    /// Policies by name, without the built-in ones ([`crate::auth::access::shipped`]).
     pub policies: SharedMap<Name, Arc<Policy>>,
     /// Keys of the users.
     pub keys: SharedMap<KeyId, Arc<Key>>,
@@ -263,21 +261,21 @@ pub struct Catalog {
     pub collaborators: SharedMap<Name, Arc<Collaborator>>,
     /// The whole catalog, if this catalog is the view of one account.
     pub whole: Option<FullCatalog>,
-    /// Which groups they are placed in.
+    /// The groups of the queues and subscriptions.
     pub placement: Placement,
     /// Which nodes hold the groups. Not part of an account's view.
     pub layout: Arc<crate::admin::layout::Layout>,
     /// The restore and the hold, as stored. Not part of an account's view.
     pub recovery: crate::admin::recovery::Recovery,
-    /// Which queues and topics others refer to.
+    /// The index of references to queues and topics.
     pub uses: Uses,
-    /// How much each account has.
+    /// The resource counts of each account.
     pub sizes: Sizes,
     /// The last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`] former subscriptions, in order.
     pub former: SharedMap<u64, Arc<FormerSubscription>>,
 }
 
-/// The catalog that an account sees a part of.
+/// The whole catalog behind an account's view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FullCatalog {
     /// The account.
@@ -287,14 +285,14 @@ pub struct FullCatalog {
 }
 
 impl Catalog {
-    /// Whether `feature` is on: every member of the cluster understands it.
+    /// Whether `feature` is on: every member of the cluster supports it.
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         self.version.has(feature)
     }
 
-    /// The subscriptions of a topic as they were at `revision`, by name: those that did not change
-    /// since, and those that are remembered. `route` is the topic as it is now, if it still exists.
+    /// The subscriptions of a topic at `revision`, by name: those unchanged since, and the former
+    /// ones that are still stored. `route` is the current topic, if it still exists.
     #[must_use]
     pub fn subscriptions_at<'t>(
         &'t self,
@@ -332,8 +330,7 @@ impl Catalog {
         user.policies.iter().chain(theirs)
     }
 
-    /// The policy of the queue or topic that `access` is about. For a subscription it is the policy
-    /// of its topic.
+    /// The policy of the queue or topic that `access` targets. A subscription uses its topic's.
     #[must_use]
     pub fn policy_for(&self, access: &AccessRequest<'_>) -> Option<&ResourcePolicyConfig> {
         let name = access.owner.full(&access.name);
@@ -359,7 +356,7 @@ impl Catalog {
             .or(Some(whole))
     }
 
-    /// The queue that has this id, or a partition with it.
+    /// The queue that has this id, or that has a partition with this id.
     #[must_use]
     pub fn whole_queue(&self, id: QueueId) -> Option<&Arc<Queue>> {
         let name = self.queue_names.get(&id)?;
@@ -369,8 +366,8 @@ impl Catalog {
         }
     }
 
-    /// The queues for which the broker does something by itself: it pushes their messages, or
-    /// deletes them when nobody receives. Only those of the whole catalog are known.
+    /// The queues that need background work: pushes, or deletion when idle. Needs the whole
+    /// catalog.
     pub fn tended_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
         let names = self.uses.tended();
         names.filter_map(|name| self.queues.get(name))

@@ -96,12 +96,12 @@ pub struct Named<C> {
 /// All resources of a kind.
 pub type ByName<C> = SharedMap<Name, Arc<Named<C>>>;
 
-/// Whom the resources of a kind belong to.
+/// The owner of the resources of a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ownership {
     /// The whole broker.
     Broker,
-    /// An account, with which they are deleted.
+    /// An account. They are deleted with it.
     Account,
     /// An account, which cannot be deleted while it has any.
     BlocksAccount,

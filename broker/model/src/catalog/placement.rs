@@ -1,4 +1,4 @@
-//! [`Placement`]: where the queues and subscriptions of the catalog are.
+//! [`Placement`]: the groups of the catalog's queues and subscriptions.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +17,21 @@ pub struct Placement {
     subscriptions: SharedMap<SubscriptionId, GroupId>,
     /// Topics and queues of each group that has any.
     load: BTreeMap<GroupId, u64>,
-    /// Queues that move, by the revision that began it.
+    /// Moving queues, by the revision that began the move.
     moves: SharedMap<(Revision, QueueId), Moving>,
-    /// Topics that move, by the revision that began it.
+    /// Moving topics, by the revision that began the move.
     topic_moves: SharedMap<Revision, Name>,
     /// The ids of the later partitions of each partitioned queue.
     pub partitions: SharedMap<QueueId, Vec<QueueId>>,
 }
 
 impl Placement {
-    /// Notes a new topic.
+    /// Records a new topic.
     pub fn add_topic(&mut self, group: GroupId) {
         *self.load.entry(group).or_default() += 1;
     }
 
-    /// Notes that a topic is gone.
+    /// Records the removal of a topic.
     pub fn remove_topic(&mut self, group: GroupId) {
         if let Some(load) = self.load.get_mut(&group) {
             *load = load.saturating_sub(1);
@@ -39,7 +39,7 @@ impl Placement {
         self.load.retain(|_, load| *load > 0);
     }
 
-    /// Replaces what is noted of a topic. A moving topic counts in both of its groups.
+    /// Replaces the record of a topic. A moving topic counts in both of its groups.
     pub fn replace_topic(&mut self, before: Option<&Topic>, after: Option<&Topic>) {
         if let Some(topic) = before {
             self.remove_topic(topic.moving.map_or(topic.group, |it| it.from));
@@ -63,7 +63,7 @@ impl Placement {
         &self.topic_moves
     }
 
-    /// Notes a new queue.
+    /// Records a new queue.
     pub fn add_queue(&mut self, id: QueueId, group: GroupId) {
         self.add_topic(group);
         if group != GroupId::DATA {
@@ -71,20 +71,20 @@ impl Placement {
         }
     }
 
-    /// Notes that a queue moves: it counts in both groups, and deliveries go where they went.
+    /// Records the start of a move. The queue counts in both groups; deliveries go to the old one.
     pub fn begin_move(&mut self, id: QueueId, moving: Moving) {
         self.add_topic(moving.to);
         self.moves.insert((moving.revision, id), moving);
     }
 
-    /// Notes that a queue leaves by the move that `revision` began.
+    /// Records the start of the handover, in the move that `revision` began.
     pub fn leave(&mut self, id: QueueId, revision: Revision) {
         if let Some(moving) = self.moves.get_mut(&(revision, id)) {
             moving.leaves = true;
         }
     }
 
-    /// Notes that a queue moves no more: of the two groups it is in `group`.
+    /// Records the end of a move, which leaves the queue in `group`: the source or the target.
     pub fn end_move(&mut self, id: QueueId, moving: Moving, group: GroupId) {
         let is_there = group == moving.to;
         let other = if is_there { moving.from } else { moving.to };
@@ -95,55 +95,55 @@ impl Placement {
         }
     }
 
-    /// The queues that move since this revision.
+    /// The queues whose move began at this revision.
     pub fn moving(&self, since: Revision) -> impl Iterator<Item = QueueId> {
         let own = (since, QueueId(0))..=(since, QueueId(u32::MAX));
         self.moves.range(own).map(|((_, id), _)| *id)
     }
 
-    /// The queues and partitions that move.
+    /// The moving queues and partitions.
     pub fn queue_moves(&self) -> impl Iterator<Item = QueueId> {
         self.moves.keys().map(|(_, id)| *id)
     }
 
-    /// Queues that are to move and do not leave yet.
+    /// The moving queues whose handover has not begun.
     pub fn bound(&self) -> impl Iterator<Item = (QueueId, Moving)> {
         let moves = self.moves.iter().map(|((_, id), moving)| (*id, *moving));
         moves.filter(|(_, moving)| !moving.leaves)
     }
 
-    /// Notes that a queue is gone. The queue must not be moving.
+    /// Records the removal of a queue, which must not be moving.
     pub fn remove_queue(&mut self, id: QueueId, group: GroupId) {
         self.remove_topic(group);
         self.queues.remove(&id);
     }
 
-    /// Notes a subscription of a topic of `group`.
+    /// Records a subscription whose topic is in `group`.
     pub fn add_subscription(&mut self, id: SubscriptionId, group: GroupId) {
         if group != GroupId::DATA {
             self.subscriptions.insert(id, group);
         }
     }
 
-    /// Notes that a subscription is gone.
+    /// Records the removal of a subscription.
     pub fn remove_subscription(&mut self, id: SubscriptionId) {
         self.subscriptions.remove(&id);
     }
 
-    /// The group that deliveries to a queue of the catalog go to ([`super::Queue::delivered_to`]).
+    /// The group that receives deliveries for a queue ([`super::Queue::delivered_to`]).
     #[must_use]
     pub fn queue(&self, id: QueueId) -> GroupId {
         self.queues.get(&id).copied().unwrap_or(GroupId::DATA)
     }
 
-    /// The group of the topic of a subscription of the catalog.
+    /// The group of a subscription's topic.
     #[must_use]
     pub fn subscription(&self, id: SubscriptionId) -> GroupId {
         let group = self.subscriptions.get(&id);
         group.copied().unwrap_or(GroupId::DATA)
     }
 
-    /// How many topics and queues a group has.
+    /// The number of topics and queues in a group.
     #[must_use]
     pub fn load(&self, group: GroupId) -> u64 {
         self.load.get(&group).copied().unwrap_or(0)

@@ -25,7 +25,7 @@ pub struct Queue {
     pub settings: Versioned<QueueConfig>,
     /// Set while it moves.
     pub moving: Option<Moving>,
-    /// Groups that it left: what reaches them late is sent on, so they are told when it is deleted.
+    /// Its former groups. They forward late arrivals, so they are notified of its deletion.
     pub left: Vec<GroupId>,
     /// Its policy, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,11 +39,11 @@ pub struct Queue {
 /// their own ids and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partitioning {
-    /// Which partition this is.
+    /// The index of this partition.
     pub index: u32,
     /// The other partitions. Only the first one has them.
     pub others: Box<[Arc<Queue>]>,
-    /// The count before a raise, until its keys have been handed over.
+    /// The partition count before an increase, until the keys have been handed over.
     pub raised_from: Option<u32>,
 }
 
@@ -56,11 +56,11 @@ impl Partitioning {
 /// The move of a queue or topic to another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moving {
-    /// Where it comes from.
+    /// The source group.
     pub from: GroupId,
-    /// Where it goes.
+    /// The target group.
     pub to: GroupId,
-    /// The revision that began the move: its name.
+    /// The revision that began the move, which identifies it.
     pub revision: Revision,
     /// Whether the handover has begun. Until then the old group serves the queue, and the new group
     /// gets ready.
@@ -100,7 +100,7 @@ impl Queue {
         self.partition(partition::of_sequence(sequence))
     }
 
-    /// A client's receipt for this queue, as the partition that issued it knows it.
+    /// Converts a client's receipt for this queue into that of the partition that issued it.
     #[must_use]
     pub fn partition_receipt(&self, mut receipt: Receipt) -> Receipt {
         if receipt.queue == self.id {
@@ -109,7 +109,8 @@ impl Queue {
         receipt
     }
 
-    /// Where an event with this routing key goes first: during a raise, to the key's old partition.
+    /// The partition that first gets an event with this routing key. While partitions are being
+    /// added, it is the key's old one.
     #[must_use]
     pub fn partition_for(&self, key: u64) -> &Self {
         self.partition(partition::owner(
@@ -135,15 +136,15 @@ impl Queue {
         kept.is_some_and(|seconds| delay_ms >= seconds * 1_000)
     }
 
-    /// Whether the queue takes what subscriptions of a topic bring. Topics of another account need
-    /// its policy for that; those of its own account must not be denied by name.
+    /// Whether it accepts events from the subscriptions of `topic`. Its policy must allow a topic
+    /// of another account, and must not deny one of its own account by name.
     #[must_use]
     pub fn takes_from(&self, topic: &Name) -> bool {
         let access = AccessRequest::new(Action::Send, Resource::Queue(self.name.as_str()));
         admits(self.policy.as_deref(), topic, access)
     }
 
-    /// The group that it will be in when it moves no more.
+    /// Its group after the current move, if any, has ended.
     #[must_use]
     pub fn target(&self) -> GroupId {
         self.moving.map_or(self.group, |moving| moving.to)

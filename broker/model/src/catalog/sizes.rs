@@ -1,19 +1,19 @@
-//! [`Sizes`]: how many things each account has.
+//! [`Sizes`]: the resource counts of each account.
 
 use super::SharedMap;
 use crate::base::account::Account;
 use crate::base::name::Name;
 
-/// How many things of the catalog there are, in all and in each account. Derived from them, so that
+/// The resource counts of the catalog, in total and by account. They are kept up to date so that
 /// limits and alarms need not count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     all: Size,
-    /// The sizes of the accounts that have something.
+    /// The counts of the accounts that have resources.
     own: SharedMap<Account, Size>,
 }
 
-/// How many things there are of each kind.
+/// The number of resources of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// Topics.
@@ -27,7 +27,7 @@ pub struct Size {
 }
 
 impl Sizes {
-    /// Notes that there is more or less in the account of the thing with this full name.
+    /// Applies `change` to the total, and to the counts of the account that owns this full name.
     pub fn change(&mut self, name: &Name, change: impl Fn(&mut Size)) {
         let account = name.account().unwrap_or_default();
         change(&mut self.all);

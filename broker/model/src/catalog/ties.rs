@@ -1,4 +1,4 @@
-//! Which resources belong in one data group. All of this needs the whole catalog.
+//! Finds the resources that belong in one data group. All of this needs the whole catalog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ impl Catalog {
     }
 
     /// The resource and those in its group that it exchanges events with. Separating them would
-    /// store each event twice. A topic and a queue for which `is_idle` holds exchange next to none.
+    /// store each event twice. A topic and a queue for which `is_idle` holds count as unconnected.
     #[must_use]
     pub fn connected(
         &self,

@@ -1,4 +1,4 @@
-//! [`Uses`]: which queues and topics of the catalog others refer to.
+//! [`Uses`]: the index of references to queues and topics.
 
 use super::SharedMap;
 use crate::base::account::Account;
@@ -7,23 +7,22 @@ use crate::config::queue::QueueConfig;
 use crate::config::subscription::{DestinationRef, PluginBinding, SubscriptionConfig};
 use crate::config::topic::TopicConfig;
 
-/// Index from queues and topics to what refers to them, derived from the topics and queues of the
-/// catalog: who uses a thing is known without a walk through all others.
+/// An index from queues and topics to the resources that refer to them. It is derived from the
+/// catalog, and finds the users of a resource without a full scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Uses {
     /// The queues whose dead letters go to this queue.
     sources: Ties,
-    /// The topics with subscriptions that lead to this queue and keep it. Those of other accounts
-    /// do not: nobody can keep a queue of somebody else. Nor do subscriptions whose queue may be
-    /// missing.
+    /// The topics whose subscriptions lead to this queue and block its deletion. Subscriptions of
+    /// other accounts never block it, nor do those whose queue may be missing.
     keepers: Ties,
-    /// The topics that lead to this queue and do not keep it.
+    /// The topics that lead to this queue without blocking its deletion.
     visitors: Ties,
     /// The topics that lead to this topic.
     topics: Ties,
-    /// How many subscriptions and topics use this version of a plugin.
+    /// The number of subscriptions and topics that use each plugin version.
     plugins: SharedMap<(Name, String), u64>,
-    /// Queues for which the broker does something by itself.
+    /// The queues that need background work.
     tended: SharedMap<Name, u64>,
     /// The queues with capital letters in their names, by the lower-case name.
     capital: Ties,
@@ -31,8 +30,8 @@ pub struct Uses {
     transactions: SharedMap<(Option<Account>, Name), u64>,
 }
 
-/// The names of what refers to a name, and by how many references. All in one map: one for each
-/// name would take hundreds of bytes, and there may be a million.
+/// Reference counts by target and referrer. They share one map, because a map for each target would
+/// take hundreds of bytes, and there may be a million targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Ties(SharedMap<(Name, Name), u64>);
 
@@ -45,7 +44,7 @@ impl Ties {
         remove(&mut self.0, &(to.clone(), from.clone()));
     }
 
-    /// What refers to a name, in order.
+    /// The names that refer to `to`, in order.
     fn of(&self, to: &Name) -> impl Iterator<Item = &Name> {
         let ties = self.0.range((to.clone(), Name::before_all())..);
         let own = ties.take_while(move |((it, _), _)| it == to);
@@ -54,21 +53,21 @@ impl Ties {
 }
 
 impl Uses {
-    /// Notes the configuration of a topic.
+    /// Adds the references of a topic.
     pub fn add_topic(&mut self, config: &TopicConfig) {
         for plugin in config.all_plugins() {
             add(&mut self.plugins, version(plugin));
         }
     }
 
-    /// Notes that a topic with this configuration is gone, or is about to change.
+    /// Removes the references of a topic that is deleted or about to change.
     pub fn remove_topic(&mut self, config: &TopicConfig) {
         for plugin in config.all_plugins() {
             remove(&mut self.plugins, &version(plugin));
         }
     }
 
-    /// Notes a subscription of `topic`.
+    /// Adds the references of a subscription of `topic`.
     pub fn add_subscription(&mut self, topic: &Name, config: &SubscriptionConfig) {
         self.each_tie(topic, config, |ties, to| ties.add(to, topic));
         for plugin in config.all_plugins() {
@@ -76,7 +75,7 @@ impl Uses {
         }
     }
 
-    /// Notes that a subscription of `topic` is gone, or is about to change.
+    /// Removes the references of a subscription of `topic` that is deleted or about to change.
     pub fn remove_subscription(&mut self, topic: &Name, config: &SubscriptionConfig) {
         self.each_tie(topic, config, |ties, to| ties.remove(to, topic));
         for plugin in config.all_plugins() {
@@ -84,7 +83,7 @@ impl Uses {
         }
     }
 
-    /// Goes through what a subscription refers to, each with the list that it belongs to.
+    /// Calls `change` with each name that a subscription refers to, and the index that holds it.
     fn each_tie(
         &mut self,
         topic: &Name,
@@ -105,7 +104,7 @@ impl Uses {
         }
     }
 
-    /// Notes a queue with its configuration.
+    /// Adds a queue and its references.
     pub fn add_queue(&mut self, name: &Name, config: &QueueConfig) {
         if let Some(dead_letter) = &config.dead_letter {
             self.sources.add(&dead_letter.queue, name);
@@ -122,7 +121,7 @@ impl Uses {
         }
     }
 
-    /// Notes that a queue with this configuration is gone, or is about to change.
+    /// Removes a queue that is deleted or about to change, and its references.
     pub fn remove_queue(&mut self, name: &Name, config: &QueueConfig) {
         if let Some(dead_letter) = &config.dead_letter {
             self.sources.remove(&dead_letter.queue, name);
@@ -139,7 +138,7 @@ impl Uses {
         }
     }
 
-    /// The queues for which the broker does something by itself ([`QueueConfig::is_tended`]).
+    /// The queues that need background work ([`QueueConfig::is_tended`]).
     pub fn tended(&self) -> impl Iterator<Item = &Name> {
         self.tended.keys()
     }
@@ -155,7 +154,7 @@ impl Uses {
         self.capital.of(small)
     }
 
-    /// Whether a subscription or another queue refers to a queue and keeps it.
+    /// Whether a reference from a subscription or another queue blocks the deletion of a queue.
     #[must_use]
     pub fn has_queue(&self, name: &Name) -> bool {
         let mut users = self.sources_of(name).chain(self.keepers_of(name));
@@ -167,12 +166,12 @@ impl Uses {
         self.sources.of(queue)
     }
 
-    /// The topics with subscriptions that lead to a queue and keep it, by name.
+    /// The topics whose subscriptions lead to a queue and block its deletion, by name.
     pub fn keepers_of(&self, queue: &Name) -> impl Iterator<Item = &Name> {
         self.keepers.of(queue)
     }
 
-    /// The topics with subscriptions that lead to a queue and do not keep it, by name.
+    /// The topics whose subscriptions lead to a queue without blocking its deletion, by name.
     pub fn visitors_of(&self, queue: &Name) -> impl Iterator<Item = &Name> {
         self.visitors.of(queue)
     }
@@ -189,7 +188,7 @@ impl Uses {
     }
 }
 
-/// Whether a subscription of `topic` leads to a queue and does not keep it.
+/// Whether a subscription of `topic` that leads to `queue` allows its deletion.
 fn visits(topic: &Name, config: &SubscriptionConfig, queue: &Name) -> bool {
     config.is_loose() || queue.account() != topic.account()
 }

@@ -1,4 +1,4 @@
-//! A short name for the configuration of a plugin version.
+//! A short digest of the configuration of a plugin version.
 
 use crate::base::digest::Digester;
 use crate::config::subscription::PluginBinding;

@@ -1,4 +1,4 @@
-//! The settings of a guard. `rollout::score` judges a score by them.
+//! The settings of a guard. `rollout::score` evaluates a score against them.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,11 +6,10 @@ use utoipa::ToSchema;
 use crate::decimal::Decimal;
 use crate::problem::{Problem, out_of_range};
 
-/// Compared events before a guard judges, when it does not say so: one bad event must not end a
-/// deployment.
+/// The default of [`Guard::min_events`]: one bad event must not end a deployment.
 pub const MIN_EVENTS_DEFAULT: u64 = 20;
 
-/// Longest time that a guard watches, in seconds: then the deployment ends anyway.
+/// The largest value of [`Guard::seconds`]: a week.
 pub const SECONDS_MAX: u32 = 7 * 86_400;
 
 /// Conditions that end a deployment automatically. Both versions run on the same events, and the
@@ -57,7 +56,7 @@ impl Default for Guard {
 }
 
 impl Guard {
-    /// What is wrong with the guard, as [`crate::SubscriptionConfig::problems`].
+    /// Validates the guard, as [`crate::SubscriptionConfig::problems`] does a subscription.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let percent = |percent: Decimal| u64::from(percent.thousandths().div_ceil(1_000));

@@ -22,7 +22,7 @@ use crate::jobs::cursor::{Run, Start};
 use crate::problem::out_of_range;
 use crate::{Account, Labels, Name, Problem, QueueConfig, SubscriptionConfig, limit};
 
-/// Precedes the name of an outbound link in those of its subscription and its buffer.
+/// The prefix that turns an outbound link's name into that of its subscription and its buffer.
 pub const PREFIX: &str = "link.";
 
 /// The configuration of a link (`docs/reference/api.md`, Links).
@@ -154,7 +154,7 @@ impl LinkConfig {
             .chain([self.local.as_ref()])
     }
 
-    /// How long stored messages are recognized, in milliseconds.
+    /// The deduplication window, in milliseconds.
     #[must_use]
     pub fn window_ms(&self) -> u64 {
         self.deduplication_seconds.unwrap_or(3_600) * 1_000

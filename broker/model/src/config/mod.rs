@@ -1,7 +1,7 @@
-//! The settings that users give to topics, queues, subscriptions, plugins, links and schedules,
-//! with their validation.
+//! The configuration of topics, queues, subscriptions, plugins, links and schedules, and its
+//! validation.
 //!
-//! It may use `jobs`, `messaging` and `base`.
+//! It may use `jobs`, `messaging`, `base` and `limit`.
 
 pub mod digest;
 pub mod guard;

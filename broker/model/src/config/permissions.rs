@@ -1,4 +1,4 @@
-//! What a plugin version may do, and what a new version adds to that.
+//! The permissions of a plugin version, and those that a new version adds.
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -34,7 +34,7 @@ pub struct Permissions {
 }
 
 impl Permissions {
-    /// What a version may do, by what it says of itself and, if it was configured, what it reads.
+    /// Derives a version's permissions from its metadata and, once configured, the inputs it reads.
     #[must_use]
     pub fn new(description: &Description, wishes: Option<Wishes>) -> Self {
         let destinations = description.destinations.iter();
@@ -51,7 +51,7 @@ impl Permissions {
         }
     }
 
-    /// What two stages of a pipeline may do together.
+    /// The combined permissions of two stages of a pipeline.
     #[must_use]
     pub fn union(mut self, other: Self) -> Self {
         let is_free = |it: &Self| it.world != World::Filter && it.destinations.is_empty();
@@ -69,7 +69,7 @@ impl Permissions {
         self
     }
 
-    /// The same, with what `present` may not do.
+    /// Sets `added` to the permissions that `present` lacks.
     #[must_use]
     pub fn compared_with(mut self, present: &Self) -> Self {
         let interface = |name: &str| name.split('@').next().unwrap_or(name).to_owned();

@@ -1,5 +1,5 @@
-//! [`Pipeline`]: the plugins that a subscription runs, in order. It is deployed, compared and rolled
-//! back as one version.
+//! [`Pipeline`]: the plugins that a subscription runs, in order. It is deployed, compared and
+//! rolled back as one version.
 //!
 //! The API has two fields for it: `plugin` for one stage, and `plugins` for a list.
 
@@ -38,7 +38,7 @@ pub struct PluginBinding {
 }
 
 impl PluginBinding {
-    /// What is wrong with the binding, which stands at `pointer`, before anybody asks the plugin.
+    /// Validates the binding at `pointer`, without calling the plugin.
     #[must_use]
     pub fn problem(&self, pointer: &str) -> Option<Problem> {
         let most = limit::PLUGIN_CONFIG_BYTES_MAX;
@@ -149,7 +149,7 @@ impl<'de> Visitor<'de> for Stored {
     }
 }
 
-/// A version in words: `a@1`, `a@1 | b@2`, or [`NO_PLUGIN`]. Only the first name keeps its account,
+/// A version as text: `a@1`, `a@1 | b@2`, or [`NO_PLUGIN`]. Only the first name keeps its account,
 /// so that a label can be shortened like a name.
 #[must_use]
 pub fn label(stages: &[PluginBinding]) -> String {
@@ -164,7 +164,7 @@ pub fn label(stages: &[PluginBinding]) -> String {
     label
 }
 
-/// The fields `plugin` and `plugins` of a document, of bindings or of candidates.
+/// The fields `plugin` and `plugins` of a document. They hold bindings or candidates.
 #[derive(Debug)]
 pub struct Fields<'f, T> {
     /// The JSON Pointer of the object that has the fields.

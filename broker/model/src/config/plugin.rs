@@ -1,4 +1,4 @@
-//! Plugin versions as the catalog keeps them.
+//! Plugin versions as the catalog stores them.
 
 use std::fmt;
 
@@ -64,7 +64,7 @@ pub struct PluginDestination {
     pub summary: String,
 }
 
-/// What a configured plugin reads of each event.
+/// The parts of each event that a configured plugin reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wishes {
     /// Names of attributes.

@@ -1,4 +1,4 @@
-//! Push: a queue that posts its messages to an HTTP endpoint by itself.
+//! Push: the delivery of a queue's messages to an HTTP endpoint.
 
 mod headers;
 #[cfg(test)]
@@ -117,7 +117,7 @@ const fn timeout_seconds() -> u32 {
 }
 
 impl Push {
-    /// Pushes to an endpoint in the usual way.
+    /// A push to `url` with the default settings.
     #[must_use]
     pub fn new(url: String) -> Self {
         Self {
@@ -137,7 +137,7 @@ impl Push {
         }
     }
 
-    /// What is wrong with the configuration; pointers begin at the queue's configuration.
+    /// Validates the configuration. Pointers are relative to the queue's configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let secrets = self.secrets.as_ref().map_or(0, Vec::len) as u64;
@@ -200,7 +200,7 @@ impl Push {
         })
     }
 
-    /// Identifies the server that gets the requests: scheme, host, port, and who vouches for it.
+    /// Identifies the server that gets the requests, by scheme, host, port and `ca`.
     fn server(&self) -> String {
         let (scheme, rest) = self.url.split_once("://").unwrap_or_default();
         let authority = rest.split(['/', '?']).next().unwrap_or_default();
@@ -212,7 +212,7 @@ impl Push {
         digest::of(format!("{scheme} {authority} {ca}").as_bytes()).to_string()
     }
 
-    /// Turns the header values that a client gave into their stored form, for the present `url` and
+    /// Turns the header values from a client into their stored form, for the current `url` and
     /// `ca`. `encrypt` returns `None` in a cluster that has no key.
     pub fn seal_headers(&mut self, encrypt: impl Fn(&[u8]) -> Option<Vec<u8>>) {
         let server = self.server();
@@ -244,7 +244,7 @@ impl Push {
         self.merged_headers(before).missing_values(&self.server())
     }
 
-    /// Removes what no response may show.
+    /// Removes the keys and header values, which no response may contain.
     pub fn hide_secrets(&mut self) {
         self.secrets = None;
         self.signing_key = None;
@@ -253,8 +253,8 @@ impl Push {
         }
     }
 
-    /// The same, with the keys and header values of `before` unless it has its own. Header values
-    /// never follow a push to another server.
+    /// Takes omitted keys and header values from `before`. Header values are never carried over to
+    /// another server.
     #[must_use]
     pub fn with_secrets_of(mut self, before: Option<&Self>) -> Self {
         if self.secrets.is_none() {
@@ -269,11 +269,11 @@ impl Push {
     }
 }
 
-/// The message about a text that is no URL of an endpoint.
+/// The error message for an invalid endpoint URL.
 pub(crate) const NO_ENDPOINT: &str =
     "must be a URL such as https://example.com/hook, without a user, a password or a #fragment";
 
-/// Whether a text is the URL of an endpoint: scheme, host, maybe a port, path and query.
+/// Whether a text is a valid endpoint URL: scheme, host, and optionally port, path and query.
 pub(crate) fn is_endpoint(url: &str) -> bool {
     let rest = url
         .strip_prefix("https://")
@@ -303,7 +303,7 @@ fn is_authority(authority: &str) -> bool {
 }
 
 /// A key that signs requests, in the text form of Standard Webhooks: `whsec_`, and 24 to 64 bytes
-/// in base64. No log and no answer shows it.
+/// in base64. It never appears in logs or responses.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Secret(String);
@@ -315,16 +315,16 @@ const SECRET_MARK: &str = "whsec_";
 const SEALED_MARK: &str = "sealed_";
 
 impl Secret {
-    /// The secret as it is stored, with these encrypted bytes of its key.
+    /// The stored form of a secret whose encrypted key is `bytes`.
     #[must_use]
     pub fn sealed(bytes: &[u8]) -> Self {
         Self(format!("{SEALED_MARK}{}", STANDARD.encode(bytes)))
     }
 
-    /// The bytes of the key, or the encrypted ones.
+    /// The bytes of the key.
     ///
     /// # Errors
-    /// The encrypted bytes.
+    /// The encrypted bytes, if the secret is in its stored form.
     pub fn key(&self) -> Result<Vec<u8>, Vec<u8>> {
         match self.0.strip_prefix(SEALED_MARK) {
             Some(sealed) => Err(STANDARD.decode(sealed).unwrap_or_default()),
@@ -375,8 +375,8 @@ impl PartialSchema for Secret {
 
 impl ToSchema for Secret {}
 
-/// A key that signs notifications, encrypted: only the broker makes one. No log and no answer shows
-/// it.
+/// An encrypted, broker-generated key that signs notifications. It never appears in logs or
+/// responses.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct SigningKey(String);
@@ -385,7 +385,7 @@ pub struct SigningKey(String);
 const SIGNING_KEY_MAX: usize = 4_096;
 
 impl SigningKey {
-    /// A key as it is stored, with its encrypted bytes.
+    /// The stored form of a key that was encrypted to `bytes`.
     #[must_use]
     pub fn sealed(bytes: &[u8]) -> Self {
         Self(STANDARD.encode(bytes))

@@ -1,4 +1,4 @@
-//! Queues: where entries wait for consumers.
+//! The configuration of queues.
 
 mod counters;
 mod problems;
@@ -207,8 +207,7 @@ impl Default for QueueConfig {
 }
 
 impl QueueConfig {
-    /// Whether the broker does something for the queue by itself: it pushes the messages, or
-    /// deletes the queue when nobody receives.
+    /// Whether the queue needs background work: pushes, or deletion when idle.
     #[must_use]
     pub fn is_tended(&self) -> bool {
         self.push.is_some() || self.idle_seconds.is_some()

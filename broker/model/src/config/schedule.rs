@@ -1,4 +1,4 @@
-//! Schedules: events that the broker publishes by itself, again and again.
+//! Schedules: events that the broker publishes periodically.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -69,8 +69,8 @@ fn yes() -> bool {
 }
 
 impl ScheduleConfig {
-    /// What is wrong with the configuration, apart from the text of `cron`, the time zone and the
-    /// event itself (the service reads those).
+    /// Validates the configuration, except for the text of `cron`, the time zone and the event
+    /// itself, which the service parses.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();

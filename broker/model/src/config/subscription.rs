@@ -18,7 +18,8 @@ use crate::limit;
 use crate::messaging::notification::Notification;
 use crate::problem::{self, Problem};
 
-/// The configuration of a subscription (`docs/reference/api.md`, Subscriptions). Filter first, then plugin.
+/// The configuration of a subscription (`docs/reference/api.md`, Subscriptions). Filter first, then
+/// plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriptionConfig {
@@ -56,8 +57,8 @@ pub struct SubscriptionConfig {
     #[serde(default, skip_serializing_if = "Run::is_at_publish")]
     #[schema(required = false)]
     pub run: Run,
-    /// The first event of a `from_events` subscription. Default: the next published event. Changing
-    /// it later has no effect; use a replay.
+    /// The first event of an asynchronous subscription (`run: from_events`). Default: the next
+    /// published event. Changing it later has no effect; use a replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub start: Option<Start>,
@@ -149,8 +150,8 @@ impl Canary {
         }
     }
 
-    /// Whether the canary handles an event. The answer depends on the event alone, and a larger
-    /// share has the events of a smaller one.
+    /// Whether the canary handles an event. The result depends only on the event, and a larger
+    /// share includes the events of a smaller one.
     #[must_use]
     pub fn takes(&self, event: &Event) -> bool {
         let key = event.partition_key();
@@ -231,15 +232,15 @@ pub enum OnFailure {
     /// `deferred_by_plugin` if the plugin reports that a retry may succeed.
     Reject,
     /// The event is retried up to ten times with backoff, and then parked. Later events wait, which
-    /// preserves their order. Only with `run: from_events`.
+    /// preserves their order. Only for an asynchronous subscription.
     Retry,
     /// The subscription stops at the event until the plugin succeeds. It is retried every 30
-    /// seconds, and whenever the subscription changes. Only with `run: from_events`.
+    /// seconds, and whenever the subscription changes. Only for an asynchronous subscription.
     Stop,
 }
 
 impl SubscriptionConfig {
-    /// Whether the consumer has still to confirm that it wants the events.
+    /// Whether the consumer has yet to confirm the subscription.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.notification.as_ref().is_some_and(|it| it.pending)
@@ -251,14 +252,13 @@ impl SubscriptionConfig {
         self.notification.as_ref().is_some_and(|it| it.loose)
     }
 
-    /// The queue for events that come while the queue of the subscription is missing.
+    /// The queue for events that arrive while the subscription's queue is missing.
     #[must_use]
     pub fn dead_letter(&self) -> Option<&Name> {
         self.notification.as_ref()?.dead_letter.as_ref()
     }
 
-    /// What is wrong with the configuration, as far as it can be told without the catalog and the
-    /// plugin.
+    /// Validates the configuration, as far as possible without the catalog and the plugin.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = self
@@ -348,7 +348,7 @@ impl SubscriptionConfig {
         self.plugins.take_if(|stages| stages.is_empty());
     }
 
-    /// Brings both versions into their stored form, in which equal versions have equal fields.
+    /// Converts both versions to their stored form, in which equal versions have equal fields.
     pub fn normalize(&mut self) {
         self.set_pipeline(self.stages().into());
         if let Some(canary) = &mut self.canary {
@@ -364,7 +364,7 @@ impl SubscriptionConfig {
         own.unwrap_or(&self.to)
     }
 
-    /// Each place that either version leads to. One can occur several times.
+    /// The destinations of both versions, possibly with duplicates.
     pub fn all_destinations(&self) -> impl Iterator<Item = DestinationRef<'_>> {
         let canary = self.canary.iter().filter_map(|it| it.to.as_ref());
         let both = std::iter::once(&self.to).chain(canary);
@@ -407,11 +407,11 @@ impl SubscriptionConfig {
     }
 }
 
-/// The name by which a plugin knows the only destination of a subscription that gives it none.
+/// The name under which a plugin sees a subscription's single, unnamed destination.
 pub const DESTINATION_DEFAULT: &str = "default";
 
 impl Destinations {
-    /// What is wrong with the field `to` of the object at the JSON Pointer `parent`.
+    /// Validates the field `to` of the object at the JSON Pointer `parent`.
     #[must_use]
     pub fn problem(&self, parent: &str) -> Option<Problem> {
         let most = limit::DESTINATIONS_MAX;

@@ -1,4 +1,4 @@
-//! Topics: where producers publish.
+//! The configuration of topics.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -92,17 +92,17 @@ impl Admission {
     }
 }
 
-/// How many of its events a topic keeps.
+/// The retention limits of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// How long, in milliseconds; `None` is for ever.
+    /// Maximum age, in milliseconds; `None` is unlimited.
     pub ms: Option<u64>,
     /// Most bytes of stored events; 0 keeps none.
     pub bytes: u64,
 }
 
 impl Default for Retention {
-    /// The configuration of a topic that was created without one.
+    /// The retention of a topic with the default configuration.
     fn default() -> Self {
         TopicConfig::default().retention()
     }
@@ -140,8 +140,7 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
-    /// What is wrong with the configuration, apart from the schema itself (the service compiles
-    /// that).
+    /// Validates the configuration, except for the schema itself, which the service compiles.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let longest = limit::DURATION_SECONDS_MAX;
@@ -237,7 +236,7 @@ impl TopicConfig {
         own.chain(canary.flat_map(Fields::located))
     }
 
-    /// How many events are kept.
+    /// The retention limits.
     #[must_use]
     pub fn retention(&self) -> Retention {
         Retention {

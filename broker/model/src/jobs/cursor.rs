@@ -1,4 +1,4 @@
-//! Cursors: the positions of subscriptions that read the stored events of their topic.
+//! Cursors: the positions of asynchronous subscriptions in the retained events of their topic.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -50,7 +50,7 @@ pub struct Start {
 }
 
 impl Start {
-    /// The problem of the beginning, which stands at `pointer` in the request.
+    /// Validates the start position, which is at `pointer` in the request.
     #[must_use]
     pub fn problem(&self, pointer: &str) -> Option<Problem> {
         let detail = "specify either `sequence` or `time`";
@@ -61,56 +61,56 @@ impl Start {
 
 /// The position of a subscription in the events of its topic.
 ///
-/// Invariants: `needs <= next`; of a replay, `next <= to < then`.
+/// Invariants: `needs <= next`; during a replay, `next <= to < then`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// The topic.
     pub topic: TopicId,
     /// The sequence of the next event.
     pub next: u64,
-    /// The first event that the topic has to keep: the next one shares a row with it.
+    /// The first event that the topic must retain: the first in the row that holds `next`.
     pub needs: u64,
-    /// How often the cursor has changed. What was planned for an earlier state of it is refused.
+    /// Counts the changes of the cursor. A plan for an earlier step is refused.
     pub step: u64,
-    /// Events that the topic dropped before the subscription came to them.
+    /// Events that the topic dropped before the subscription reached them.
     pub missed: u64,
-    /// The part of the past that it goes through again.
+    /// The replay in progress.
     pub replay: Option<Replaying>,
-    /// Why the next event is not done yet.
+    /// Why the next event has not been processed yet.
     pub obstacle: Option<Obstacle>,
     /// The size of its plugin's state.
     pub state: state::Size,
-    /// The state that the next plugin makes of the present one. Until it is complete, the
-    /// subscription rests, and its plugin remembers nothing more.
+    /// The migration of that state to the next plugin. Until it completes, the subscription is
+    /// suspended and the state does not change.
     pub migration: Option<state::Migration>,
 }
 
-/// A part of the past that a subscription goes through again.
+/// A range of past events that a subscription processes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replaying {
-    /// The step of the cursor with which it began.
+    /// The cursor's step when the replay began.
     pub number: u64,
-    /// The last event of it.
+    /// The last event to replay.
     pub to: u64,
-    /// The event with which the subscription goes on after the replay.
+    /// The event at which the subscription resumes after the replay.
     pub then: u64,
     /// Whether the deliveries of the replay get new event ids.
     pub has_new_ids: bool,
 }
 
-/// What keeps a subscription from going on.
+/// The reason why a subscription is blocked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obstacle {
     /// Stable code.
     pub code: String,
-    /// A sentence for people.
+    /// A human-readable message.
     pub detail: String,
     /// The plugin version that failed, as `name@version`.
     pub plugin: Option<String>,
 }
 
 impl Cursor {
-    /// How many events are still to be done when `last` is the last one of the topic.
+    /// The number of events left to process, if `last` is the topic's last event.
     #[must_use]
     pub fn lag(&self, last: u64) -> u64 {
         let (past, next) = match &self.replay {
@@ -120,7 +120,7 @@ impl Cursor {
         past + (last + 1).saturating_sub(next)
     }
 
-    /// Moves the cursor to `next`. If that ends a replay, the cursor goes on at the replay's
+    /// Moves the cursor to `next`. If that ends a replay, the cursor resumes at the replay's
     /// `then`, or at `next` if that is later.
     pub fn go_to(&mut self, next: u64) {
         self.next = next;

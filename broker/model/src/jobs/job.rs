@@ -20,7 +20,7 @@ pub enum JobState {
     Failed,
 }
 
-/// Gives the record of a long job, which has the fields `state` and `ended_at`, its life cycle.
+/// Adds the life cycle methods to a job record that has the fields `state` and `ended_at`.
 macro_rules! long_job {
     ($record:ty) => {
         impl $record {

@@ -1,4 +1,4 @@
-//! Redrives that go on by themselves, at a set pace.
+//! Redrives that run in the background, at a set rate.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::base::name::Name;
 use crate::jobs::job::{JobState, long_job};
 use crate::time::Timestamp;
 
-/// Dead letters on their way back, a few at a time.
+/// A background task that moves dead letters back in small batches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveTask {
     /// Its number in the dead-letter queue.
@@ -16,15 +16,15 @@ pub struct RedriveTask {
     pub to: Option<(QueueId, Name)>,
     /// Most messages a second.
     pub per_second: Option<u32>,
-    /// How many messages are to move.
+    /// The number of messages to move.
     pub total: u64,
-    /// How many have moved.
+    /// The number moved so far.
     pub moved: u64,
     /// When it began.
     pub started_at: Timestamp,
     /// When it ended, if it has.
     pub ended_at: Option<Timestamp>,
-    /// How it stands.
+    /// Its status.
     pub state: JobState,
 }
 
@@ -35,7 +35,7 @@ long_job!(RedriveTask);
 pub struct RedriveCursor {
     /// The first sequence that this pass has not examined.
     pub next: u64,
-    /// The tail of the queue when the redrive began. Later entries stay.
+    /// The tail of the queue when the redrive began. Later entries are not moved.
     pub until: u64,
     /// In a FIFO queue, the first entry that was leased or resting, or had to wait for one. A task
     /// starts another pass there.
@@ -66,7 +66,7 @@ impl RedriveCursor {
 /// The result of a [`RedriveStep`](crate::log::command::RedriveStep).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveProgress {
-    /// How many entries moved.
+    /// The number of entries moved.
     pub moved: u64,
     /// Where to continue; `None` at the end of the queue.
     pub next: Option<RedriveCursor>,

@@ -15,10 +15,10 @@ pub const LINK_BUFFER_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Bytes of events after which a batch of an outbound link ends.
 pub const LINK_BATCH_BYTES: usize = 960 * 1024;
 
-/// Most clusters that an event can pass.
+/// Most clusters that an event can pass through.
 pub const LINK_HOPS_MAX: usize = 32;
 
-/// Most link streams and import origins that one topic or queue remembers.
+/// Most link streams and import origins that one topic or queue tracks.
 pub const LINK_STREAMS_MAX: u64 = 10_000;
 
 /// The memory of all links of a node, for the batches and responses that they hold.

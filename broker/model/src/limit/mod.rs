@@ -1,8 +1,6 @@
-//! Every limit of the broker, with its unit in its name and its source beside it.
+//! Every limit of the broker, with its unit in its name and its source in its doc comment.
 //!
-//! The relations between limits are asserted where they are declared.
-//!
-//! This folder uses no other.
+//! Compile-time assertions check the relations between limits. This folder uses no other.
 
 mod link;
 mod push;
@@ -18,14 +16,13 @@ pub use work::*;
 /// Longest name, in bytes (`docs/reference/api.md`, Conventions).
 pub const NAME_BYTES_MAX: usize = 256;
 
-/// Most labels of one thing: 50 tags, which is what SQS and SNS allow, and settings beside them.
+/// Most labels of one resource: the 50 tags that SQS and SNS allow, plus their settings.
 pub const LABELS_MAX: usize = 80;
 
-/// Longest key of a label, in bytes: 128 characters of a tag, and what doors put in front.
+/// Longest key of a label, in bytes: a tag's 128 characters, plus a protocol adapter's prefix.
 pub const LABEL_KEY_BYTES_MAX: usize = 256;
 
-/// Most bytes of the keys and texts of all labels of one thing: one policy document of SQS has 30
-/// KiB at most.
+/// Most bytes of all label keys and values of one resource. An SQS policy has at most 30 KiB.
 pub const LABELS_BYTES_MAX: usize = 64 * 1024;
 
 /// Largest request body of a publish or send, in bytes (`docs/reference/api.md`, Events).
@@ -37,25 +34,25 @@ pub const REQUEST_EVENTS_MAX: usize = 1_000;
 /// Longest `Idempotency-Key`, in bytes. Stripe and the IETF draft both stop at 255.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
-/// Most text of one refused event that is remembered under an `Idempotency-Key`, in bytes: pointer
-/// and list of errors. A request of 1,000 such events still fits into a command.
+/// Most bytes of the pointer and errors of one rejected event that are stored under an
+/// `Idempotency-Key`. A request of 1,000 such events still fits into a command.
 pub const DECLINED_BYTES_MAX: usize = 4 * 1024;
 
-/// Most messages of one receive, and most receipts of one ack, nack or extend (`docs/reference/api.md`,
-/// Queues).
+/// Most messages of one receive, and most receipts of one ack, nack or extend
+/// (`docs/reference/api.md`, Queues).
 pub const RECEIVE_MESSAGES_MAX: u32 = 1_000;
 
 /// Most bytes of stored events that one receive returns; the first message always fits.
 pub const RECEIVE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// Most bytes of events that are returned together with their leases. Larger answers read their
+/// Most bytes of events that are returned together with their leases. Larger responses read their
 /// events later, when there is memory for them.
 pub const RECEIVE_ALONG_BYTES_MAX: u64 = 64 * 1024;
 
-/// Most bytes of large answers that one node holds for clients that have not taken them yet.
+/// Most bytes of large responses that one node holds for clients that have not read them yet.
 pub const ANSWER_BYTES_IN_FLIGHT_MAX: usize = 128 * 1024 * 1024;
 
-/// Most acked entries that one step of a rewind looks at.
+/// Most acked entries that one step of a rewind examines.
 pub const REWIND_EXAMINED_MAX: usize = 1_000;
 
 /// Longest time before a producer is asked about a transaction, in seconds: a day.
@@ -64,7 +61,7 @@ pub const FIRST_QUERY_SECONDS_MAX: u32 = 86_400;
 /// Most events of one transaction.
 pub const TRANSACTION_EVENTS_MAX: usize = 100;
 
-/// How long it is remembered how a transaction ended, in milliseconds: a day.
+/// How long the outcome of a transaction is stored, in milliseconds: a day.
 pub const TRANSACTION_MS: u64 = 86_400_000;
 
 /// Highest rate limit, in events a second. No node is faster than this.
@@ -73,23 +70,23 @@ pub const EVENTS_PER_SECOND_MAX: u32 = 1_000_000;
 /// Longest long poll, in seconds (`docs/reference/api.md`, Queues; SQS stops at 20, CMQ at 30).
 pub const WAIT_SECONDS_MAX: u32 = 30;
 
-/// Longest lease, in seconds: 12 hours, as SQS and CMQ have it.
+/// Longest lease, in seconds: 12 hours, as in SQS and CMQ.
 pub const VISIBILITY_SECONDS_MAX: u32 = 43_200;
 
 /// Shortest time after which an unused queue is deleted, in seconds: longer than two long polls.
 pub const IDLE_SECONDS_MIN: u64 = 60;
 
-/// Time in which the catalog must delete a queue that was closed for that, in milliseconds.
+/// Time in which the catalog must delete a queue that was closed for deletion, in milliseconds.
 pub const CLOSED_DELETE_MS: u64 = 5_000;
 
-/// Longest name of an attempt to receive, in bytes: that of SQS.
+/// Longest id of a receive attempt, in bytes, as in SQS.
 pub const ATTEMPT_BYTES_MAX: usize = 128;
 
 /// Shortest retention of a queue, in seconds.
 pub const RETENTION_SECONDS_MIN: u64 = 60;
 
-/// Most bytes of events that a topic may keep, 1 PiB: more than a node has, and a whole number for
-/// every reader of JSON.
+/// Most bytes of events that a topic may retain, 1 PiB: more than a node has, and an exact integer
+/// in every JSON parser.
 pub const TOPIC_RETENTION_BYTES_MAX: u64 = 1 << 50;
 
 /// Longest delay and retention, in seconds: a hundred years, so that sums of times never overflow.
@@ -110,26 +107,26 @@ pub const QUEUE_LEASED_MAX: u64 = 120_000;
 /// Most topics, queues and plugin versions of one broker, each; the catalog is held in memory.
 pub const CATALOG_ITEMS_MAX: usize = 1_000_000;
 
-/// Most schedules of one broker: one node publishes the events of all.
+/// Most schedules of one broker: a single node publishes all their events.
 pub const SCHEDULES_MAX: usize = 10_000;
 
-/// Most queues, or topics, of an account whose figures are told together.
+/// Most queues, or topics, of an account whose stats can be summed.
 pub const ACCOUNT_SUMS_MAX: usize = 1_000;
 
 /// Most accounts of one broker.
 pub const ACCOUNTS_MAX: usize = 10_000;
 
-/// Longest name of an account for people, in bytes.
+/// Longest display name of an account, in bytes.
 pub const DISPLAY_NAME_BYTES_MAX: usize = 256;
 
 /// Largest limit of requests a second, of requests in flight, and of connections.
 pub const REQUEST_LIMIT_MAX: u32 = 1_000_000;
 
-/// Largest limit of bytes a second. Rates are kept in whole nanoseconds a byte, which are too
-/// coarse for more.
+/// Largest limit of bytes a second. Rates are stored as whole nanoseconds per byte, which is too
+/// coarse for higher ones.
 pub const BYTES_PER_SECOND_MAX: u32 = 100_000_000;
 
-/// Most users of one broker, most teams and most policies; each request looks into them.
+/// Most users, teams and policies of one broker, each; every request looks them up.
 pub const USERS_MAX: usize = 100_000;
 
 /// Most policies that one user may have, or one team. Each request of the user reads all of them.
@@ -138,14 +135,14 @@ pub const USER_POLICIES_MAX: usize = 20;
 /// Most teams that one user may belong to.
 pub const USER_TEAMS_MAX: usize = 10;
 
-/// Most keys of one user. Two are enough to replace one; a program may have one for each place.
+/// Most keys of one user. Rotation needs two; a program may have one for each place where it runs.
 pub const USER_KEYS_MAX: usize = 10;
 
-/// Most records of changes that the broker keeps: the oldest go first.
+/// Most records in the audit log; the oldest are dropped first.
 pub const TRAIL_RECORDS_MAX: u64 = 100_000;
 
-/// Largest policy of a queue or topic, in bytes of JSON, with the document of AWS that it was made
-/// of. Those of all queues and topics are in the memory of each node.
+/// Largest policy of a queue or topic, in bytes of JSON, including its original AWS document. Every
+/// node holds all of these policies in memory.
 pub const RESOURCE_POLICY_BYTES_MAX: usize = 64 * 1024;
 
 /// Most statements of a policy, and most actions and resources of a statement.
@@ -163,32 +160,31 @@ pub const ALARMS_MAX: usize = 1_000;
 /// Longest note of an alarm, and longest reason of a silence, in bytes.
 pub const ALARM_NOTE_BYTES_MAX: u64 = 4_096;
 
-/// Most notifiers that one alarm tells.
+/// Most notifiers of one alarm.
 pub const ALARM_NOTIFIERS_MAX: u64 = 10;
 
-/// Most objects for which one alarm fires; others wait until it has ended for some of
-/// these.
+/// Most objects for which one alarm fires at a time; others wait until it ends for some of these.
 pub const ALARM_OBJECTS_MAX: usize = 1_000;
 
-/// Most objects on whose past an alarm is tried.
+/// Most objects whose history is evaluated when an alarm is tested.
 pub const ALARM_CHECK_OBJECTS_MAX: usize = 10_000;
 
-/// Most objects that one notification names: others are counted.
+/// Most objects that one notification names; the rest are only counted.
 pub const ALARM_OBJECTS_TOLD: usize = 100;
 
 /// Most queues that have a diagnosis in one notification.
 pub const ALARM_DIAGNOSES_MAX: usize = 10;
 
-/// Most queues, topics, subscriptions and plugins that all alarms look at together: each alarm
-/// counts with all things of the kind that it watches. Past the limit, some alarms look at fewer
-/// objects, first the alarms that nobody has changed.
+/// Most queues, topics, subscriptions and plugins that all alarms evaluate together. Each alarm
+/// counts all resources of the kind that it watches. Past the limit, some alarms evaluate fewer
+/// objects, starting with the unmodified built-in ones.
 pub const ALARM_LOOKS_MAX: usize = 1_000_000;
 
-/// Most records in the log of alarms, which is in memory. The oldest go first, but those that a
-/// notifier still waits for, and in turn those of the account that has most.
+/// Most records in the alarm log, which is in memory. The account with the most records loses its
+/// oldest one, preferably one that no notifier still waits for.
 pub const ALARM_RECORDS_MAX: usize = 2_000;
 
-/// How long a notification that fails is tried again, in milliseconds: a day.
+/// How long a failed notification is retried, in milliseconds: a day.
 pub const ALARM_TOLD_MS_MAX: u64 = 86_400_000;
 
 /// Most subscriptions, plugin versions and queues in use, each, in the report of one node.
@@ -203,55 +199,53 @@ pub const NOTIFIER_ADDRESSES_MAX: usize = 10;
 /// Most silences of the default account.
 pub const SILENCES_MAX: usize = 1_000;
 
-/// Most streams of figures that one node keeps open (`GET /v1/live`), with those that tell of
-/// deployments and backtests.
+/// Most open stats streams (`GET /v1/live`) of one node, including deployment and backtest streams.
 pub const LIVE_STREAMS_MAX: usize = 64;
 
-/// Most objects whose present figures one request may want.
+/// Most objects in one request for current stats.
 pub const LIVE_OBJECTS_MAX: usize = 200;
 
-/// Most objects whose past one request may want.
+/// Most objects in one history request.
 pub const HISTORY_OBJECTS_MAX: usize = 20;
 
-/// Most points in time of one answer about the past.
+/// Most points in time in one history response.
 pub const HISTORY_POINTS_MAX: u64 = 1_000;
 
-/// Most objects of one answer of `/metrics/objects`.
+/// Most objects in one response of `/metrics/objects`.
 pub const METRICS_OBJECTS_MAX: u64 = 10_000;
 
 /// Most subscriptions of one topic.
 pub const TOPIC_SUBSCRIPTIONS_MAX: usize = 10_000;
 
-/// Most subscriptions of a topic that run over the events which it keeps: each of them reads all.
+/// Most asynchronous subscriptions of one topic: each of them reads all its events.
 pub const TOPIC_CURSORS_MAX: usize = 32;
 
 /// Longest chain of topics that an event may follow (`docs/reference/limits.md`).
 pub const TOPIC_HOPS_MAX: usize = 8;
 
 /// Most deliveries of one event over all its subscriptions and hops. Each park counts, and so does
-/// each time that it goes on to another topic.
+/// each hop to another topic.
 pub const EVENT_DELIVERIES_MAX: usize = 20_000;
 
-/// Most decisions about one event over all its hops: each subscription of each topic that it comes
-/// to makes one, as often as it comes there.
+/// Most decisions about one event over all its hops. Each time that the event reaches a topic,
+/// every subscription of that topic makes one.
 pub const EVENT_DECISIONS_MAX: usize = 20 * TOPIC_SUBSCRIPTIONS_MAX;
 
-/// Most bytes of the forms that plugins make of one event, as stored.
+/// Most stored bytes of the outputs that plugins produce from one event.
 pub const EVENT_FORMS_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Most bytes that the plans of one request hold in memory: deliveries, parks, changed forms and
-/// what `explain` tells. With the published events it stays below the largest entry of the log.
+/// Most bytes that the plans of one request hold in memory: deliveries, parks, plugin outputs and
+/// data for `explain`. Together with the published events it stays below the largest log entry.
 pub const REQUEST_PLANS_BYTES_MAX: usize = 24 * 1024 * 1024;
 
-/// Memory that a new entry or parked event takes until it is written, beside its bytes, in bytes.
-/// Each delivery and park counts for so much in a plan, so that one command never makes more rows
-/// at once than there is memory for.
+/// Memory overhead of a new entry or parked event until it is written, in bytes. A plan counts it
+/// for each delivery and park, so that one command never creates more rows than fit into memory.
 pub const ROW_BYTES: usize = 96;
 
-/// Longest code of a parked event, in bytes.
+/// Longest error code of a parked event, in bytes.
 pub const PARK_CODE_BYTES_MAX: usize = 64;
 
-/// Longest sentence of a parked event, in bytes: room for what a plugin says.
+/// Longest error message of a parked event, in bytes: enough for a plugin's message.
 pub const PARK_DETAIL_BYTES_MAX: usize = 1_024;
 
 /// Most destinations that one subscription declares.
@@ -273,8 +267,8 @@ pub const CONFIG_BYTES_MAX: usize = 512 * 1024;
 /// MB, and grow with the libraries that they use.
 pub const COMPONENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes of a component that one entry of the log has at most. A larger component comes in several
-/// entries, so that others get their turn between them.
+/// Most bytes of a component in one log entry. A larger component is split over several entries, so
+/// that other commands can run between them.
 pub const COMPONENT_PART_BYTES: usize = 4 * 1024 * 1024;
 
 /// Most components that are partly uploaded. When one more upload begins, the one that has waited
@@ -284,7 +278,7 @@ pub const COMPONENTS_ARRIVING_MAX: usize = 4;
 /// Memory of one instance of a plugin, over all its linear memories, in bytes.
 pub const PLUGIN_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How long one call of a plugin may run, in milliseconds.
+/// Longest running time of one plugin call, in milliseconds.
 pub const PLUGIN_CALL_MS_MAX: u64 = 100;
 
 /// WebAssembly instructions of one call of a plugin.
@@ -293,7 +287,7 @@ pub const PLUGIN_CALL_FUEL_MAX: u64 = 1_000_000_000;
 /// A call gets its time and instructions once for each started unit of data in its largest event.
 pub const PLUGIN_CALL_UNIT_BYTES: usize = 16 * 1024;
 
-/// How many times a call gets its time and instructions, if its largest event has `bytes` of data.
+/// The multiplier of a call's time and instructions, if its largest event has `bytes` of data.
 #[must_use]
 pub fn plugin_call_units(bytes: usize) -> u32 {
     let units = bytes
@@ -323,11 +317,11 @@ pub const STATE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Most keys whose values a plugin gets at once.
 pub const STATE_GET_KEYS_MAX: usize = 100;
 
-/// Bytes of keys and values that a plugin gets at once when it migrates a state. A larger value
-/// comes alone.
+/// Most bytes of keys and values that a plugin gets at once in a state migration. A larger value is
+/// passed alone.
 pub const STATE_MIGRATED_BYTES_MAX: usize = 256 * 1024;
 
-/// How long a plugin may take to migrate a state, in milliseconds: an hour.
+/// Longest time that a plugin may take to migrate its state, in milliseconds: an hour.
 pub const MIGRATION_MS_MAX: u64 = 3_600_000;
 
 /// Most keys that one event changes in the state of a subscription.
@@ -342,12 +336,11 @@ pub const COMPONENT_CHUNK_BYTES: usize = 256 * 1024;
 /// Most commands in one batch, which is one entry of the log.
 pub const BATCH_COMMANDS_MAX: usize = 512;
 
-/// Largest command as it is encoded, with its payloads, in bytes: a publish with all that plugins
-/// make of its events, and twice as much as the request for what describes them. A larger one is
-/// refused before it is proposed.
+/// Largest encoded command with its payloads, in bytes: a publish with all plugin outputs, plus
+/// twice the request size for their metadata. A larger one is refused before it is proposed.
 pub const COMMAND_BYTES_MAX: usize = REQUEST_PLANS_BYTES_MAX + 3 * REQUEST_BYTES_MAX;
 
-/// Bytes after which a batch is closed. One larger command travels alone.
+/// Bytes after which a batch is closed. A larger command gets its own batch.
 pub const BATCH_BYTES_MAX: usize = 512 * 1024;
 
 /// Most commands of one group that wait for a batch; past it a request gets 429.
@@ -374,10 +367,10 @@ pub const WAITERS_MAX: usize = 100_000;
 /// Most events that one redrive moves.
 pub const REDRIVE_MESSAGES_MAX: u32 = 1_000;
 
-/// Most messages a second of a redrive that goes on by itself: ten steps of as many as one moves.
+/// Most messages a second of a background redrive: ten full steps.
 pub const REDRIVES_PER_SECOND_MAX: u32 = 10 * REDRIVE_MESSAGES_MAX;
 
-/// Redrives of a queue that are remembered: as many as SQS lists.
+/// Most redrives that a queue keeps a record of: as many as SQS lists.
 pub const REDRIVES_KEPT_MAX: usize = 10;
 
 /// Most entries that one redrive command examines.
@@ -386,12 +379,12 @@ pub const REDRIVE_EXAMINED_MAX: u64 = 16 * 1_024;
 /// Most parked events of one subscription; past it a publish that would park is refused with 429.
 pub const PARKED_EVENTS_MAX: u64 = 1_000_000;
 
-/// How often a publish is planned again after its plan went stale, or since the data group has not
-/// adopted yet what the plan follows.
+/// Most attempts to plan a publish, when its plan goes stale or is based on a revision that the
+/// data group has not adopted yet.
 pub const PLAN_ATTEMPTS_MAX: usize = 16;
 
-/// Most decisions about one event that its topic keeps, and most deliveries that they made: the
-/// first ones.
+/// Most decisions about one event, and most of their deliveries, that its topic records. It keeps
+/// the first ones.
 pub const DECISIONS_KEPT_MAX: usize = 1_000;
 
 /// Longest reason of a decision that a topic keeps.
@@ -400,26 +393,25 @@ pub const DECISION_REASON_BYTES_MAX: usize = 256;
 /// Most entries of [`crate::QueueConfig::retry_seconds`].
 pub const RETRIES_MAX: usize = 32;
 
-/// Longest reason of a consumer that rejects messages, in bytes.
+/// Longest reason that a consumer gives for rejecting messages, in bytes.
 pub const REJECT_REASON_BYTES_MAX: usize = 256;
 
 /// Fewest instructions a second that a subscription may grant its plugin.
 pub const FUEL_PER_SECOND_MIN: u64 = PLUGIN_CALL_FUEL_MAX / 1_000;
 
-/// Backtests that run on one node at one time. They share a quarter of one core.
+/// Most concurrent backtests on one node. They share a quarter of one core.
 pub const BACKTESTS_RUNNING_MAX: usize = 4;
 
-/// Backtests that have ended and that a node remembers.
+/// Most finished backtests that a node keeps.
 pub const BACKTESTS_KEPT_MAX: usize = 16;
 
-/// How many changes of its plugin a subscription remembers.
+/// Most deployments in the history of a subscription.
 pub const DEPLOYMENTS_KEPT_MAX: usize = 100;
 
 /// The longest reason of a deployment, in bytes.
 pub const DEPLOYMENT_REASON_BYTES_MAX: usize = 1_024;
 
-/// How many former configurations of subscriptions the catalog remembers, so that decisions made by
-/// them can be explained.
+/// Most former subscription configurations that the catalog keeps to explain their decisions.
 pub const FORMER_SUBSCRIPTIONS_MAX: u64 = 1_000;
 
 /// Most data groups of one cluster. Each has its own batches and elections, so a node should lead
@@ -441,18 +433,18 @@ pub const DEAD_AFTER_SECONDS: std::ops::RangeInclusive<u32> = 10..=604_800;
 /// Longest name of a zone, in bytes.
 pub const ZONE_BYTES_MAX: usize = 63;
 
-/// Deliveries that may wait to be carried to one other group. Beyond it a publish is refused with
-/// status 429. An event is taken in whole, so one event of many deliveries may go past the limit.
+/// Most deliveries in the outbox for one other group. Beyond it a publish is refused with 429. An
+/// event is accepted whole, so one with many deliveries may exceed the limit.
 pub const OUTBOX_ROWS_MAX: u64 = 1_000_000;
 
-/// Bytes of stored events that may wait to be carried to one other group, counted once a delivery.
+/// Most bytes of stored events in the outbox for one other group, counted once per delivery.
 pub const OUTBOX_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// Most deliveries that are carried to another group at once.
+/// Most deliveries in one transfer to another group.
 pub const CARRY_ROWS_MAX: usize = 1_024;
 
-/// Bytes of stored events after which a transfer to another group is closed; one larger event
-/// travels alone.
+/// Bytes of stored events after which a transfer to another group is closed. A larger event is sent
+/// alone.
 pub const CARRY_BYTES_MAX: usize = BATCH_BYTES_MAX;
 
 /// Bytes of catalog changes after which an `Adopt` command is closed, at the end of a revision. A

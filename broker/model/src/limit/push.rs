@@ -1,15 +1,15 @@
 //! Limits of queues that post their messages to an endpoint.
 
-/// Longest URL of an endpoint, in bytes: what browsers and proxies commonly take.
+/// Longest URL of an endpoint, in bytes: the common limit of browsers and proxies.
 pub const PUSH_URL_BYTES_MAX: usize = 2_048;
 
-/// Most requests at one time to the endpoint of one queue.
+/// Most concurrent requests to the endpoint of one queue.
 pub const PUSHES_IN_FLIGHT_MAX: u32 = 1_000;
 
-/// Longest time that an endpoint may take to answer, in seconds.
+/// Longest time that an endpoint may take to respond, in seconds.
 pub const PUSH_TIMEOUT_SECONDS_MAX: u32 = 300;
 
-/// Most keys that sign the requests of one queue: the present one, and the next.
+/// Most keys that sign the requests of one queue: the current one and the next.
 pub const PUSH_SECRETS_MAX: usize = 2;
 
 /// Most bytes of events that one node has in memory to push them.

@@ -6,7 +6,7 @@ pub const QUEUE_HELD_MAX: u64 = 1_000_000;
 /// Most expired entries that one receive drops. Ticks and later receives drop the rest.
 pub const RECEIVE_EXPIRED_MAX: usize = 1_000;
 
-/// Most full queues that one redrive passes over; it stops at the next one.
+/// Most full queues that one redrive skips; it stops at the next one.
 pub const REDRIVE_FULL_QUEUES_MAX: usize = 1_024;
 
 /// How long a late ack can delete the dead letter of its message, in milliseconds: twelve hours,

@@ -28,7 +28,7 @@ pub const CRON_YEAR_BYTES_MAX: usize = 64;
 /// Longest resource pattern of a new policy, in bytes: twice the longest resource name.
 pub const POLICY_PATTERN_BYTES_MAX: usize = 1_100;
 
-/// Most values of one condition in a policy of AWS.
+/// Most values of one condition in an AWS policy.
 pub const POLICY_CONDITION_VALUES_MAX: usize = 256;
 
 /// Most requests in one dry run.
@@ -40,7 +40,7 @@ pub const DRY_RUN_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Time after which a dry run starts no further request, in seconds.
 pub const DRY_RUN_SECONDS_MAX: u64 = 60;
 
-/// Most dry runs of one node at a time; more wait for their turn.
+/// Most concurrent dry runs on one node; further ones wait.
 pub const DRY_RUNS_MAX: usize = 2;
 
 /// Most messages that one redo or backtest examines to find dead letters, and messages that were

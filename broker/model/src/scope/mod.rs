@@ -1,7 +1,6 @@
-//! What one account sees of the catalog, and the names that it gives to things: short ones for its
-//! own.
+//! One account's view of the catalog, and the conversion between full names and its short names.
 //!
-//! This folder may use `log`, `catalog` and the folders below that.
+//! It may use every folder except `ports`.
 
 mod names;
 mod seen;

@@ -1,4 +1,4 @@
-//! [`Names`]: the names that commands and things of the catalog hold, in full and short forms.
+//! [`Names`]: converts the names in commands and catalog resources between full and short forms.
 
 use std::sync::Arc;
 
@@ -23,28 +23,28 @@ use crate::observe::alarm::{AlarmConfig, AlarmStatus, NotifierConfig, Record, Si
 use crate::rollout::deployment::Deployment;
 use crate::{NamedConfig, for_each_named};
 
-/// What a name stands for, which decides whose it may be.
+/// The role of a name, which determines the accounts that it may belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Something of the account.
+    /// A resource of the account.
     Own,
-    /// A policy: of the account, or one that every broker has.
+    /// A policy of the account, or a built-in one.
     Policy,
-    /// Something that may be of another account.
+    /// A resource of any account.
     Any,
-    /// A part of something else, such as a subscription of a topic: never has an account.
+    /// A part of another resource, such as a topic's subscription. It never has an account prefix.
     Part,
 }
 
-/// The name is of another account, and stands where that cannot be.
+/// A name of another account was used where that is not allowed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} belongs to another account: only resources of the same account can be named here")]
 pub struct Foreign(pub Name);
 
-/// What looks at a name, and may change it.
+/// A visitor that may change a name.
 type Change<'c> = &'c mut dyn FnMut(Role, &mut Name);
 
-/// Holds names of things of the catalog.
+/// A value that contains names of catalog resources.
 pub trait Names {
     /// Calls `change` on each name.
     fn names(&mut self, change: Change<'_>);
@@ -54,7 +54,7 @@ impl Account {
     /// Replaces the names that were used in this account by the full names of the catalog.
     ///
     /// # Errors
-    /// [`Foreign`]: then some names may be changed already.
+    /// [`Foreign`]. Some names may have been changed already.
     pub fn expand(self, said: &mut impl Names) -> Result<(), Foreign> {
         let mut foreign = None;
         said.names(&mut |role, name| {
@@ -73,7 +73,7 @@ impl Account {
         foreign.map_or(Ok(()), |name| Err(Foreign(name)))
     }
 
-    /// Gives something of the catalog the names that it has in this account.
+    /// Replaces full names by the names that this account uses.
     pub fn shorten(self, thing: &mut impl Names) {
         thing.names(&mut |role, name| match role {
             Role::Part => {}
@@ -91,9 +91,9 @@ macro_rules! nameless {
     )*};
 }
 
-// Patterns say themselves whose names they mean.
+// Patterns specify their account themselves.
 nameless!(AccountConfig, PolicyConfig, SilenceConfig);
-// Alarms give things the names that their account does.
+// Alarms already use their account's names for resources.
 nameless!(AlarmStatus);
 
 impl Names for AlarmConfig {
@@ -110,7 +110,7 @@ impl Names for NotifierConfig {
     }
 }
 
-/// The object of the alarm keeps the names that the account gives it.
+/// The alarm's object keeps the name that it has in the account.
 impl Names for Record {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.alarm);
@@ -370,7 +370,7 @@ impl Names for CatalogCommand {
                 of.names(change);
             }
             C::PutAccount { name, .. } | C::DeleteAccount { name, .. } => change(Role::Part, name),
-            // Who asks is known by a full name everywhere.
+            // An actor has a full name in every account.
             C::By { command, .. } | C::Before { command, .. } => command.names(change),
             C::Forget { .. }
             | C::RaiseVersion { .. }
@@ -389,7 +389,7 @@ impl Names for CatalogCommand {
     }
 }
 
-/// What a change of the catalog gave back.
+/// The result of a catalog change.
 impl Names for Outcome {
     fn names(&mut self, change: Change<'_>) {
         macro_rules! show {

@@ -1,4 +1,4 @@
-//! What one account sees of the catalog: its own things, under the names that it gives them.
+//! One account's view of the catalog: its own resources, under their short names.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{NamedConfig, for_each_named};
 type Change<'m, K, V> = (&'m SharedMap<K, Arc<V>>, &'m SharedMap<K, Arc<V>>);
 
 impl Catalog {
-    /// What `account` sees of `whole`. `before` is any earlier view of the account: only the
+    /// The view of `whole` for `account`. `before` is any earlier view of the account: only the
     /// changes since then are processed.
     #[must_use]
     pub fn seen_by(account: Account, whole: &Arc<Self>, before: &Self) -> Self {
@@ -37,7 +37,7 @@ impl Catalog {
         view.follow(&mut seen.alarm_log, log, |number, record| {
             view.key(&record.alarm).map(|_| *number)
         });
-        // Whoever looks asks for the subscriptions of a topic that the account sees.
+        // Not filtered: readers only look up the subscriptions of topics in the account's view.
         view.follow(&mut seen.former, (&past.former, &whole.former), |at, _| {
             Some(*at)
         });
@@ -51,12 +51,12 @@ impl Catalog {
     }
 }
 
-/// How an account sees things.
+/// Maps catalog resources into an account's view.
 #[derive(Clone, Copy)]
 struct View(Account);
 
 impl View {
-    /// The name of a thing in the account, if it is the account's.
+    /// The short name of a resource, if it belongs to the account.
     fn key(self, full: &Name) -> Option<Name> {
         let is_own = full.account().unwrap_or_default() == self.0;
         is_own.then(|| full.short(self.0))
@@ -83,7 +83,7 @@ impl View {
         self.follow(seen, change, |name, _| self.key(name));
     }
 
-    /// Brings what the account sees of a map up to date.
+    /// Applies the changes of a map to the account's view of it.
     fn follow<K: Ord + Clone, V: Names + Clone + Eq>(
         self,
         seen: &mut SharedMap<K, Arc<V>>,
@@ -109,7 +109,7 @@ impl View {
         }
     }
 
-    /// The thing with the names that it has in the account. The default account has the full names.
+    /// The resource with the account's names. The default account uses the full names.
     fn shown<V: Names + Clone>(self, thing: &Arc<V>) -> Arc<V> {
         if self.0.is_default() {
             return Arc::clone(thing);

@@ -1,4 +1,4 @@
-//! How policies name actions and things.
+//! The patterns with which policies match actions and resources.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use super::{AccessRequest, Action, Kind};
 use crate::base::account::Account;
 use crate::filter::Wildcard;
 
-/// Some actions: `queue:receive`, `queue:*` for all of a kind, `*:get` for all kinds, `*` for all.
+/// A set of actions: `queue:receive`, `queue:*` (all of a kind), `*:get` (on all kinds), or `*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ActionPattern {
@@ -18,25 +18,25 @@ pub struct ActionPattern {
 }
 
 impl ActionPattern {
-    /// Whether it names the action.
+    /// Whether it matches the action of the request.
     #[must_use]
     pub fn matches(self, access: &AccessRequest<'_>) -> bool {
         self.kind.is_none_or(|it| it == access.kind)
             && self.action.is_none_or(|it| it == access.action)
     }
 
-    /// Whether it names an action of one of these kinds.
+    /// Whether it matches an action of one of these kinds.
     pub(super) fn is_of(self, kinds: &[Kind]) -> bool {
         self.kind.is_none_or(|it| kinds.contains(&it))
     }
 
-    /// The actions of resources of `kind` that it names.
+    /// The actions of `kind` that it matches.
     pub(super) fn actions_of(self, kind: Kind) -> impl Iterator<Item = Action> {
         let all = kind.actions().iter().copied();
         all.filter(move |it| self.is_of(&[kind]) && self.action.is_none_or(|own| own == *it))
     }
 
-    /// The action, if it is a single one of things of `kind`.
+    /// The action, if the pattern is exactly one action of `kind`.
     pub(super) fn single(self, kind: Kind) -> Result<Action, String> {
         let action = self.action.filter(|_| self.kind == Some(kind));
         let word = kind.word();
@@ -117,9 +117,9 @@ impl fmt::Display for ActionPattern {
     }
 }
 
-/// Some things: `queue/orders`, `queue/orders-*`, `subscription/TOPIC/*`, `cluster`, `*` for all. A
-/// `*` in a name stands for any text. Names are those of the account that has the policy; those of
-/// others have the account in front: `queue/123456789012:*`.
+/// A set of resources: `queue/orders`, `queue/orders-*`, `subscription/TOPIC/*`, `cluster`, or `*`
+/// for all. A `*` in a name matches any text. Names refer to the account that has the policy,
+/// unless they have an account prefix: `queue/123456789012:*`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ResourcePattern {
@@ -127,23 +127,23 @@ pub struct ResourcePattern {
     kind: Option<Kind>,
     account: Option<Account>,
     name: Wildcard,
-    /// The second reading of `collaborator/NUMBER:NAME`: the number is the account that the
-    /// collaborator comes from, and the entry belongs to the account that has the policy.
+    /// The second interpretation of `collaborator/NUMBER:NAME`: the number is the collaborator's
+    /// home account, and the entry belongs to the account that has the policy.
     guest: Option<Box<Wildcard>>,
 }
 
-/// Equality is reflexive: the text decides all other fields.
+/// Equality is reflexive: the text determines all other fields.
 impl Eq for ResourcePattern {}
 
 impl ResourcePattern {
-    /// Whether it names the thing. For a list, the pattern must match every name that the list may
-    /// show.
+    /// Whether it matches the resource. For a list, it must match every name that the list may
+    /// contain.
     #[must_use]
     pub fn matches(&self, access: &AccessRequest<'_>) -> bool {
         self.names(access.kind, (access.owner, &access.name), access.reader)
     }
 
-    /// Whether it names the thing of this kind, account and name, in a policy of `reader`.
+    /// Whether it matches the resource of this kind, account and name, in a policy of `reader`.
     pub(super) fn names(
         &self,
         kind: Kind,
@@ -167,13 +167,13 @@ impl ResourcePattern {
         name.into_iter().chain(guest)
     }
 
-    /// Whether it can name things of this kind and account. `*` alone is everything everywhere.
+    /// Whether it can match resources of this kind and account. `*` alone matches in all accounts.
     fn is_of(&self, kind: Kind, owner: Account, reader: Account) -> bool {
         let is_theirs = || kind.is_of_broker() || self.account.unwrap_or(reader) == owner;
         self.kind.is_none_or(|it| it == kind && is_theirs())
     }
 
-    /// The kind of the things; `None` for `*`.
+    /// The kind of the resources; `None` for `*`.
     pub(super) fn kind(&self) -> Option<Kind> {
         self.kind
     }
@@ -183,8 +183,8 @@ impl ResourcePattern {
         self.text.split_once('/').map_or("", |(_, name)| name)
     }
 
-    /// Whether the pattern names the thing. If the access has a wildcard, as for a list or an alarm:
-    /// whether the pattern may match any of its things.
+    /// Whether it matches the resource. If the request has a wildcard, as for a list or an alarm:
+    /// whether it may match any of the requested resources.
     #[must_use]
     pub fn touches(&self, access: &AccessRequest<'_>) -> bool {
         let (Some((begin, _)), Some((_, end))) =
@@ -196,7 +196,7 @@ impl ResourcePattern {
             .any(|it| it.may_have_ends(begin, end))
     }
 
-    /// Whether one of the actions can be done with such things.
+    /// Whether one of the actions applies to resources of its kind.
     pub(super) fn suits(&self, actions: &[ActionPattern]) -> bool {
         let kinds = actions.iter().map(|action| action.kind);
         let mut kinds =
@@ -240,7 +240,7 @@ impl fmt::Display for ResourcePattern {
     }
 }
 
-/// Some texts: `*` stands for any text.
+/// A text pattern in which `*` matches any text.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TextPattern {
@@ -252,7 +252,7 @@ pub struct TextPattern {
 impl Eq for TextPattern {}
 
 impl TextPattern {
-    /// Whether it describes the text.
+    /// Whether it matches the text.
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
         self.wildcard.matches(text)

@@ -1,4 +1,4 @@
-//! Policies: what whoever has one may do.
+//! Policies of users and teams, and their evaluation.
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -51,11 +51,11 @@ pub enum Effect {
 }
 
 impl PolicyConfig {
-    /// What is wrong with the policy.
+    /// Validates the policy.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = check(String::from("/statements"), self.statements.len());
-        // The items of a list that is too long are not examined: each resource meets each action.
+        // Skip the items past the limit, since each resource is checked against each action.
         let most = limit::POLICY_ITEMS_MAX;
         for (at, statement) in self.statements.iter().enumerate().take(most) {
             let of = |list| format!("/statements/{at}/{list}");
@@ -81,7 +81,7 @@ impl PolicyConfig {
     }
 }
 
-/// What is wrong with the length of a list.
+/// Validates the length of a list.
 pub(super) fn check(pointer: String, length: usize) -> Vec<Problem> {
     let most = limit::POLICY_ITEMS_MAX;
     let detail = format!("must have 1 to {most} items, got {length}");
@@ -96,20 +96,20 @@ impl Statement {
         let mut resources = self.resources.iter();
         let names = |it: &ResourcePattern| match self.effect {
             Effect::Allow => it.matches(access),
-            // Else a list would show what is denied.
+            // Otherwise a list would reveal denied resources.
             Effect::Deny => it.touches(access),
         };
         is_near(&self.from, access) && actions.any(|it| it.matches(access)) && resources.any(names)
     }
 }
 
-/// Whether a statement for these networks counts for `access`: without any, it counts for all.
+/// Whether the request comes from one of `networks`. An empty list matches every request.
 pub(super) fn is_near(networks: &[IpNet], access: &AccessRequest<'_>) -> bool {
     let is_in = |it: &IpNet| access.from.is_some_and(|from| it.contains(&from));
     networks.is_empty() || networks.iter().any(is_in)
 }
 
-/// Whether whoever has these policies may do `access`: one statement allows it, and none denies it.
+/// Whether the policies allow `access`: one statement allows it, and none denies it.
 pub fn allows<'p>(
     policies: impl IntoIterator<Item = &'p PolicyConfig>,
     access: &AccessRequest<'_>,
@@ -117,7 +117,7 @@ pub fn allows<'p>(
     sum(effects(policies, access))
 }
 
-/// What the statements say that are about `access`.
+/// The effects of the statements that match `access`.
 pub(super) fn effects<'p>(
     policies: impl IntoIterator<Item = &'p PolicyConfig>,
     access: &AccessRequest<'_>,
@@ -264,7 +264,7 @@ mod tests {
         );
     }
 
-    /// The rule as the documentation has it, word by word.
+    /// A literal implementation of the documented rule.
     fn expected(policies: &[PolicyConfig], access: &AccessRequest<'_>) -> bool {
         let any = |effect| {
             policies.iter().any(|policy| {

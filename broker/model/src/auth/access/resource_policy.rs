@@ -1,4 +1,4 @@
-//! Policies of queues and topics: who may do what with them.
+//! Policies attached to queues and topics, and their evaluation.
 
 use std::slice;
 
@@ -66,7 +66,7 @@ pub struct ResourceStatement {
     pub tls: Option<bool>,
 }
 
-/// A thing that can have a policy.
+/// A resource that can have a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PolicyOwner {
     /// A queue.
@@ -84,7 +84,7 @@ impl PolicyOwner {
         }
     }
 
-    /// The queue or topic as a thing of policies.
+    /// The queue or topic as a [`Resource`].
     #[must_use]
     pub fn resource(&self) -> Resource<'_> {
         match self {
@@ -93,7 +93,7 @@ impl PolicyOwner {
         }
     }
 
-    /// What the actions of the policy can be about.
+    /// The kinds of resource that the policy's actions can apply to.
     #[must_use]
     pub const fn kinds(&self) -> &'static [Kind] {
         match self {
@@ -103,16 +103,16 @@ impl PolicyOwner {
     }
 }
 
-/// Who wants to do something, as the policies of queues and topics see it.
+/// The principal of a request, as the policies of queues and topics match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requester<'a> {
     /// A user.
     User {
         /// The account of the user.
         account: Account,
-        /// The name there.
+        /// The user's name in that account.
         name: &'a str,
-        /// The teams that the user belongs to, in the account that is asked.
+        /// The user's teams in the account that is accessed.
         teams: &'a [Name],
     },
     /// The subscriptions of this topic.
@@ -122,7 +122,7 @@ pub enum Requester<'a> {
 }
 
 impl Requester<'_> {
-    /// The account that the requester comes from.
+    /// The requester's home account.
     #[must_use]
     pub fn account(self) -> Account {
         match self {
@@ -131,7 +131,7 @@ impl Requester<'_> {
         }
     }
 
-    /// Whether a policy of the account `reader` means the requester.
+    /// Whether one of `principals`, in a policy of the account `reader`, matches the requester.
     fn is_one_of(self, principals: &[ResourcePattern], reader: Account) -> bool {
         let mut principals = principals.iter();
         principals.any(|it| match self {
@@ -164,8 +164,8 @@ pub(super) fn is_all_topics(principal: &ResourcePattern) -> bool {
         && ALL_TOPICS.strip_prefix("topic/") == Some(principal.name_text())
 }
 
-/// Whether `principal` names the requester's whole account. This counts only for other accounts: a
-/// grant to the own account would give its users rights that none of their policies has.
+/// Whether `principal` names the requester's whole account. This applies only to other accounts: a
+/// grant to the policy's own account would give users rights that none of their policies grants.
 fn is_account(principal: &ResourcePattern, account: Account, reader: Account) -> bool {
     let number = account.to_string();
     account != reader
@@ -174,7 +174,7 @@ fn is_account(principal: &ResourcePattern, account: Account, reader: Account) ->
 }
 
 impl ResourcePolicyConfig {
-    /// The problems of the policy, if `owner` had it.
+    /// Validates the policy for `owner`.
     #[must_use]
     pub fn problems(&self, owner: &PolicyOwner) -> Vec<Problem> {
         let (most, count) = (limit::RESOURCE_POLICY_BYTES_MAX, self.bytes());
@@ -200,15 +200,15 @@ impl ResourcePolicyConfig {
         statements.any(|it| it.effect == Effect::Deny)
     }
 
-    /// Whether a statement denies something to a topic by naming it.
+    /// Whether a deny lists a topic among its principals.
     #[must_use]
     pub fn denies_topics(&self) -> bool {
         let mut statements = self.statements.iter();
         statements.any(|it| it.denied_topics().next().is_some())
     }
 
-    /// Whether a deny that names the topic `requester` applies to `access`. Within an account, only such
-    /// a deny stops the deliveries of a subscription; one for `*` does not.
+    /// Whether a deny that names the topic `requester` applies to `access`. Within an account, only
+    /// such a deny stops the deliveries of a subscription; one for `*` does not.
     #[must_use]
     pub fn stops_topic(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
         self.statements.iter().any(|statement| {
@@ -307,8 +307,8 @@ impl ResourceStatement {
     }
 }
 
-/// Whether `requester`, who has these policies, may do `access` with a thing that has the policy `own`:
-/// one statement of all of them allows it, and none denies it.
+/// Whether `requester`, who has `policies`, may perform `access` on a resource with the policy
+/// `own`: one of all their statements allows it, and none denies it.
 pub fn decide<'p>(
     requester: Requester<'_>,
     policies: impl IntoIterator<Item = &'p PolicyConfig>,
@@ -321,9 +321,9 @@ pub fn decide<'p>(
     sum(effects(policies, access).chain(own))
 }
 
-/// Whether somebody of one account may do `access` in another one. Both must allow it: the policies
-/// that the requester has at home, and what the other account says, in the policy `own` of the thing or
-/// in the policies `here`, which a collaborator has there.
+/// Whether `requester` may perform `access` in another account. Both accounts must allow it: the
+/// requester's through the policies `home`, and the other through the resource's policy `own` or
+/// the collaborator's policies `here`.
 pub fn decide_across<'p>(
     requester: Requester<'_>,
     home: impl IntoIterator<Item = &'p PolicyConfig>,

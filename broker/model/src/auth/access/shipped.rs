@@ -1,11 +1,11 @@
-//! Policies that every broker has.
+//! The built-in policies.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::{Effect, Kind, PolicyConfig, Statement};
 
-/// The built-in policies, beside `administrator`, that allow all actions on a kind.
+/// The built-in policies, other than `administrator`, that allow all actions on a kind.
 const fn managers(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Topic
@@ -60,7 +60,7 @@ const SHIPPED: &[(&str, &[&str])] = &[
     ("viewer", &["*:list", "*:get"]),
 ];
 
-/// The policies that every broker has, by name. They cannot be changed.
+/// The built-in policies by name. They cannot be changed.
 #[must_use]
 pub fn shipped() -> &'static BTreeMap<&'static str, PolicyConfig> {
     static POLICIES: LazyLock<BTreeMap<&str, PolicyConfig>> = LazyLock::new(|| {

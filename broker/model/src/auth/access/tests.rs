@@ -1,5 +1,5 @@
-//! Decisions compared with a simple reference, which knows nothing but texts and the two tables of
-//! `docs/operate/security.md`.
+//! Compares decisions with a simple reference implementation, which uses only strings and the two
+//! tables of `docs/operate/security.md`.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -9,7 +9,7 @@ use super::{AccessRequest, PolicyConfig, Requester, ResourcePolicyConfig, decide
 use crate::base::account::Account;
 use crate::base::name::Name;
 
-/// The account that has the things.
+/// The account that owns the resources.
 const OWNER: &str = "111111111111";
 const OTHER: &str = "222222222222";
 
@@ -25,7 +25,7 @@ const ACTIONS: &[(&str, &[&str])] = &[
 ];
 const NAMES: &[&str] = &["a", "ab", "ba", "b"];
 
-/// What a statement says: whether it denies, an action, and a thing or whom it is about.
+/// A statement: whether it denies, an action, and a resource or principal.
 type Said = (bool, &'static str, &'static str);
 
 fn said(about: &'static [&'static str]) -> impl Strategy<Value = Vec<Said>> {
@@ -81,7 +81,7 @@ fn resource_policy(said: &[Said]) -> ResourcePolicyConfig {
     serde_json::from_value(json!({ "statements": statements })).expect("a policy")
 }
 
-/// A statement whose names are full ones: `queue/111111111111:a`.
+/// A statement with full names: `queue/111111111111:a`.
 type Full = (bool, &'static str, String);
 
 fn in_full(said: &[Said], account: &str) -> Vec<Full> {
@@ -96,7 +96,7 @@ fn in_full(said: &[Said], account: &str) -> Vec<Full> {
         .collect()
 }
 
-/// Whether the text fits a pattern in which `*` stands for any text: tries every way.
+/// Whether the text matches a pattern in which `*` stands for any text, by brute force.
 fn fits(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {
         return pattern == text;
@@ -105,7 +105,7 @@ fn fits(pattern: &str, text: &str) -> bool {
     left.is_some_and(|left| (0..=left.len()).any(|from| fits(rest, &left[from..])))
 }
 
-/// What the statements say that are about an action and one of these.
+/// The effects of the statements that match an action and one of these targets.
 fn found<'s>(
     said: &'s [Full],
     action: &'s str,
@@ -122,14 +122,14 @@ fn is_allowed(denials: impl Iterator<Item = bool>) -> bool {
     !all.is_empty() && !all.contains(&true)
 }
 
-/// The policies of a user, those that the user has as a collaborator, and that of each thing.
+/// A user's own policies, their policies as a collaborator, and the policy of each resource.
 struct Policies {
     home: Vec<Said>,
     here: Vec<Said>,
     own: Vec<Said>,
 }
 
-/// Asks what a user may do with each thing, and compares the answers with the reference.
+/// Decides a user's access to each resource, and compares the results with the reference.
 fn compare(policies: &Policies, (account, user): (&str, &str), teams: &[Name]) {
     let (home, here) = (policy(&policies.home), policy(&policies.here));
     let own = resource_policy(&policies.own);
@@ -177,7 +177,7 @@ fn questions() -> impl Iterator<Item = (&'static str, &'static str, &'static str
 }
 
 proptest! {
-    // 192 questions each: more than a million.
+    // 192 decisions each: more than a million in total.
     #![proptest_config(ProptestConfig::with_cases(5_500))]
     #[test]
     fn decisions_are_those_of_the_documentation(

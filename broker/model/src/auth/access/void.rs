@@ -63,7 +63,7 @@ fn void(pointer: String, reason: &str) -> Problem {
     Problem::new(pointer, "invalid_value", detail)
 }
 
-/// Lists go by the policies of users alone. Only those of a topic's subscriptions ask the topic.
+/// Only user policies authorize lists, except for the list of a topic's subscriptions.
 fn has_action(statement: &ResourceStatement, owner: &PolicyOwner) -> bool {
     owner.kinds().iter().any(|kind| {
         let mut actions = statement.actions.iter().flat_map(|it| it.actions_of(*kind));
@@ -85,7 +85,7 @@ fn impossible_principal(principal: &ResourcePattern, own: Account) -> Option<&'s
     }
 }
 
-/// Why no resource can have a name that fits the pattern.
+/// The reason why no resource name can match the pattern, if there is one.
 fn impossible_name(pattern: &ResourcePattern) -> Option<&'static str> {
     let text = pattern.name_text();
     let (_, name) = Account::split(text);
@@ -96,7 +96,7 @@ fn impossible_name(pattern: &ResourcePattern) -> Option<&'static str> {
             "use `collaborator/123456789012:NAME`",
         ),
         Kind::Subscription => (is_subscription(name), "use `subscription/TOPIC/NAME`"),
-        // `plugin:check` is about a plugin without a name.
+        // `plugin:check` applies to a plugin without a name.
         Kind::Plugin if name.is_empty() => return None,
         _ => (
             is_name(name),
@@ -125,7 +125,7 @@ fn is_subscription(pattern: &str) -> bool {
     }
 }
 
-/// Whether the pattern fits a stored name such as `123456789012.ann`.
+/// Whether the pattern can match a stored name such as `123456789012.ann`.
 fn is_collaborator(pattern: &str) -> bool {
     let rest = pattern.trim_start_matches(|it: char| it.is_ascii_digit());
     let digits = pattern.len() - rest.len();

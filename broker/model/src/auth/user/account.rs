@@ -1,4 +1,4 @@
-//! What accounts may have, and who works in them from other ones.
+//! Accounts, their quotas, and collaborators from other accounts.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -100,7 +100,7 @@ impl AccountLimits {
 }
 
 impl AccountConfig {
-    /// What is wrong with the configuration.
+    /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let (most, length) = (limit::DISPLAY_NAME_BYTES_MAX, self.display_name.len());
@@ -112,24 +112,24 @@ impl AccountConfig {
     }
 }
 
-/// What a user of another account may do in an account: collaborators have no keys there, and come
-/// with those that they have at home.
+/// The permissions of a user from another account. Collaborators have no keys in this account, and
+/// authenticate with those of their home account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CollaboratorConfig(pub UserConfig);
 
-/// The sign between account and user in the name of a collaborator.
+/// The separator between account and user in the name of a collaborator.
 const DOT: &str = ".";
 
 impl CollaboratorConfig {
-    /// The name under which the catalog has a user of another account, `123456789012.ann`. A name
-    /// has one account in front, and that is the one where the collaborator works.
+    /// The catalog's name for a user of another account, `123456789012.ann`. It has a dot because a
+    /// name has only one account prefix, which is the account where the collaborator works.
     #[must_use]
     pub fn name_of(home: Account, user: &str) -> String {
         format!("{home}{DOT}{user}")
     }
 
-    /// The user of such a name as people say it, `123456789012:ann`.
+    /// The API form of such a name, `123456789012:ann`.
     #[must_use]
     pub fn user_of(name: &str) -> String {
         name.replacen(DOT, ":", 1)

@@ -1,4 +1,4 @@
-//! How much of a node one user, or all users of an account, may take.
+//! Request limits of one user, or of all users of an account.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,4 @@
-//! The clusters that an event has passed.
+//! The clusters that an event has passed through.
 
 use std::fmt;
 
@@ -47,7 +47,7 @@ impl TryFrom<String> for ClusterTag {
 pub struct Path(Vec<ClusterTag>);
 
 impl Path {
-    /// The path of an event. Anybody can set the attribute, so what is no tag is ignored.
+    /// The path of an event. Any client can set the attribute, so invalid tags are ignored.
     #[must_use]
     pub fn of(event: &Event) -> Self {
         let text = event.attribute(PATH).unwrap_or_default();
@@ -56,7 +56,7 @@ impl Path {
         Self(tags.map(ClusterTag).collect())
     }
 
-    /// Whether the event has come by no link.
+    /// Whether the event has passed through no link.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -83,7 +83,7 @@ impl Path {
         Ok(())
     }
 
-    /// Makes this the path of an event.
+    /// Sets the path of an event.
     pub fn write(self, event: &mut Event) {
         if self == Self::of(event) {
             return;

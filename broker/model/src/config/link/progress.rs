@@ -1,4 +1,4 @@
-//! What the two ends of an outbound link store and exchange.
+//! The state that the two ends of an outbound link store and exchange.
 
 use std::ops::RangeInclusive;
 
@@ -9,25 +9,25 @@ use super::path::ClusterTag;
 use crate::messaging::totals::numbers;
 
 numbers! {
-    /// What a target has accepted of a stream. It is written in the same entry as the events.
+    /// The target's position in a stream. It is written in the same log entry as the events.
     Mark {
         /// The last event's sequence in the source's buffer.
         position,
         /// The number of accepted events.
         count,
-        /// No accepted event entered the buffer later, in milliseconds since 1970.
+        /// The latest time at which an accepted event entered the buffer, in ms since 1970.
         time,
     }
 }
 
 numbers! {
-    /// What the source of an outbound link stores with its buffer.
+    /// The source's position in a stream, stored with the buffer of an outbound link.
     Progress {
-        /// The number of changes. Of two tasks that run the link, only one can make the next.
+        /// The number of changes. If two tasks run the link, only one can make the next change.
         step,
         /// The tag of the cluster that began the stream.
         cluster,
-        /// A random number that names the target's mark; 0 before the first contact.
+        /// A random number that identifies the target's mark; 0 before the first contact.
         stream,
         /// The events of the stream that the target has confirmed.
         count,
@@ -35,7 +35,7 @@ numbers! {
         lost,
         /// When that last happened, in milliseconds since 1970.
         lost_at,
-        /// When the source last found that it was restored.
+        /// When the source last detected that it was restored.
         restored_at,
         /// The tag of the target.
         target,
@@ -45,7 +45,7 @@ numbers! {
 }
 
 numbers! {
-    /// What became of the events of an outbound link. Sequences are those of its topic.
+    /// The outcomes of an outbound link's events. Sequences are those of its topic.
     Tally {
         /// The events that a target has confirmed, in all streams.
         transferred,
@@ -59,7 +59,7 @@ numbers! {
         missing_to,
         /// 1 if the target has some events of that range, or has rejected them.
         has_surplus,
-        /// How far a replay has come that began at `missing_from`.
+        /// The position of a replay that began at `missing_from`.
         replayed_to,
         /// The newest event that has left the buffer.
         newest,
@@ -82,7 +82,7 @@ impl Tally {
         Some(from..=self.missing_to).filter(|it| !it.is_empty())
     }
 
-    /// Adds a range to what the target lacks.
+    /// Adds a range of events that the target lacks.
     pub fn miss(&mut self, range: RangeInclusive<u64>, has_surplus: bool) {
         let (from, to) = range.into_inner();
         let (old_from, old_to) = self
@@ -95,12 +95,12 @@ impl Tally {
         self.replayed_to = 0;
     }
 
-    /// Forgets the range, as for a new target.
+    /// Clears the missing range, as for a new target.
     pub fn forget_missing(&mut self) {
         (self.missing_from, self.missing_to, self.replayed_to) = (0, 0, 0);
     }
 
-    /// Notes that an event has left the buffer, where a replay may have put it.
+    /// Records that an event has left the buffer. It may be a replayed one.
     pub fn note_sent(&mut self, sequence: u64) {
         if sequence < self.newest {
             self.note_irregular(sequence);
@@ -112,7 +112,7 @@ impl Tally {
         }
     }
 
-    /// Notes an event that may be sent out of turn.
+    /// Records an event that may be sent out of order.
     pub fn note_irregular(&mut self, sequence: u64) {
         if self.irregular_from == 0 || sequence < self.irregular_from {
             self.irregular_from = sequence;
@@ -121,7 +121,7 @@ impl Tally {
     }
 }
 
-/// All that an outbound link stores with its buffer.
+/// The whole state that an outbound link stores with its buffer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// Its position.
@@ -131,7 +131,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// How many numbers it has.
+    /// The number of its numeric fields.
     pub const COUNT: usize = Progress::COUNT + Tally::COUNT;
 }
 

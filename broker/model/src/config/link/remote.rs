@@ -210,7 +210,7 @@ impl Remote {
             .collect()
     }
 
-    /// Removes what no response may show.
+    /// Removes the credential values, which no response may contain.
     pub fn hide_secrets(&mut self) {
         self.credentials.iter_mut().for_each(Headers::hide);
     }
@@ -232,7 +232,7 @@ impl Remote {
             .map(|_| invalid("credentials", detail))
     }
 
-    /// Whether this brings credentials of its own, and so uses none that are stored.
+    /// Whether it supplies its own credentials, and so uses no stored ones.
     #[must_use]
     pub fn has_own_credentials(&self) -> bool {
         let is_given = |it: &Headers| it.names().next().is_some();

@@ -95,7 +95,7 @@ pub struct LinkCounters {
     pub incidents: Vec<Cause>,
 }
 
-/// What one node knows of a link that it runs or has run. Nodes exchange it as JSON.
+/// One node's record of a link that it runs or has run. Nodes exchange it as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Activity {

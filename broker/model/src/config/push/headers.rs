@@ -45,7 +45,7 @@ const RESERVED_PREFIXES: [&str; 6] = [
     "x-cmq-",
 ];
 
-/// Header values by name. Names keep their case, and are compared without it.
+/// Header values by name. Names keep their case, but are compared case-insensitively.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Headers(BTreeMap<String, Value>);
@@ -53,9 +53,9 @@ pub struct Headers(BTreeMap<String, Value>);
 #[derive(Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 enum Value {
-    /// `null`: what responses show. In a request it stands for the stored value.
+    /// `null`, as in responses. In a request it stands for the stored value.
     Hidden,
-    /// As a client gives it. Never stored.
+    /// Plain text from a client. Never stored.
     Plain(String),
     Stored(Stored),
 }
@@ -77,13 +77,13 @@ impl Headers {
         self.0.is_empty()
     }
 
-    /// Whether a value is in its stored form, which only the broker may make.
+    /// Whether a value is in its stored form, which only the broker may create.
     #[must_use]
     pub fn has_stored_value(&self) -> bool {
         self.0.values().any(|it| matches!(it, Value::Stored(_)))
     }
 
-    /// Adds a header, in place of one with that name.
+    /// Adds a header, replacing any with that name.
     pub fn set(&mut self, name: &str, value: String) {
         self.remove(name);
         self.0.insert(name.to_owned(), Value::Plain(value));
@@ -99,7 +99,7 @@ impl Headers {
         self.0.retain(|own, _| !own.eq_ignore_ascii_case(name));
     }
 
-    /// What is wrong with names and values. No problem quotes a value.
+    /// Validates names and values. No problem quotes a value.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let (count, most) = (self.0.len(), limit::PUSH_HEADERS_MAX);
         if count > most {
@@ -142,8 +142,8 @@ impl Headers {
         }
         for value in self.0.values_mut() {
             if let Value::Plain(text) = value {
-                // With the server in front, a value that is used for two servers is encrypted
-                // differently, and cannot pass for a signing secret.
+                // With the server as a prefix, the same value encrypts differently for two servers,
+                // and cannot be mistaken for a signing secret.
                 let bound = [server, text.as_str()].concat().into_bytes();
                 let sealed = encrypt(&bound);
                 *value = Value::Stored(Stored {
@@ -231,7 +231,7 @@ fn is_name(name: &str) -> bool {
 }
 
 fn is_reserved(name: &str) -> bool {
-    // CGI and its heirs give `webhook_id` and `webhook-id` the same variable.
+    // CGI and its successors map `webhook_id` and `webhook-id` to the same variable.
     let name = name.to_ascii_lowercase().replace(['_', '.'], "-");
     RESERVED.contains(&name.as_str()) || RESERVED_PREFIXES.iter().any(|it| name.starts_with(it))
 }

@@ -1,4 +1,4 @@
-//! How many entries a queue has.
+//! The message counts of a queue.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -34,7 +34,7 @@ impl QueueCounters {
             .max(other.oldest_ready_age_seconds);
     }
 
-    /// How many entries there are, in whatever state.
+    /// The number of ready, leased and delayed entries.
     #[must_use]
     pub fn entries(&self) -> u64 {
         self.ready + self.leased + self.delayed

@@ -8,7 +8,7 @@ use crate::messaging::transaction::Transactions;
 use crate::problem::{Problem, out_of_range};
 
 impl QueueConfig {
-    /// What is wrong with the configuration.
+    /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         out_of_range(self.ranges().into_iter().chain(self.flow_ranges()))
@@ -23,7 +23,7 @@ impl QueueConfig {
             .collect()
     }
 
-    /// Numbers with their places, their least and their largest values.
+    /// The range checks: JSON Pointer, value, minimum and maximum.
     fn ranges(&self) -> [(&'static str, u64, u64, u64); 12] {
         let longest = limit::DURATION_SECONDS_MAX;
         let retention = self.retention_seconds.unwrap_or(longest);
@@ -44,7 +44,7 @@ impl QueueConfig {
                 limit::RETENTION_SECONDS_MIN,
                 longest,
             ),
-            // After a longer delay, no message is left.
+            // With a longer delay, every message would expire before it is ready.
             (
                 "/delay_seconds",
                 self.delay_seconds,
@@ -120,8 +120,8 @@ impl QueueConfig {
         ]
     }
 
-    /// A setting that a queue with transactions cannot have: each of its messages is a transaction,
-    /// and only their own rules say what becomes of those.
+    /// A setting that a transaction queue cannot have. Each of its messages is a transaction, whose
+    /// outcome only the transaction rules may decide.
     fn conflict(&self) -> Option<Problem> {
         self.transactions?;
         let settings = [
@@ -182,7 +182,7 @@ impl QueueConfig {
         ]
     }
 
-    /// A setting whose promise several partitions cannot keep.
+    /// A setting whose guarantee does not hold across several partitions.
     fn partition_conflict(&self) -> Option<Problem> {
         let (is_fifo, may_grow) = (
             self.kind == QueueKind::Fifo,
