@@ -1,12 +1,31 @@
-//! Consensus: every Raft group of this node, on openraft.
+//! Consensus: all Raft groups of this node, built on openraft.
 //!
-//! One [`Cluster`] is the node's [`millrace_model::ReplicatedLog`]. A command goes to its group's
-//! batcher, becomes part of one log entry, is made durable by the log and a majority, is applied in
-//! the group's apply lane, and comes back as an outcome. Receivers wait here and cost nothing while
-//! they wait; what falls due is proposed by the leader alone.
+//! [`Cluster`] implements [`millrace_model::ReplicatedLog`]. A group's batcher puts each command
+//! into a log entry. Once a majority has stored the entry, the group's apply lane applies it and
+//! returns the outcome. Waiting receivers cost nothing, and only the leader proposes timed work.
 //!
-//! What it is not: it decides nothing about queues and topics (that is `machine`) and nothing about
-//! disks (that is `store`). No type of openraft leaves this crate.
+//! Each folder uses only `options` and the folders above it in this table:
+//!
+//! | folder | purpose |
+//! |---|---|
+//! | `platform` | time, randomness and blocking threads, real or simulated |
+//! | `waiting` | receivers that wait for messages; commands that wait for a batch |
+//! | `raft` | openraft adapters: types, log, state machine, snapshots, leadership |
+//! | `membership` | the node's identity, members, format versions, the handshake |
+//! | `peer` | connections and Raft messages to other nodes |
+//! | `group` | one replica: batching, membership changes, log purges |
+//! | `routing` | the leader of each group; forwarded requests and commands |
+//! | `node` | all groups of this node; runs each request at the group's leader |
+//! | `admin` | cluster formation, members, the format version, the hold |
+//! | `observe` | metrics, stats and node reports |
+//! | `transfer` | deliveries between groups; queue and topic moves |
+//! | `backup` | backup, restore, salvage, the offline check |
+//! | `hosting` | starts and deletes replicas, and runs their background tasks |
+//! | `placement` | assigns replicas and leaders to nodes; admits new nodes |
+//! | `cluster` | [`Cluster`], and the port that serves other nodes |
+//!
+//! The rules of queues and topics are in `millrace-machine`, and storage is in `millrace-store`. No
+//! openraft type leaves this crate.
 
 mod admin;
 mod backup;

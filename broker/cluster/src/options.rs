@@ -1,4 +1,4 @@
-//! What can be set about the agreement.
+//! Raft and cluster options.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,16 +14,15 @@ use millrace_model::rollout::backtest::LocalBacktests;
 use millrace_model::rollout::score::Scores;
 use millrace_transport::Encryption;
 
-/// What can be set about the agreement. [`ClusterOptions::new`] is for production; tests make logs
-/// small.
+/// Raft and cluster options. The defaults are for production; tests use smaller logs.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// The folder that holds the log and the tables of this node.
+    /// The directory that holds the log and the tables of this node.
     pub dir: PathBuf,
     /// This node's number, from 1.
     pub node: u64,
-    /// The first members with their peer addresses, `HOST:PORT`; empty for a node alone. It counts
-    /// at the first start; later the members are those that the cluster has agreed on.
+    /// The initial members with their peer addresses, `HOST:PORT`; empty for a single node. Applies
+    /// at the first start; later the committed membership takes precedence.
     pub members: BTreeMap<u64, String>,
     /// The peer address of a member through which a new node joins, after [`crate::enrol`].
     /// `members` then has this node alone.
@@ -36,10 +35,10 @@ pub struct ClusterOptions {
     pub hold: bool,
     /// The failure domain of this node.
     pub zone: Option<String>,
-    /// Where peers connect to. A node alone with no `members` does not listen.
+    /// The listen address for peers. A single node without `members` does not listen.
     pub peer_listen: SocketAddr,
-    /// Whether the connections between nodes are encrypted. Without it a node listens for peers on
-    /// its own machine only.
+    /// Encryption between nodes. Without it, a node listens on loopback only, unless plaintext is
+    /// explicitly allowed.
     pub encryption: Encryption,
     /// How many data groups the cluster is created with; 1 when none is given, and at most
     /// [`millrace_model::limit::DATA_GROUPS_MAX`]. The layout can add more.
@@ -52,26 +51,25 @@ pub struct ClusterOptions {
     /// Bytes of log bodies after which the tables are made durable and the log is purged up to
     /// there, 128 MiB. That much log stays on the disk in addition to the live data.
     pub snapshot_bytes: u64,
-    /// The newest format that is read and written: lower than [`FormatVersion::MAX`] the node
-    /// behaves as an older one would, and the cluster's version is not raised past it.
+    /// The newest format to read and write. Below [`FormatVersion::MAX`], the node behaves like an
+    /// older broker, and the cluster's version is not raised past this value.
     pub format_version_max: FormatVersion,
     /// How long all members must have supported a newer format before the cluster's version is
     /// raised to it.
     pub version_steady: Duration,
-    /// How long a commit may take before its outcome is called unknown.
+    /// How long a commit may take before its outcome is reported as unknown.
     pub commit_timeout: Duration,
-    /// What the plugins of this node write, for all nodes to read; `None` when it runs none.
+    /// The log of this node's plugins, readable by all nodes; `None` if it runs no plugins.
     pub plugin_log: Option<Arc<dyn PluginLog>>,
-    /// How the versions of deployments do on this node, for all nodes to read; `None` when it runs
-    /// no plugins.
+    /// This node's deployment scores, readable by all nodes; `None` if it runs no plugins.
     pub scores: Option<Arc<dyn Scores>>,
-    /// When the certificates of this node end; `None` when it has none.
+    /// The expiry of this node's certificates; `None` if it has none.
     pub certificates: Option<Arc<dyn Expiry>>,
-    /// Tells what the process takes of its machine, for all nodes to read.
+    /// Returns the resource usage of the process, readable by all nodes.
     pub usage: fn() -> Usage,
-    /// The queues whose endpoints take nothing, for all nodes to read.
+    /// The status of push queues whose endpoints fail, readable by all nodes.
     pub push_status: Arc<PushStatus>,
-    /// The backtests of this node, for all nodes to read.
+    /// The backtests of this node, readable by all nodes.
     pub backtests: Option<Arc<dyn LocalBacktests>>,
     /// When payloads are moved out of the log.
     pub spill: millrace_store::spill::SpillOptions,
@@ -87,13 +85,13 @@ pub trait JoinCredentials: std::fmt::Debug + Send + Sync {
 
 /// The settings that must be equal on all nodes.
 pub trait SharedSettings: std::fmt::Debug + Send + Sync {
-    /// The name of each with its present values, none if it is unset. A joining node needs the
+    /// The name and current values of each setting, empty if unset. A joining node must have the
     /// member's first value among its own.
     fn values(&self) -> Vec<(&'static str, Vec<String>)>;
 }
 
 impl ClusterOptions {
-    /// Node `node` with its data in `dir`, and defaults for all else.
+    /// Default options for node `node` with its data in `dir`.
     pub fn new(dir: impl Into<PathBuf>, node: u64) -> Self {
         Self {
             dir: dir.into(),
@@ -124,11 +122,10 @@ impl ClusterOptions {
         }
     }
 
-    /// Whether nodes would talk to each other without encryption over a network, although nobody
-    /// has allowed it.
+    /// Rejects unencrypted peer traffic over a network, unless it is explicitly allowed.
     ///
     /// # Errors
-    /// If they would: a message that tells the operator what to do.
+    /// A message that tells the operator what to do.
     pub fn check_encryption(&self) -> Result<(), String> {
         let Encryption {
             guard,

@@ -1,7 +1,6 @@
-//! What the system provides: the time of day, randomness, and threads that may block.
+//! System services: wall-clock time, randomness, and threads that may block.
 //!
-//! Under `cfg(simulation)` all of it comes from the simulation and its seed: see
-//! `millrace_store::simulation`.
+//! Under `cfg(simulation)`, they come from `millrace_store::simulation` and its seed.
 
 mod runtime;
 
@@ -44,7 +43,7 @@ mod real {
         }
     }
 
-    /// Gives the items one by one to whoever takes them, on a thread that may wait for the disk.
+    /// Sends `items` to the channel from a thread that may block on the disk.
     pub(crate) fn feed<T: Send + 'static>(
         items: impl Iterator<Item = T> + Send + 'static,
         give: mpsc::Sender<T>,

@@ -1,4 +1,4 @@
-//! Many requests become one log entry.
+//! Batches many commands into one log entry.
 
 mod gather;
 
@@ -23,43 +23,43 @@ use crate::waiting::returns::{PendingResult, Returns};
 use crate::waiting::waiters::WaitersByQueue;
 use gather::gather;
 
-/// The time between two checks whether this node still leads, while a batch is unanswered.
+/// The interval between leadership checks while a batch is in flight.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// After this many checks in a row without the leadership, the batch's outcome is reported as
 /// unknown. After a planned handover, the new leader commits the batch long before that.
 const LOOKS_WITHOUT_LEAD: u32 = 7;
 
-/// Collects the commands of one group and proposes them, many to an entry.
+/// Collects the commands of one group and proposes them in batches.
 ///
-/// A batch leaves as soon as no other is in flight, with all commands that have arrived meanwhile,
-/// unless all of them are deferrable. So an idle broker answers at once, and a busy one makes large
-/// batches. With 64 clients a batch has 24 commands. Two batches in flight would have 14 each; four
-/// would have 8 each and need three times the syncs.
+/// A batch is proposed as soon as no other is in flight, with all commands that have arrived
+/// meanwhile, unless all of them are deferrable. So an idle broker responds at once, and a busy one
+/// makes large batches. With 64 clients a batch has 24 commands. Two batches in flight would have
+/// 14 each; four would have 8 each and need three times the syncs.
 ///
-/// Every submitted command gets an answer: one task with one timer watches the batch in flight.
+/// Every submitted command gets a result: one task with one timer watches the batch in flight.
 pub(crate) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
     load: Arc<Load>,
     returns: Returns,
-    /// Largest command that the log takes, in bytes.
+    /// The largest command that the log accepts, in bytes.
     command_bytes_max: usize,
 }
 
-/// Receivers of a group that sleep.
+/// The sleeping receivers of a group.
 pub(crate) struct Receivers {
     /// The group.
     pub(crate) group: GroupId,
     /// The receivers of all groups.
     pub(crate) waiters: Arc<WaitersByQueue>,
-    /// Its format version decides how the leases of receivers that left are given back.
+    /// Its format version decides how the leases of disconnected receivers are returned.
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
 }
 
 impl Batcher {
-    /// Starts the batcher of a group. The batcher also proposes receives on behalf of the sleeping
-    /// `receivers`. If the log has not answered a batch after `patience`, the outcome is reported
-    /// as unknown. `body_bytes_max` is the largest entry body that the log takes.
+    /// Starts the batcher of a group, which also proposes receives on behalf of the sleeping
+    /// `receivers`. If a batch has no result after `patience`, its outcome is reported as unknown.
+    /// `body_bytes_max` is the largest entry body that the log accepts.
     pub(crate) fn start(
         raft: Raft,
         clock: Arc<Clock>,
@@ -94,11 +94,11 @@ impl Batcher {
     /// so that no future holds the command: each enclosing future would copy it again.
     ///
     /// # Errors
-    /// [`Unavailable::TooLarge`] when the log has no room for it, [`Unavailable::Overloaded`] when
-    /// too much waits (the queue is bounded by count and bytes, not by the channel),
-    /// [`Unavailable::NotReady`] when the group has stopped or its log does not answer,
-    /// [`Unavailable::NoQuorum`] when it was not proposed since this node leads no more,
-    /// [`Unavailable::OutcomeUnknown`] when it was.
+    /// - [`Unavailable::TooLarge`]: the command does not fit into a log entry.
+    /// - [`Unavailable::Overloaded`]: the backlog has reached its limit of commands or bytes.
+    /// - [`Unavailable::NotReady`]: the group has stopped, or its log does not respond.
+    /// - [`Unavailable::NoQuorum`]: this node lost the leadership before proposing the command.
+    /// - [`Unavailable::OutcomeUnknown`]: the command was proposed, but has no result.
     pub(crate) fn propose(
         &self,
         proposal: Proposal,
@@ -130,7 +130,7 @@ impl Batcher {
         Ok(PendingResult::new(answer, self.returns.clone()))
     }
 
-    /// Gives back leases whose receiver has left.
+    /// The handle that returns the leases of disconnected receivers.
     pub(crate) fn returns(&self) -> &Returns {
         &self.returns
     }
@@ -141,8 +141,7 @@ impl Batcher {
     }
 }
 
-/// The largest command whose batch the log takes, when the batch brings as many receives along as
-/// it may.
+/// The largest command that fits into a log entry with the maximum of piggybacked receives.
 fn command_bytes_max(body_bytes_max: usize) -> usize {
     let beside = Batch::FRAME_BYTES_MAX + limit::BATCH_COMMANDS_MAX * piggyback::RECEIVE_BYTES_MAX;
     limit::COMMAND_BYTES_MAX.min(body_bytes_max.saturating_sub(beside))
@@ -155,8 +154,8 @@ fn too_large(bytes: usize, limit: usize) -> Unavailable {
     }
 }
 
-/// The requests that wait for the batch under way. The log answers them, or the task that watches
-/// the batch, whichever is first.
+/// The callers that wait for the batch in flight. The log's callback or the task that watches the
+/// batch replies to them, whichever is first.
 #[derive(Clone)]
 struct Replies(Arc<Mutex<Vec<oneshot::Sender<CommandResult>>>>);
 
@@ -166,16 +165,16 @@ impl Replies {
     }
 }
 
-/// The batch under way.
+/// The batch in flight.
 struct UnderWay {
     replies: Replies,
-    /// Ready when the log has answered.
+    /// Resolves when the log returns a result.
     done: oneshot::Receiver<()>,
-    /// How often the disk had hung before.
+    /// The count of disk stalls before this batch.
     hangs: u64,
 }
 
-/// The task that proposes.
+/// The task that proposes batches.
 struct Proposer {
     raft: Raft,
     clock: Arc<Clock>,
@@ -266,7 +265,7 @@ impl Proposer {
                 load.commits.observe(began.elapsed());
             }
             answer(result, waiting.take(), &returns);
-            // Whoever watches may have stopped.
+            // The watching task may have stopped.
             let _ = answered.send(());
         });
         let proposed = self.raft.client_write_ff(Body(body), Some(callback)).await;
@@ -280,8 +279,8 @@ impl Proposer {
         }
     }
 
-    /// Waits until the log has answered the batch, and returns whether it has. After a timeout or a
-    /// loss of the leadership, the callers are told that the outcome is unknown.
+    /// Waits for the batch's result, and returns whether it arrived. After a timeout or a loss of
+    /// the leadership, the callers get an unknown outcome.
     async fn watch(&self, under_way: &mut UnderWay, mut timer: Pin<&mut Sleep>) -> bool {
         let deadline = Instant::now() + self.patience;
         let mut looks = 0;
@@ -293,7 +292,7 @@ impl Proposer {
                 _ = &mut under_way.done => return true,
                 () = &mut timer => {}
             }
-            // The batch cannot be applied here while this disk hangs, whoever leads.
+            // The batch cannot be applied here while the disk is stalled, whichever node leads.
             if self.leadership.hangs() != under_way.hangs {
                 break;
             }
@@ -307,8 +306,8 @@ impl Proposer {
         false
     }
 
-    /// Refuses new commands until the log has answered: they would wait behind a batch that may
-    /// never finish.
+    /// Refuses new commands until the log responds: they would wait behind a batch that may never
+    /// finish.
     async fn refuse_all(
         &self,
         queue: &mut mpsc::UnboundedReceiver<Waiting>,
@@ -341,7 +340,7 @@ impl Proposer {
 
 fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, returns: &Returns) {
     if replies.is_empty() {
-        // The clients have had an answer already: that the outcome is unknown.
+        // The clients have already received `OutcomeUnknown`.
         let outcomes = result.map_or_else(|_| Vec::new(), |response| response.data.0);
         outcomes.iter().for_each(|outcome| returns.untold(outcome));
         return;
@@ -355,8 +354,7 @@ fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, ret
                 "the machine gives one outcome for each command"
             );
             for (reply, outcome) in replies.into_iter().zip(outcomes) {
-                // A client that went away does not read its outcome; the command took effect all
-                // the same.
+                // The command took effect even if its client has disconnected.
                 if let Err(Ok(outcome)) = reply.send(Ok(outcome)) {
                     returns.untold(&outcome);
                 }
@@ -368,7 +366,7 @@ fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, ret
 
 fn answer_all(replies: Vec<oneshot::Sender<CommandResult>>, unavailable: &Unavailable) {
     for reply in replies {
-        // A client that went away does not read it.
+        // The client may have disconnected.
         let _ = reply.send(Err(unavailable.clone()));
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that the log and the tables of a group fit together before it starts.
+//! Checks that the log and the tables of a group are consistent before it starts.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,8 @@ use millrace_store::tables::GroupTables;
 
 use crate::raft::position;
 
-/// Openraft would take a log that ends before the tables, or begins after them, for a gap to be
-/// cleaned up. For us it is loss: payloads live in the log. So is a segment that is gone although
-/// rows refer to it.
+/// Reports data loss if the log ends before the tables or begins after them, or if rows refer to a
+/// missing segment. Openraft would clean up such a gap, but payloads live in the log.
 pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fault> {
     let log = node_log.group(tables.id());
     finish_install(tables, &log)?;
@@ -43,8 +42,8 @@ pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fa
     }
 }
 
-/// A crash between the installation of a snapshot and the purge that follows it leaves a log that
-/// ends before the tables, or holds entries that the snapshot replaced: purges it.
+/// Purges the log if a crash interrupted a snapshot installation before its purge. Such a log ends
+/// before the tables, or holds entries that the snapshot replaced.
 fn finish_install(tables: &GroupTables, log: &GroupLog) -> Result<(), Fault> {
     let floor = tables.handle().floor();
     let purged = log.purged().map_or(0, |id| id.index);

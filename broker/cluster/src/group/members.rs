@@ -1,5 +1,4 @@
-//! Who the members of a group are: added, promoted, removed; and who leads it. Done by the group's
-//! leader.
+//! Adds, promotes and removes members and transfers the leadership. Runs on the group's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,37 +15,36 @@ use crate::group::Group;
 use crate::raft::leadership::Leader;
 use crate::raft::types::{Member, TypeConfig};
 
-/// Entries that a learner may lack when it becomes a voter: it has the rest in a blink.
+/// The most entries that a learner may lag behind when it is promoted to voter.
 pub(crate) const LAG_MAX: u64 = 256;
 
 /// How long a transfer of the leadership may take.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
-/// How long one step of a change of members may take.
+/// How long one step of a membership change may take.
 const STEP_MAX: Duration = Duration::from_secs(10);
 
 /// The time between two checks of the members' progress.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// A change of one group.
+/// A membership or leadership change of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupChange {
-    /// A node becomes a learner, and a voter when it has caught up.
+    /// Adds a node as a learner, and promotes it once it has caught up.
     Add(u64, Member),
-    /// A node is no member any more.
+    /// Removes a node.
     Remove(u64),
-    /// A voter leads from now on.
+    /// Transfers the leadership to a voter.
     Transfer(u64),
 }
 
-/// Why a group is not changed, as its leader says.
+/// The leader's reason for not changing a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum GroupChangeError {
-    /// There is nothing to change: the group has had the change before, or the node is no member of
-    /// it.
+    /// The change is already in effect, or the node is not a member.
     #[error("{0}")]
     NothingToDo(ChangeError),
-    /// Another node leads by now, and can be asked.
+    /// Another node is now the leader; retry there.
     #[error("another node is now the leader")]
     LeaderChanged,
     /// Any other reason.
@@ -91,7 +89,7 @@ pub(crate) async fn change(
     }
 }
 
-/// The members, and which of them vote; refuses while a change is under way.
+/// Returns the members and the voters. Fails while a membership change is in progress.
 pub(crate) fn settled(
     group: &Group,
 ) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>), ChangeError> {
@@ -135,8 +133,8 @@ async fn add(group: &Arc<Group>, node: u64, member: Member) -> Result<(), GroupC
     Ok(())
 }
 
-/// Gives a learner a vote when it has caught up; ends when it has one, is no member, or this node
-/// leads no more. The next leader goes on.
+/// Promotes a learner once it has caught up. Ends early if the learner is removed or this node
+/// loses the leadership; the next leader then continues.
 async fn promote(group: Arc<Group>, node: u64) {
     while group.is_leader() {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -164,8 +162,7 @@ async fn promote(group: Arc<Group>, node: u64) {
     }
 }
 
-/// Goes on with what an earlier leader has begun: a change of voters in two steps, and learners
-/// that catch up.
+/// Resumes the previous leader's work: a joint-consensus change, and the promotion of learners.
 pub(crate) fn take_over(group: &Arc<Group>) {
     tokio::spawn(finish(Arc::clone(group)));
     // Not `Raft::learner_ids`: it reads other metrics, which openraft updates after those that
@@ -209,7 +206,7 @@ async fn correct(group: Arc<Group>, address: String) {
     }
 }
 
-/// Does the second step of a change of voters that was broken off after the first.
+/// Completes a joint-consensus change that was interrupted after its first step.
 async fn finish(group: Arc<Group>) {
     while group.is_leader() {
         let metrics = group.raft().server_metrics().borrow_watched().clone();
@@ -279,8 +276,8 @@ pub(crate) async fn remove(
         return Err(ChangeError::Conflict(reason).into());
     }
     if node == group_node(group) {
-        // Its successor removes it: a leader that removed itself would have to step down, and
-        // nobody would lead.
+        // The successor removes this node. A leader that removed itself would have to step down and
+        // leave the group without a leader.
         let to = successor(group);
         let to = to.ok_or_else(|| {
             ChangeError::Conflict("no other voter is up to date: retry shortly".into())
@@ -292,8 +289,8 @@ pub(crate) async fn remove(
     Ok(propose(group, voter, retain).await?)
 }
 
-/// How many of `voters` answer. One that has just come back is given the time to answer its first
-/// heartbeat.
+/// Counts the reachable `voters`. Waits briefly for a majority, so that a node that has just
+/// restarted can respond to its first heartbeat.
 async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
     const HEARD_MAX: Duration = Duration::from_secs(2);
     let deadline = Instant::now() + HEARD_MAX;
@@ -307,7 +304,7 @@ async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
     }
 }
 
-/// The voter with the longest log, of those that answer.
+/// The other reachable voter with the longest log.
 pub(crate) fn successor(group: &Group) -> Option<u64> {
     let (_, voters) = settled(group).ok()?;
     let others = group.status().members.into_iter().filter(|member| {
@@ -319,7 +316,7 @@ pub(crate) fn successor(group: &Group) -> Option<u64> {
     Some(best.node)
 }
 
-/// The other voters that answer and lack next to nothing: any of them can lead at once.
+/// The other reachable voters that lag by at most [`LAG_MAX`] entries, and so can lead at once.
 pub(crate) fn up_to_date(group: &Group) -> Vec<u64> {
     let Ok((_, voters)) = settled(group) else {
         return Vec::new();
@@ -332,10 +329,10 @@ pub(crate) fn up_to_date(group: &Group) -> Vec<u64> {
         .collect()
 }
 
-/// Hands the leadership to `to`.
+/// Transfers the leadership to `to`.
 ///
 /// # Errors
-/// [`GroupChangeError`] when it has no vote, does not answer, or does not lead in time.
+/// [`GroupChangeError`] if `to` is not a voter, is unreachable, or is not elected in time.
 pub(crate) async fn transfer(
     group: &Arc<Group>,
     to: u64,
@@ -379,9 +376,9 @@ pub(crate) async fn transfer(
     Err(ChangeError::Unavailable(reason).into())
 }
 
-/// Proposes a change of the members. A change of voters can take two steps, so it runs in its own
-/// task and outlives the caller. It can fail between the steps while this node stays the leader,
-/// after a transfer that nobody took up. `finish` then completes it, because a half-done change
+/// Proposes a membership change. A change of voters can take two steps, so it runs in its own task
+/// and outlives the caller. It can fail between the steps while this node stays the leader, after
+/// an unsuccessful leadership transfer. `finish` then completes it, because a half-done change
 /// would block all others until the next election.
 pub(crate) async fn propose(
     group: &Arc<Group>,

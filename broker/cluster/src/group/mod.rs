@@ -1,7 +1,6 @@
-//! One Raft group of this node.
+//! One replica of a Raft group: its batching, membership changes and log purges.
 //!
-//! This folder holds all that a running replica does by itself: batching, member changes and log
-//! purges. It may use `peer`, `raft` and `waiting`.
+//! This folder may use `peer`, `raft` and `waiting`.
 
 pub(crate) mod batcher;
 mod check;
@@ -45,17 +44,17 @@ use crate::waiting::returns::Returns;
 
 pub(crate) use check::check_whole;
 
-/// How long a read waits for a majority to answer a heartbeat.
+/// How long a read waits for a majority to acknowledge a heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_millis(500);
 
-/// How long a read waits in total for the leadership to be confirmed: a node whose disk hangs sends
-/// no heartbeat.
+/// How long a read waits in total for the leadership to be confirmed: a node with a stalled disk
+/// sends no heartbeat.
 pub(crate) const SURE_MAX: Duration = Duration::from_secs(1);
 
-/// How long balancing leaves a leader alone that an operator has chosen.
+/// How long balancing keeps a leader that an operator has chosen.
 const WISHED_FOR: Duration = Duration::from_secs(600);
 
-/// One Raft group of this node: its agreement, its batcher, its apply lane.
+/// This node's replica of a group: its Raft instance, batcher and apply lane.
 pub(crate) struct Group {
     id: GroupId,
     raft: Raft,
@@ -74,8 +73,8 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Starts the group on its log and tables. A group that has no members yet waits for
-    /// [`Group::found`], or for a leader to take it in.
+    /// Starts the group on its log and tables. A group without members waits for [`Group::found`],
+    /// or for a leader to add this node.
     pub(crate) async fn start(
         applier: ApplyLane,
         fence: Fence,
@@ -131,7 +130,7 @@ impl Group {
         })
     }
 
-    /// Which group.
+    /// The group's id.
     pub(crate) fn id(&self) -> GroupId {
         self.id
     }
@@ -183,37 +182,37 @@ impl Group {
         self.payloads.at_hand(places)
     }
 
-    /// What is applied here.
+    /// The locally applied state.
     pub(crate) fn view(&self) -> &View {
         &self.view
     }
 
-    /// Takes in snapshots of other nodes.
+    /// Receives snapshots from other nodes.
     pub(crate) fn receiving(&self) -> &SnapshotReceiver {
         &self.receiving
     }
 
-    /// Its time, as this node would propose it.
+    /// The group's time, as this node would propose it.
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
-    /// Who leads it, to be watched.
+    /// The group's current leader, which can be watched.
     pub(crate) fn leadership(&self) -> &Leadership {
         &self.leadership
     }
 
-    /// How many commands wait, and how many went through.
+    /// The counters of waiting and proposed commands.
     pub(crate) fn load(&self) -> &Load {
         self.batcher.load()
     }
 
-    /// Gives back leases whose receiver has left.
+    /// The handle that returns the leases of disconnected receivers.
     pub(crate) fn returns(&self) -> &Returns {
         self.batcher.returns()
     }
 
-    /// Writes down the first members. Every founder does so, with the same list; an election
+    /// Writes the initial membership. Every founder does so with the same list; an election
     /// follows.
     ///
     /// # Errors
@@ -226,13 +225,13 @@ impl Group {
         }
         match self.raft.initialize(founders.clone()).await {
             Ok(()) => Ok(()),
-            // A leader was faster with the same members.
+            // A leader has already replicated the same membership.
             Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(fault(&error)),
         }
     }
 
-    /// The members, and which of them vote. Asks the core itself: the metrics come later.
+    /// Returns the members and the voters from the Raft core, because the metrics lag behind.
     ///
     /// # Errors
     /// A [`Fault`] when the core has stopped.
@@ -247,17 +246,17 @@ impl Group {
             .map_err(|fatal| Fault::new("start the group", fatal))
     }
 
-    /// Who leads the group.
+    /// The group's current leader.
     pub(crate) fn leader(&self) -> Leader {
         self.leadership.leader()
     }
 
     /// Confirms that this node leads, and waits until it has applied all committed entries. A
-    /// majority must answer a heartbeat that was sent after the call.
+    /// majority must acknowledge a heartbeat that was sent after the call.
     ///
     /// # Errors
-    /// [`Unavailable::NoQuorum`] when it does not lead, or cannot be sure of it before `deadline`,
-    /// or within a second.
+    /// [`Unavailable::NoQuorum`] if it does not lead, or gets no confirmation before `deadline` or
+    /// within [`SURE_MAX`].
     pub(crate) async fn linear(&self, deadline: Instant) -> Result<u64, Unavailable> {
         let sure = self.confirmations.sure(|| confirm(&self.raft));
         let deadline = deadline.min(Instant::now() + SURE_MAX);
@@ -268,7 +267,7 @@ impl Group {
     /// Waits until entry `index` is applied here.
     ///
     /// # Errors
-    /// [`Unavailable::NoQuorum`] when that takes until `deadline`.
+    /// [`Unavailable::NoQuorum`] if `deadline` passes first.
     pub(crate) async fn applied(&self, index: u64, deadline: Instant) -> Result<(), Unavailable> {
         if self.view.applied.load(Ordering::Acquire) >= index {
             return Ok(());
@@ -294,7 +293,7 @@ impl Group {
         &self.batcher
     }
 
-    /// Answers a query from the local replica, without confirming the leadership.
+    /// Runs a query on the local replica, without confirming the leadership.
     pub(crate) async fn query(&self, query: Query) -> Result<Answer, Unavailable> {
         let applied = Arc::clone(&self.view);
         let answer = self.applier.ask(move |applier| {
@@ -326,13 +325,12 @@ impl Group {
         wished.is_some_and(|(since, at)| since == term && at.elapsed() < WISHED_FOR)
     }
 
-    /// Whether a member has answered one of the last heartbeats; none has when this node does not
-    /// lead.
+    /// Whether a member has acknowledged a recent heartbeat. Always false on a follower.
     pub(crate) fn hears(&self, node: u64) -> bool {
         heard(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
     }
 
-    /// How the group stands, as this node knows it: only a leader knows how far the others are.
+    /// The group's status as this node sees it. Only the leader knows the members' progress.
     pub(crate) fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
@@ -392,7 +390,7 @@ impl Group {
         if let Some(damage) = self.damage.get() {
             return Some(damage.clone());
         }
-        // Asks the core itself: one that has panicked leaves its metrics as they were.
+        // Ask the Raft core directly: after a panic, its metrics no longer change.
         let fatal = self.raft.is_initialized().await.err()?;
         Some(Fault::new(&format!("group {}", self.id), fatal))
     }
@@ -402,7 +400,7 @@ fn reaches(log: &GroupLog, fence: Fence) -> bool {
     fence.is_reached_by(log.last().map(codec::from_log).as_ref())
 }
 
-/// Whether a member has answered one of the last heartbeats; `None` where this node does not lead.
+/// Whether a member has acknowledged a recent heartbeat; `None` unless this node leads.
 fn heard(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
     /// A few heartbeats.
     const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
@@ -411,13 +409,12 @@ fn heard(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
     Some(node == metrics.id || last.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN))
 }
 
-/// Asks a majority whether this node leads; gives the entry to have applied.
+/// Confirms the leadership with a majority, and returns the read index.
 ///
-/// openraft would take the answer to an earlier heartbeat for a lease, and save the round. A lease
-/// is as good as the clock that it is measured by, and no clock of a guest is good enough: the
-/// monotonic one stands still while the machine is suspended, and all of them may while its host
-/// pauses the guest. The others elect a leader meanwhile, and this node would answer from before
-/// that until its clock has caught up.
+/// Openraft would use a leader lease from an earlier heartbeat to save the round trip. But a lease
+/// depends on a clock, and no clock in a virtual machine is reliable enough: the monotonic one
+/// stops during suspend, and all may stop while the host pauses the guest. The other nodes could
+/// elect a leader meanwhile, and this node would serve stale reads until its lease expired.
 async fn confirm(raft: &Raft) -> Result<u64, Unavailable> {
     let now = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(HEARTBEAT_MAX);
     let sure = raft.ensure_linearizable(now).await;
@@ -441,11 +438,11 @@ fn state(state: ServerState) -> &'static str {
     }
 }
 
-/// Timers are slower than openraft's defaults, which flap under stalls of the disk (25 to 110 ms
-/// here). They make the time of a fail-over: a follower waits for the lease, which is the longest
-/// election timeout, **and then** for its own timeout, so it stands for election 1.5 to 1.9 s after
-/// the last heartbeat of a leader that died; the target is 3 s. Sizes are ours: the log and the
-/// batcher count bytes, where openraft counts entries.
+/// The timers are slower than openraft's defaults, which flap under disk stalls (measured: 25 to
+/// 110 ms). They determine the failover time: a follower waits for the leader lease, which is the
+/// longest election timeout, **and then** for its own timeout. So it campaigns 1.5 to 1.9 s after a
+/// dead leader's last heartbeat; the target is 3 s. The log and the batcher enforce the size
+/// limits, because openraft counts entries and not bytes.
 fn config(id: GroupId) -> Config {
     Config {
         cluster_name: format!("millrace-{id}"),
@@ -454,9 +451,8 @@ fn config(id: GroupId) -> Config {
         election_timeout_min: 600,
         election_timeout_max: 900,
         enable_pre_vote: Some(true),
-        // A leader may commit, by the others, entries that its own disk does not have yet. Were it
-        // to go on in its term after a crash, it would put others in their place. So it stands for
-        // election like everybody.
+        // Followers can commit entries that the leader's own disk does not have yet. If it resumed
+        // its term after a crash, it would overwrite them. So it must win a new election.
         enable_leader_restore: Some(false),
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::Never,

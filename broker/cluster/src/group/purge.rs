@@ -1,4 +1,4 @@
-//! The log is purged by bytes, not by entries.
+//! Purges the log, based on its size in bytes instead of its number of entries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,10 +8,9 @@ use openraft::async_runtime::WatchReceiver as _;
 
 use crate::group::Group;
 
-/// Bytes of log that stay behind a snapshot when the group has other members, 64 MiB: a follower
-/// that was away for a moment goes on from the log, one that was away for longer gets a snapshot.
-/// Counted in whole segments. What rows refer to, and what a replay needs, stays anyway: see
-/// `millrace_store::refs`.
+/// Bytes of log retained before a snapshot if the group has other members: 64 MiB, counted in whole
+/// segments. A follower catches up from the log after a short outage, and from a snapshot after a
+/// longer one. Data that rows or a replay need is always retained: see `millrace_store::refs`.
 const KEEP_BYTES: u64 = if cfg!(simulation) {
     256 << 10
 } else {
@@ -24,11 +23,11 @@ const BUILD_PATIENCE: Duration = Duration::from_secs(60);
 /// The time between two checks whether the snapshot is built.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The time between two checks whether old entries of the group keep segments of the shared log.
+/// The interval between checks whether the group's old entries pin segments of the shared log.
 const OLD_EVERY: Duration = Duration::from_secs(5);
 
-/// Takes a snapshot and purges the log behind it whenever `bytes` of bodies were applied since the
-/// last one, or the group has entries that lie as far back in the log of the node.
+/// Takes a snapshot and purges the log whenever `bytes` of bodies were applied since the last
+/// snapshot, or the group has entries that far back in the node's log.
 pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
     let mut applied = group.view().applied_bytes.subscribe();
     let mut next = bytes;
@@ -59,9 +58,9 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
     }
 }
 
-/// Whether applied entries of the group lie more than `bytes` before the part of the log that
-/// stays. All groups share the log, so one entry of a quiet group keeps a whole segment; and the
-/// count of applied bytes begins again at each start.
+/// Whether applied entries of the group lie more than `bytes` before the retained part of the log.
+/// All groups share the log, so one entry of a quiet group pins a whole segment. Also, the count of
+/// applied bytes resets at each start.
 fn has_old_entries(group: &Group, bytes: u64) -> bool {
     let applied = group.view().applied.load(Ordering::Acquire);
     let purged = group.log().purged().map_or(0, |purged| purged.index);
@@ -102,14 +101,14 @@ fn snapshot_index(group: &Group) -> Option<u64> {
     Some(snapshot)
 }
 
-/// Whether the group has other members than this node.
+/// Whether the group has members other than this node.
 fn has_others(group: &Group) -> bool {
     let metrics = group.raft().metrics();
     let metrics = metrics.borrow_watched();
     metrics.membership_config.membership().nodes().count() > 1
 }
 
-/// The last entry that may go, of those up to `snapshot`.
+/// The last entry that may be purged, at most `snapshot`.
 fn upto(group: &Group, snapshot: u64) -> Option<u64> {
     if !has_others(group) || group.log().space().full {
         return Some(snapshot);

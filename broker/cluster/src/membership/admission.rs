@@ -11,10 +11,10 @@ use crate::raft::types::ClusterId;
 pub(super) const NOT_ADDED: &str = "is not a member of this running cluster";
 
 impl MembershipView {
-    /// Whether the node that says `hello` may come in.
+    /// Decides whether the sender of `hello` may connect.
     ///
     /// # Errors
-    /// [`Refused`], in words for the other side.
+    /// [`Refused`], with a message for the peer.
     pub(crate) fn admit(&self, hello: &Hello) -> Result<Welcome, Refused> {
         if hello.from == self.own.node && hello.incarnation != self.own.incarnation {
             let reason = format!(
@@ -52,8 +52,8 @@ impl MembershipView {
         }
     }
 
-    /// This node is in a cluster. A node of the same cluster that it does not know yet is let in:
-    /// this node may be behind, and that one may lead.
+    /// Handles a hello while this node is in a cluster. An unknown node of the same cluster is
+    /// admitted: this node may be behind, and the peer may be the leader.
     fn admit_member(&self, hello: &Hello, is_of_cluster: bool) -> Result<(), Refused> {
         match self.members.get().get(&hello.from) {
             Some(member) if member.incarnation == hello.incarnation => Ok(()),
@@ -66,8 +66,8 @@ impl MembershipView {
         }
     }
 
-    /// A member of a cluster greets this node, which is in no cluster. This node joins if the hello
-    /// names its incarnation.
+    /// Handles a cluster member's hello while this node is in no cluster. This node joins if the
+    /// hello names its incarnation.
     fn admit_cluster(&self, hello: &Hello, theirs: ClusterId) -> Result<(), Refused> {
         if hello.data_groups != self.own.data_groups {
             let reason = format!(
@@ -95,7 +95,7 @@ impl MembershipView {
         Ok(())
     }
 
-    /// Neither is in a cluster: they may form one, if they agree on the list.
+    /// Handles a hello while neither node is in a cluster. Their initial members must match.
     fn admit_founder(&self, hello: &Hello) -> Result<(), Refused> {
         if let Some(difference) = self.founding.difference(hello) {
             let reason = format!("the lists of initial members differ: {difference}");

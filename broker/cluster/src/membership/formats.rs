@@ -10,16 +10,16 @@ use super::handshake::Versions;
 use super::lock;
 use super::own::OwnIdentity;
 
-/// Which formats this node and the others support, and which one the cluster has.
+/// The format versions of this node, its peers and the cluster.
 pub(crate) struct Formats {
     own: Arc<OwnIdentity>,
     /// The newest format that this node supports.
     pub(super) max: FormatVersion,
     /// The version of the cluster, as applied here.
     applied: Mutex<FormatVersion>,
-    /// What the others said of theirs when they were last connected.
+    /// The versions that each peer reported when it last connected.
     seen: Mutex<BTreeMap<u64, Versions>>,
-    /// Held while the version is raised, and while a node is added: one of them at a time.
+    /// Held while the version is raised or a node is added, so that the two never overlap.
     pub(crate) gate: tokio::sync::Mutex<()>,
 }
 
@@ -34,7 +34,7 @@ impl Formats {
         }
     }
 
-    /// What this node supports, and where it stands.
+    /// The versions that this node supports and uses.
     pub(crate) fn versions(&self) -> Versions {
         Versions {
             min: FormatVersion::MIN,
@@ -44,7 +44,7 @@ impl Formats {
         }
     }
 
-    /// Writes down that data of this version may come.
+    /// Records durably that data in this format may arrive.
     ///
     /// # Errors
     /// A [`Fault`] when this node does not support it, or cannot write.
@@ -56,7 +56,7 @@ impl Formats {
         self.own.record(version)
     }
 
-    /// The cluster has this version, as applied here.
+    /// Records the cluster's version, as applied here.
     ///
     /// # Errors
     /// As [`Formats::record`].
@@ -66,17 +66,17 @@ impl Formats {
         Ok(())
     }
 
-    /// Notes what another node said of its versions.
+    /// Records the versions that a peer reported.
     pub(crate) fn see(&self, node: u64, versions: Versions) {
         lock(&self.seen).insert(node, versions);
     }
 
-    /// What another node said last of its versions.
+    /// The versions that a peer last reported.
     pub(crate) fn seen(&self, node: u64) -> Option<Versions> {
         lock(&self.seen).get(&node).copied()
     }
 
-    /// What each of `members` supports, as far as it is known here.
+    /// The formats that each of `members` supports, where known.
     pub(crate) fn of(&self, members: impl Iterator<Item = u64>) -> Vec<NodeFormats> {
         let range = |versions: Versions| (versions.min, versions.max);
         let of = |node| NodeFormats {
@@ -89,7 +89,7 @@ impl Formats {
         members.map(of).collect()
     }
 
-    /// Whether a node of these versions can be added.
+    /// Checks that a node with these versions can be added.
     ///
     /// # Errors
     /// [`ChangeError::Conflict`]: it is too old.

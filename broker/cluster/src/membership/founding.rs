@@ -11,16 +11,16 @@ use super::lock;
 use super::own::OwnIdentity;
 use crate::raft::types::{Incarnation, Member};
 
-/// How long a node counts as present after it was heard, while there is no cluster yet. After that
-/// it may have restarted with other data.
+/// How long a node counts as present after its last contact, until the cluster is formed. After
+/// that it may have restarted with other data.
 const HEARD_FOR: Duration = Duration::from_secs(10);
 
-/// Who the first members are to be, and which of them were heard.
+/// The initial members, and their last contact with this node.
 pub(crate) struct Founding {
     own: Arc<OwnIdentity>,
-    /// The first members, as this node was told; empty for a node alone.
+    /// The configured initial members; empty for a single node.
     pub(crate) list: BTreeMap<u64, String>,
-    /// Before there is a cluster: which data the nodes of the list have, and when they were heard.
+    /// The incarnation and last contact of each listed node, until the cluster is formed.
     heard: Mutex<BTreeMap<u64, (Incarnation, Instant)>>,
 }
 
@@ -33,8 +33,7 @@ impl Founding {
         }
     }
 
-    /// Notes which data a node of the list has; false when another one of that number was heard
-    /// just now.
+    /// Records a listed node's incarnation. Returns false if another one was seen recently.
     pub(super) fn hear(&self, node: u64, incarnation: Incarnation) -> bool {
         let mut heard = lock(&self.heard);
         match heard.get(&node) {
@@ -46,7 +45,7 @@ impl Founding {
         }
     }
 
-    /// The nodes of the list that were not heard of late.
+    /// The listed nodes without recent contact.
     pub(super) fn unheard(&self) -> impl Iterator<Item = u64> {
         let heard = lock(&self.heard);
         let others = self.list.keys().filter(|node| **node != self.own.node);
@@ -56,8 +55,7 @@ impl Founding {
         })
     }
 
-    /// The first members, when all of them were heard, and not too long ago: one of them may have
-    /// begun anew.
+    /// The initial members, if all had recent contact. An older incarnation may be out of date.
     pub(crate) fn all_heard(&self) -> Option<BTreeMap<u64, Member>> {
         let heard = lock(&self.heard);
         let member = |(node, address): (&u64, &String)| {
@@ -77,8 +75,7 @@ impl Founding {
         self.list.iter().map(member).collect()
     }
 
-    /// The difference between the settings of the node that says `hello` and those of this one;
-    /// `None` if they agree.
+    /// Describes how the sender's settings differ from this node's; `None` if they match.
     pub(super) fn difference(&self, hello: &Hello) -> Option<String> {
         if hello.data_groups != self.own.data_groups {
             return Some(format!(

@@ -32,7 +32,7 @@ pub(crate) enum Purpose {
     Snapshots,
     /// Requests of clients.
     Requests,
-    /// To learn who is there: before there is a cluster, and before a node is added.
+    /// Identifies a peer before the cluster is formed, or before a node is added.
     Greeting,
 }
 
@@ -71,29 +71,28 @@ pub(crate) struct Hello {
     pub(crate) to_incarnation: Option<Incarnation>,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) purpose: Purpose,
-    /// For forming a cluster: the numbers and addresses of the first members, as the sender was
-    /// told them.
+    /// The numbers and addresses of the initial members, as configured on the sender.
     pub(crate) list: BTreeMap<u64, String>,
     pub(crate) data_groups: u32,
     /// The format versions of the sender.
     pub(crate) versions: Versions,
 }
 
-/// The answer to an accepted hello: it describes the node that answers.
+/// The response to an accepted hello. It describes the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Welcome {
     pub(crate) node: u64,
     pub(crate) incarnation: Incarnation,
     pub(crate) cluster: Option<ClusterId>,
-    /// The format versions of the node that answers.
+    /// The format versions of the responding node.
     pub(crate) versions: Versions,
 }
 
-/// Why two nodes do not talk.
+/// The reason why a connection was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub(crate) struct Refused {
-    /// A sentence for the log of the other side.
+    /// A message for the peer's log.
     pub(crate) reason: String,
 }
 
@@ -152,16 +151,16 @@ fn check_versions(
     Ok(())
 }
 
-/// The answer to the hello of a peer that may come in.
+/// Encodes the response to an accepted hello.
 pub(crate) fn encode_welcome(welcome: &Welcome) -> Bytes {
     let body = postcard::to_stdvec(welcome);
     body.expect("answers have a binary form").into()
 }
 
-/// Connects to `address` and says hello.
+/// Connects to `address` and performs the handshake.
 ///
 /// # Errors
-/// [`NoConnection`], also when another node answers than the one that `hello` is for.
+/// [`NoConnection`], also if a node other than the expected one responds.
 pub(crate) async fn greet(
     address: &str,
     hello: &Hello,
@@ -195,7 +194,7 @@ fn check_answer(hello: &Hello, welcome: &Welcome) -> Result<(), String> {
     }
 }
 
-/// The message about a node that came back with other data.
+/// The error message for a node that returned with another incarnation.
 pub(crate) fn replaced(node: u64) -> String {
     format!(
         "node {node} is known with other data: its disk was replaced; run `millrace cluster \

@@ -1,9 +1,9 @@
-//! Who this node is: the file that tells its data from all other data.
+//! The identity file, which ties a data directory to one node.
 //!
-//! **Invariants**: the incarnation is made once, with the data, and never changes; data that
-//! belongs to another node number, to a newer broker, or whose log is gone is refused, never
-//! written to. The format of the file is the newest that anything in the directory may have, and
-//! never goes back.
+//! **Invariants**: the incarnation is created with the data and never changes. A directory that
+//! belongs to another node number or a newer broker, or has lost its log, is refused and never
+//! written to. The file records the newest format that the directory may hold, which never
+//! decreases.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -19,10 +19,10 @@ use crate::raft::types::{ClusterId, Incarnation, Member};
 /// Name of the file in the data directory.
 const FILE: &str = "identity";
 
-/// Largest file that is read, in bytes: a few hundred for each first member.
+/// The largest file that is read, in bytes. Each initial member takes a few hundred.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The refusal of a directory of the first release.
+/// The error message for a directory that the first release wrote.
 const FIRST_RELEASE: &str = "\
 a Millrace older than 0.1.0 wrote this directory, and this broker cannot read it. Nothing in it was \
 changed. Copy its content into a new directory:
@@ -33,24 +33,23 @@ changed. Copy its content into a new directory:
   3. Copy configuration, plugins, messages and parked events:
        millrace import --from http://127.0.0.1:7450";
 
-/// Who a node is.
+/// The persistent identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     format: FormatVersion,
     /// Its number.
     pub(crate) node: u64,
-    /// Made at the first start: the same number with other data is another incarnation.
+    /// Created at the first start. Distinguishes data directories with the same node number.
     pub(crate) incarnation: Incarnation,
-    /// Set when log and tables were made: from then on their absence is loss.
+    /// Set once the log and the tables exist. From then on, their absence is data loss.
     opened: bool,
     /// The cluster that it belongs to, once there is one.
     pub(crate) cluster: Option<ClusterId>,
-    /// The first members, if this node is one of them.
+    /// The initial members, if this node is one of them.
     pub(crate) founders: BTreeMap<u64, Member>,
     /// How many data groups the cluster was created with.
     pub(crate) data_groups: u32,
-    /// Written with every format after the first: the first release gave these numbers to other
-    /// formats.
+    /// Set for every format after 1, because the first release used those numbers differently.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     renumbered: bool,
     /// The replicas that this node has deleted. Since format 2.
@@ -61,7 +60,7 @@ pub(crate) struct Identity {
     pub(crate) is_joining: bool,
 }
 
-/// The identity with the place where it is kept.
+/// The identity and the path of its file.
 #[derive(Debug)]
 pub(crate) struct IdentityFile {
     path: PathBuf,
@@ -69,13 +68,13 @@ pub(crate) struct IdentityFile {
 }
 
 impl IdentityFile {
-    /// Reads the identity in `dir`, or makes one for `node` where there is none. `max` is the
-    /// newest format that this broker reads, `groups` how many data groups are asked for: it counts
-    /// until the node is in a cluster.
+    /// Reads the identity in `dir`, or creates one for `node`. `max` is the newest format that this
+    /// broker reads. `groups` is the requested number of data groups, which applies until the node
+    /// is in a cluster.
     ///
     /// # Errors
-    /// A [`Fault`] that says what to do: the data is of another node or of a newer broker, or
-    /// damaged.
+    /// A [`Fault`] with advice if the data is damaged, or belongs to another node or a newer
+    /// broker.
     pub(crate) fn open(
         dir: &Path,
         node: u64,
@@ -112,8 +111,8 @@ impl IdentityFile {
         Ok(file)
     }
 
-    /// Writes down who a node is whose log and tables were made from a backup: `own` is the only
-    /// member of a new cluster. `version` is the newest format of what is there.
+    /// Writes the identity of a node that was restored from a backup: `own` is the only member of a
+    /// new cluster. `version` is the newest format in the restored data.
     ///
     /// # Errors
     /// A [`Fault`] when the file cannot be written.
@@ -167,20 +166,20 @@ impl IdentityFile {
         }
     }
 
-    /// Who the node is.
+    /// The stored identity.
     pub(crate) fn get(&self) -> &Identity {
         &self.identity
     }
 
-    /// Whether log and tables were made and opened, to the end, by this start or an earlier one.
+    /// Whether this start or an earlier one finished creating and opening the log and the tables.
     pub(crate) fn was_opened(&self) -> bool {
         self.identity.opened
     }
 
-    /// Notes that log and tables exist; `is_new` says that the log was made just now.
+    /// Records that the log and the tables exist. `is_new` means that the log was just created.
     ///
     /// # Errors
-    /// A [`Fault`] when they existed before: they are lost, and votes with them.
+    /// A [`Fault`] if a cluster member had a log before: it is lost, along with the node's votes.
     pub(crate) fn opened(&mut self, is_new: bool) -> Result<(), Fault> {
         if !self.identity.opened {
             let identity = Identity {
@@ -196,8 +195,7 @@ impl IdentityFile {
         Ok(())
     }
 
-    /// Makes the node a member of `cluster`, as a founder or as one that was added (`founders` is
-    /// empty then).
+    /// Makes the node a member of `cluster`. `founders` is empty for a node that was added later.
     ///
     /// # Errors
     /// A [`Fault`] when it is a member of another cluster, or the file cannot be written.
@@ -225,7 +223,7 @@ impl IdentityFile {
         self.identity.format
     }
 
-    /// Notes that data of `version` may come: no older broker starts on the directory any more.
+    /// Records that data in format `version` may arrive. Older brokers then refuse the directory.
     ///
     /// # Errors
     /// A [`Fault`] when the file cannot be written.
@@ -261,11 +259,11 @@ impl IdentityFile {
     }
 }
 
-/// Refuses a directory that may hold something newer than `max`, or that the first release wrote.
+/// Refuses a directory that may hold a format newer than `max`, or that the first release wrote.
 /// Writes nothing.
 ///
 /// # Errors
-/// A [`Fault`] that says so, or that the identity cannot be read.
+/// A [`Fault`] in these cases, after an unfinished restore, or if the identity cannot be read.
 pub fn check_format(dir: &Path, max: FormatVersion) -> Result<(), Fault> {
     if millrace_store::disk::exists(&dir.join(RESTORE_MARKER)) {
         let reason = "a restore into it has not finished: run `millrace restore` again";
@@ -274,7 +272,7 @@ pub fn check_format(dir: &Path, max: FormatVersion) -> Result<(), Fault> {
     stored(dir, max).map(drop)
 }
 
-/// A file that is in a data directory while a restore writes it.
+/// The file that marks a data directory while a restore writes to it.
 pub(crate) const RESTORE_MARKER: &str = "restoring";
 
 /// The identity in `dir`, if there is one. Writes nothing.
@@ -319,7 +317,7 @@ fn read(path: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {
     Ok(Some(identity))
 }
 
-/// The fields that tell which release wrote the file.
+/// The fields that identify the release that wrote the file.
 #[derive(Deserialize)]
 struct Format {
     format: u32,

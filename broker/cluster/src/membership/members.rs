@@ -8,11 +8,11 @@ use arc_swap::ArcSwap;
 
 use crate::raft::types::Member;
 
-/// Who the members of the cluster are, as this node knows them.
+/// The members of the cluster, as known to this node.
 #[derive(Default)]
 pub(crate) struct Members {
     members: ArcSwap<BTreeMap<u64, Member>>,
-    /// The leader said that this node is no member any more.
+    /// Set when the leader reports that this node was removed.
     removed: AtomicBool,
     doubt: Mutex<Option<LeaderDoubt>>,
 }
@@ -20,9 +20,9 @@ pub(crate) struct Members {
 /// Why a follower cannot rely on the leader of group 0, although Raft names one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderDoubt {
-    /// No leader has confirmed its membership since it was restarted.
+    /// No leader has confirmed this node's membership since it restarted.
     Unconfirmed,
-    /// This leader says that it has lost its majority. It still sends heartbeats.
+    /// This leader reports that it has lost its majority. It still sends heartbeats.
     NoMajority(u64),
 }
 

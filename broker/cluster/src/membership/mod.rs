@@ -1,7 +1,7 @@
-//! This node's view of the cluster membership: its own identity, the initial and current members,
-//! the format versions that they support, and why connections were rejected.
+//! This node's view of the cluster: its identity file, the initial and current members, their
+//! format versions, and the handshake that admits or rejects peers.
 //!
-//! This folder also holds the node's identity file. It may use `raft`.
+//! This folder may use `raft` and `platform`.
 
 mod admission;
 mod formats;
@@ -46,7 +46,7 @@ pub(crate) struct MembershipView {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each is whole between any two statements under its lock.
+    // Poisoning is harmless: each value is consistent after every statement.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -64,10 +64,10 @@ impl MembershipView {
         }
     }
 
-    /// Makes the node a member of a cluster, for good.
+    /// Makes the node a permanent member of a cluster.
     ///
     /// # Errors
-    /// A [`Fault`] when it is a member of another, or that cannot be written down.
+    /// A [`Fault`] when it is a member of another cluster, or the identity cannot be written.
     pub(crate) fn join(
         &self,
         cluster: ClusterId,
@@ -93,10 +93,10 @@ impl MembershipView {
         }
     }
 
-    /// Records the incarnation of a node of the list.
+    /// Records the incarnation of an initial member.
     ///
     /// # Errors
-    /// [`Refused`] when another one of that number was heard just now.
+    /// [`Refused`] if another incarnation with that number was seen recently.
     pub(crate) fn hear(&self, node: u64, incarnation: Incarnation) -> Result<(), Refused> {
         if self.founding.hear(node, incarnation) {
             return Ok(());
@@ -106,7 +106,7 @@ impl MembershipView {
         Err(Refused::new(reason))
     }
 
-    /// Records why this node and node `peer` cannot talk, and logs it at most once a minute.
+    /// Records why a connection with `peer` was refused, and logs it at most once a minute.
     pub(crate) fn object(&self, peer: u64, reason: &str) {
         if self.own.cluster_now().is_none() {
             self.objections.note(reason);
@@ -127,7 +127,7 @@ impl MembershipView {
         self.objections.is_news(sentence)
     }
 
-    /// Why the node is in no cluster; `None` when it is in one.
+    /// The reason why the node is not a working member of a cluster, if any.
     pub(crate) fn waits_for(&self) -> Option<String> {
         if self.members.is_removed() {
             return Some(format!(

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 
 use super::lock;
 
-/// How long the same sentence is not said again in the log.
+/// How long a repeated log message is suppressed.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
 
-/// Most sentences that are remembered for that.
+/// The most messages that are tracked for suppression.
 const SAID_MAX: usize = 256;
 
 /// The reasons for which nodes refused this one, or this node refused others.
@@ -31,7 +31,7 @@ impl Objections {
         lock(&self.last).clone()
     }
 
-    /// Nothing stands in the way any more.
+    /// Clears the last reason.
     pub(super) fn settle(&self) {
         lock(&self.last).take();
     }

@@ -11,15 +11,15 @@ use crate::membership::identity::{Identity, IdentityFile};
 use crate::platform;
 use crate::raft::types::{ClusterId, Incarnation, Member};
 
-/// Who this node is, and to which cluster it belongs.
+/// This node's identity and the cluster that it belongs to.
 pub(crate) struct OwnIdentity {
     pub(crate) node: u64,
     pub(crate) incarnation: Incarnation,
     /// How many data groups the cluster is created with.
     pub(crate) data_groups: u32,
-    /// Locked while it is written, which may take as long as its disk hangs.
+    /// Locked during writes, which can last as long as a disk stall.
     pub(super) identity: Mutex<IdentityFile>,
-    /// The newest format that is written down.
+    /// The newest format recorded in the identity file.
     recorded: Mutex<FormatVersion>,
     cluster: watch::Sender<Option<ClusterId>>,
 }
@@ -37,12 +37,12 @@ impl OwnIdentity {
         }
     }
 
-    /// The newest format that is written down: data of this node may have it.
+    /// The newest format that this node's data may have.
     pub(super) fn recorded(&self) -> FormatVersion {
         *lock(&self.recorded)
     }
 
-    /// Writes down that data of this version may come.
+    /// Records durably that data in this format may arrive.
     pub(super) fn record(&self, version: FormatVersion) -> Result<(), Fault> {
         if version <= self.recorded() {
             return Ok(());
@@ -64,7 +64,7 @@ impl OwnIdentity {
         Ok(())
     }
 
-    /// The cluster that the node belongs to, once there is one, to be watched.
+    /// Watches the cluster that the node belongs to, once there is one.
     pub(crate) fn cluster(&self) -> watch::Receiver<Option<ClusterId>> {
         self.cluster.subscribe()
     }
@@ -74,7 +74,7 @@ impl OwnIdentity {
         *self.cluster.borrow()
     }
 
-    /// The first members, if this node is one of them.
+    /// The initial members, if this node is one of them.
     pub(crate) fn founders(&self) -> BTreeMap<u64, Member> {
         lock(&self.identity).get().founders.clone()
     }

@@ -75,8 +75,8 @@ fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
     assert!(said.contains("of cluster"), "{said}");
 }
 
-/// A disk that hangs keeps the identity locked for as long. One worker, as on two cores: it must go
-/// on with everything else.
+/// A stalled disk keeps the identity locked. The only worker thread, as on two cores, must still
+/// run all other tasks.
 #[test]
 fn who_writes_the_identity_down_keeps_nobody_waiting() {
     const SOON: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use millrace_model::{GroupId, TopicId};
 
 use crate::node::Node;
 
-/// Ready when a topic has an event behind the sequence `after`, as applied here.
+/// Waits until this replica has applied an event of the topic with a sequence above `after`.
 pub(crate) async fn next_event(node: &Node, group: GroupId, topic: TopicId, after: u64) {
     let Ok(group) = node.group(group) else {
         return pending().await;

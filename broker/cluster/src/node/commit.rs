@@ -10,10 +10,10 @@ use crate::routing::catalog_follower;
 use crate::routing::route::Route;
 
 impl Node {
-    /// Proposed at once, so that no future carries a command.
+    /// Proposes the command immediately, so that the returned future does not hold it.
     ///
     /// # Errors
-    /// [`Unavailable`]; [`Unavailable::NoQuorum`] says that it was not appended, and never will be.
+    /// [`Unavailable`]; [`Unavailable::NoQuorum`] means that it is never appended.
     pub(crate) fn commit_here(
         &self,
         group: GroupId,

@@ -1,7 +1,7 @@
-//! All groups of this node: what it does itself, for its own clients and for those of its peers.
+//! All groups of this node, and the operations that run a request at a group's leader, whether that
+//! is this node or another one.
 //!
-//! This folder also holds the operations that choose between the local leader and another node. It
-//! may use `routing` and the folders below that.
+//! This folder may use `routing`, `group`, `peer`, `membership`, `raft`, `waiting` and `platform`.
 
 pub(crate) mod arrivals;
 mod commit;
@@ -72,20 +72,20 @@ pub(crate) struct Node {
     is_new: bool,
     /// Whether the setting `balance` has not taken effect yet.
     pub(crate) awaits_balancing: AtomicBool,
-    /// The same for `hold`.
+    /// Whether the setting `hold` has not taken effect yet.
     pub(crate) awaits_hold: AtomicBool,
-    /// The other members whose disks take no events.
+    /// The remaining capacity of the other members whose disks are full.
     short_peers: ArcSwap<BTreeMap<u64, Remainder>>,
-    /// When a data group without a leader no longer keeps this node unready.
+    /// The time after which a leaderless data group no longer blocks this node's readiness.
     start_ends: std::sync::Mutex<Option<Instant>>,
 }
 
 /// The payloads that the rows of all groups refer to.
 #[derive(Debug, Default)]
 pub(crate) struct PayloadUse {
-    /// In the log: the lengths of payloads, once for each reference.
+    /// The bytes of payloads in the log, counted once for each reference.
     pub(crate) referred_bytes: u64,
-    /// Outside of it.
+    /// The payloads that were moved out of the log.
     pub(crate) outside: Outside,
 }
 
@@ -93,11 +93,11 @@ impl Node {
     /// Ends a receive of zero messages, which only watches its queue, when entries are ready.
     pub(crate) const HAS_ENTRIES: Refusal = Refusal::MessageLeased(0);
 
-    /// Starts group 0 on an open log and open tables. `hosting` starts the data groups, from
-    /// the returned lanes.
+    /// Starts group 0 on an open log and open tables. `hosting` starts the data groups, from the
+    /// returned lanes.
     ///
     /// # Errors
-    /// A [`Fault`] that says what is damaged or lost.
+    /// A [`Fault`] that describes the damaged or lost data.
     pub(crate) async fn start(
         options: ClusterOptions,
         log: Arc<Log>,
@@ -198,7 +198,7 @@ impl Node {
         &self.peers
     }
 
-    /// Where this node stands among the others.
+    /// This node's view of the cluster membership.
     pub(crate) fn membership(&self) -> &Arc<MembershipView> {
         &self.peers.membership
     }
@@ -208,21 +208,21 @@ impl Node {
         &self.moved
     }
 
-    /// What moves payloads out of the log.
+    /// The spiller, which moves payloads out of the log.
     pub(crate) fn spiller(&self) -> &spill::Shared {
         &self.spiller
     }
 
-    /// Takes over the format version that is applied here. It is written down already, unless a
-    /// snapshot brought it.
+    /// Adopts the locally applied format version. It is already recorded, unless it arrived in a
+    /// snapshot.
     ///
     /// # Errors
-    /// A [`Fault`] when this node does not support it, or cannot write it down.
+    /// A [`Fault`] when this node does not support it, or cannot record it.
     pub(crate) fn note_version(&self) -> Result<(), Fault> {
         self.membership().formats.apply(self.catalog().version)
     }
 
-    /// What the groups' rows refer to.
+    /// Sums the payloads that the groups' rows refer to.
     pub(crate) fn payloads_used(&self) -> PayloadUse {
         let mut sum = PayloadUse::default();
         for group in self.groups() {
@@ -235,11 +235,11 @@ impl Node {
         sum
     }
 
-    /// Leases entries in a group that this node leads; waits here for the first until `deadline`.
+    /// Leases entries in a group that this node leads. Waits until `deadline` for the first.
     ///
     /// # Errors
-    /// [`Unavailable::NoQuorum`] as soon as it leads no more: others may know of entries that this
-    /// node does not.
+    /// [`Unavailable::NoQuorum`] as soon as this node loses the leadership, since it may then lack
+    /// entries.
     pub(crate) async fn receive(
         &self,
         group: GroupId,
@@ -286,7 +286,7 @@ impl Node {
                     }
                     is_sure = self.is_sole_voter(group.leader());
                 }
-                // Before answering "empty" or "no such queue", confirm that this node still leads
+                // Before returning "empty" or "no such queue", confirm that this node still leads
                 // and has applied everything. A receiver that goes to sleep skips this: a change of
                 // leader wakes it.
                 _ if !is_sure => {
@@ -351,7 +351,7 @@ impl Node {
             Outcome::Received(leases) if !leases.is_empty() => {
                 Some(Ok(self.messages(group, leases).await?))
             }
-            // It was proposed for a queue that was here.
+            // The queue was in this group when the receive was proposed.
             Outcome::Refused(Refusal::QueueNotFound(it)) => Some(Err(Refusal::QueueMoving(it))),
             Outcome::Refused(refusal) => Some(Err(refusal)),
             _ => None,
@@ -364,7 +364,7 @@ impl Node {
         leases: Vec<Lease>,
     ) -> Result<Vec<Message>, Unavailable> {
         let places: Vec<_> = leases.iter().map(|lease| lease.payload).collect();
-        // Whoever waits may go away while the disk is read.
+        // The caller may be cancelled during the disk read.
         let unread = UndeliveredLeases::new(group.returns(), leases);
         let bytes: u64 = places.iter().map(|place| u64::from(place.len)).sum();
         let events = if bytes <= limit::RECEIVE_ALONG_BYTES_MAX {
@@ -380,7 +380,7 @@ impl Node {
             .collect())
     }
 
-    /// Asks a group that this node leads.
+    /// Queries a group that this node leads.
     ///
     /// # Errors
     /// As [`Group::linear`].
@@ -404,7 +404,7 @@ impl Node {
         read(&*self.sure(group).await?, places).await
     }
 
-    /// The group, which this node surely leads.
+    /// Returns the group after confirming that this node leads it.
     pub(crate) async fn sure(&self, group: GroupId) -> Result<Arc<Group>, Unavailable> {
         let group = self.group(group)?;
         if !self.is_sole_voter(group.leader()) {
@@ -418,7 +418,7 @@ impl Node {
         Instant::now() + self.options.commit_timeout
     }
 
-    /// Waits until the catalog applied here is of `revision` or later; for a while only.
+    /// Waits up to `patience` for the local catalog to reach `revision`.
     pub(crate) async fn catalog_at(&self, revision: Revision, patience: Duration) {
         let mut applied = self.meta.view().revision.subscribe();
         let _ = tokio::time::timeout(patience, applied.wait_for(|it| *it >= revision)).await;
@@ -439,15 +439,15 @@ async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavai
         && fault.is_damage()
         && group.leader() != Leader::Alone
     {
-        // Stop this node: the other members have intact copies, and one of them takes over. A node
-        // alone had better go on serving its other data.
+        // Stop this node: the other members have intact copies, and one of them takes over. A
+        // single node keeps serving its other data instead.
         group.damaged(fault);
     }
     Ok(read?)
 }
 
-/// `QueueMoving` says that the queue was here during the receive: it has left or was deleted.
-/// `QueueNotFound` leaves open whether the caller's catalog was merely behind.
+/// `QueueMoving` means that the queue was here during the receive, and has moved or was deleted.
+/// With `QueueNotFound`, the caller's catalog may merely be stale.
 fn gone(receive: Receive, was_here: bool) -> Refusal {
     if was_here {
         Refusal::QueueMoving(receive.queue.into())

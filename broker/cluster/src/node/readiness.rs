@@ -15,8 +15,8 @@ use crate::membership::LeaderDoubt;
 const START_MAX: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Why this node is not ready to serve; `groups` are its groups as they stand. A load balancer
-    /// needs a node for the other groups, so an unavailable data group counts only if all are.
+    /// The reasons why this node is not ready, given the status of its `groups`. An unavailable
+    /// data group counts only if all are, so that a load balancer keeps the node for the others.
     pub(crate) fn reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
         if let Some(reason) = self.membership().waits_for() {
             return vec![reason];
@@ -36,7 +36,7 @@ impl Node {
         reasons
     }
 
-    /// Whether the node has met all leaders once, or has waited long enough for them.
+    /// Whether the node has reached all leaders once, or has waited long enough for them.
     fn has_started(&self, unavailable: &[GroupId]) -> bool {
         let now = Instant::now();
         let mut end = self
@@ -51,7 +51,7 @@ impl Node {
         *end <= now
     }
 
-    /// Why nothing of `group` can be served through this node.
+    /// The reason why `group` is unavailable through this node, if any.
     pub(super) fn objection(&self, group: &GroupStatus) -> Option<String> {
         let id = group.id;
         if let Some(index) = self.routes[id.0 as usize].halted_at() {

@@ -1,4 +1,4 @@
-//! How a request of a client finds the leader of its group, on this node or another one.
+//! Runs a client's request at the leader of its group, on this node or another one.
 
 use std::future::Future;
 use std::time::Duration;
@@ -19,20 +19,20 @@ use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
 use crate::routing::forward::{self, Reply, Request};
 use crate::routing::route::Route;
 
-/// How long a request waits for a leader, or for another one than the node that said it does not
-/// lead. A planned change takes a tenth of it; without a majority a client is told fast.
+/// How long a request waits for a leader, or for a new one after a refusal. A planned transfer
+/// takes a tenth of this; without a majority, clients get an error quickly.
 const LEADER_MAX: Duration = Duration::from_millis(500);
 
-/// How long an answer waits for the catalog here to follow a change made elsewhere.
+/// How long a response waits for the local catalog to apply a change made on another node.
 const CATALOG_MAX: Duration = Duration::from_secs(1);
 
-/// Bytes of stored events that are asked of another node at once; a larger one travels alone.
+/// The most bytes of stored events in one read from another node. A larger event is read alone.
 const EVENTS_AT_ONCE: u64 = 8 << 20;
 
 /// How much longer than its wait a forwarded receive may take.
 const RECEIVE_EXTRA: Duration = Duration::from_secs(10);
 
-/// Wait before the same leader is asked again that could not be reached, or did not lead.
+/// The delay before retrying a leader that was unreachable or did not lead.
 pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Calls `attempt` with the leader of `group`: `None` for this node, else the leader's number.
@@ -61,7 +61,7 @@ where
             return result;
         }
         let now = Instant::now();
-        // A new leader has held a long poll for a while, and lost it: the search begins again.
+        // A new leader held a long poll for a while and then lost it: restart the search.
         let is_new = last_asked.replace(leader) != Some(leader);
         if is_new && began.is_some_and(|began| now > began + LEADER_MAX) {
             patience = None;
@@ -102,7 +102,7 @@ where
     with_leader(node, group, deadline, attempt).await
 }
 
-/// What a client is told when there is no leader.
+/// The error for a client when there is no leader.
 fn no_leader(node: &Node) -> Unavailable {
     match node.membership().waits_for() {
         Some(reason) => Unavailable::NotReady(reason),
@@ -145,8 +145,7 @@ pub(crate) fn commit(
     })
 }
 
-/// Like `commit`, for callers that retry by themselves: asks once, and keeps no copy of the
-/// command.
+/// Like `commit`, for callers that retry by themselves: tries once, and does not copy the command.
 ///
 /// # Errors
 /// As [`commit`].
@@ -215,7 +214,7 @@ pub(crate) async fn receive(
             Some(leader) => receive_at(node, leader, group.id(), receive, until).await,
         }
     };
-    // Boxed, to keep the future small for a node alone.
+    // Boxed, to keep the future small on a single node.
     Box::pin(with_leader(node, group, deadline, attempt)).await
 }
 
@@ -264,8 +263,8 @@ async fn receive_at(
     }
 }
 
-/// Sends a read to the leader of `group`, and gives up when the leader changes: a leader whose disk
-/// hangs may never answer, and the next one can.
+/// Sends a read to the leader of `group`, and gives up when the leader changes: a leader with a
+/// stalled disk may never respond, but its successor can.
 async fn read_at(
     node: &Node,
     leader: u64,
@@ -279,7 +278,7 @@ async fn read_at(
     }
 }
 
-/// Asks a group, wherever it is led.
+/// Queries a group, wherever it is led.
 ///
 /// # Errors
 /// [`Unavailable`].
@@ -358,7 +357,7 @@ pub(crate) async fn payloads(
     Ok(events)
 }
 
-/// Ready when everything is applied here that the group had committed when this was called.
+/// Waits until this node has applied everything that the group had committed before the call.
 ///
 /// # Errors
 /// [`Unavailable`].
@@ -398,7 +397,7 @@ pub(crate) async fn adopted(
     Ok(())
 }
 
-/// Splits `places` so that the events of each part fit into one answer.
+/// Splits `places` so that the events of each part fit into one response.
 fn portions(places: &[PayloadRef]) -> Vec<&[PayloadRef]> {
     let mut bytes = 0;
     let together = move |before: &PayloadRef, next: &PayloadRef| {

@@ -1,4 +1,4 @@
-//! Which commands the disks of a group can take.
+//! Decides whether the disks of a group have space for a command.
 //!
 //! A follower stores whatever its leader sends. So the leader refuses events once no majority has
 //! space for them, or the followers would lose the reserve that receives and acks need.
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::Node;
 use crate::routing::forward::{self, Remainder, Reply, Request};
 
-/// Short enough that a follower's last segment outlasts it.
+/// The interval between polls of the peers' disk space. A follower's last segment must outlast it.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 impl Node {
@@ -27,7 +27,7 @@ impl Node {
         self.log.space().full || self.tables.is_short()
     }
 
-    /// What the disk can still take, if it is full.
+    /// The remaining capacity of the disk, if it is full.
     pub(crate) fn remainder(&self) -> Option<Remainder> {
         let (space, options) = (self.log.space(), &self.options.log);
         let kept = space.reserved_bytes + u64::from(options.segment_bytes / 2);
@@ -86,7 +86,7 @@ impl Node {
         voters.iter().any(lacks) && able * 2 <= voters.len()
     }
 
-    /// Keeps track of the other members' space, and gives the tables what the log can spare.
+    /// Polls the peers' disk space, and frees spare log segments if the tables need them.
     pub(crate) async fn watch_space(self: Arc<Self>) {
         loop {
             tokio::time::sleep_until(millrace_transport::next_tick(ASK_EVERY)).await;

@@ -8,9 +8,8 @@ use millrace_store::tables::{TableOptions, TableStore};
 
 use crate::options::ClusterOptions;
 
-/// Opens log and tables; refuses when one of them is gone. `was_opened` says whether they were
-/// opened before: until then nothing was ever written for a group, and what is there was left by a
-/// first start that did not come to its end.
+/// Opens the log and the tables, and fails if one of them is lost. Unless `was_opened`, no group
+/// has written anything yet, and any files are left over from an interrupted first start.
 pub(crate) fn open(
     options: &ClusterOptions,
     was_opened: bool,

@@ -9,23 +9,22 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::raft::types::TypeConfig;
 
-/// How long an append without entries waits at most. Followers apply a batch so much later.
+/// The longest delay of an append without entries. Followers apply a batch that much later.
 const HOLD: Duration = Duration::from_millis(5);
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// The append without entries that waits.
+/// Holds back an append without entries.
 ///
-/// Openraft tells each follower at once what is committed. The next entries of a busy group go a
-/// moment later and say the same, so that a message and its answer would be sent for nothing. A
-/// group is busy while entries follow each other within [`HOLD`]; any other one holds nothing back.
+/// Openraft sends each new commit index to the followers at once. In a busy group, the next entries
+/// carry it a moment later, so that round trip is wasted. A group is busy while entries follow each
+/// other within [`HOLD`]; otherwise nothing is held back.
 pub(super) struct DeferredAppends {
     append: Option<Append>,
-    /// When entries went last.
+    /// When entries were last sent.
     entries_at: Option<Instant>,
     is_busy: bool,
-    /// One timer for everything that is held: to put it off costs less than a new timer for each
-    /// batch.
+    /// One timer for all held appends: resetting it is cheaper than creating one for each batch.
     alarm: Pin<Box<Sleep>>,
 }
 
@@ -60,12 +59,12 @@ impl DeferredAppends {
         None
     }
 
-    /// Whether something waits.
+    /// Whether an append is held back.
     pub(super) fn waits(&self) -> bool {
         self.append.is_some()
     }
 
-    /// The message that waits, once it has waited long enough.
+    /// Returns the held append once its delay is over.
     pub(super) async fn due(&mut self) -> Option<Append> {
         self.alarm.as_mut().await;
         self.append.take()
@@ -82,7 +81,7 @@ mod tests {
 
     const STEP: Duration = Duration::from_millis(1);
 
-    /// An append behind entry `previous`, with one entry or none.
+    /// An append after entry `previous`, with one entry or none.
     fn append(previous: u64, has_entry: bool) -> Append {
         let entry = Entry {
             log_id: position(1, previous + 1),

@@ -1,8 +1,7 @@
-//! What the messages between nodes say, as bytes.
+//! The wire format of messages between nodes.
 //!
-//! A message is a head in binary form, with its length before it, and what it carries behind it as
-//! it is: the bodies of log entries are the same bytes on the wire as in the log, stored events the
-//! same as in their entries.
+//! A message is a length-prefixed binary head, followed by raw data. Log entry bodies and stored
+//! events have the same bytes on the wire as in the log.
 
 use std::io;
 
@@ -18,27 +17,27 @@ use serde::{Deserialize, Serialize};
 use crate::raft::codec;
 use crate::raft::types::{Position, TypeConfig, Vote};
 
-/// What one node asks another for.
+/// The type of a request between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Verb {
-    /// Entries or a heartbeat, answered by itself.
+    /// Entries or a heartbeat, as a single request.
     Append,
-    /// Entries of a stream of them, answered in order.
+    /// Entries in a stream of appends, with responses in order.
     StreamAppend,
     /// A candidate asks for a vote.
     Vote,
     /// A candidate asks whether it would get the vote.
     PreVote,
-    /// The leader hands over.
+    /// A leadership transfer.
     Transfer,
-    /// A snapshot begins: its group, vote and position.
+    /// The start of a snapshot: its group and vote.
     SnapshotBegin,
-    /// A chunk of it, opaque here.
+    /// An opaque chunk of a snapshot.
     SnapshotChunk,
-    /// It is complete; answered when it is installed.
+    /// The end of a snapshot. The response follows its installation.
     SnapshotEnd,
-    /// A request of a client, forwarded.
+    /// A forwarded client request.
     Request,
 }
 
@@ -93,7 +92,7 @@ impl From<&Vote> for VoteForm {
 }
 
 impl VoteForm {
-    /// The term that it is for.
+    /// The term of the vote.
     pub(crate) fn term(&self) -> u64 {
         self.term
     }
@@ -123,7 +122,7 @@ pub(crate) fn head<T: Serialize>(head: &T) -> Bytes {
 /// Splits a message into its head and the bytes after the head.
 ///
 /// # Errors
-/// `InvalidData` for what is no such message.
+/// `InvalidData` for a malformed message.
 pub(crate) fn open<T: DeserializeOwned>(body: &Bytes) -> io::Result<(T, Bytes)> {
     let (length, rest) = body.split_first_chunk().ok_or_else(|| invalid("cut"))?;
     let length = u32::from_le_bytes(*length) as usize;
@@ -167,7 +166,7 @@ pub(crate) fn length(bytes: &Bytes) -> u32 {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AppendHead {
     pub(crate) group: u32,
-    /// Which stream of appends it belongs to; the receiver forgets the one before.
+    /// The stream that the append belongs to. A new stream replaces the previous one.
     pub(crate) stream: u64,
     vote: VoteForm,
     previous: Option<WirePosition>,
@@ -184,7 +183,7 @@ struct EntryHead {
     length: u32,
 }
 
-/// An append as parts of a frame.
+/// Encodes an append as the parts of a frame.
 pub(crate) fn append(
     group: u32,
     stream: u64,
@@ -216,7 +215,7 @@ pub(crate) fn append(
 /// Inverse of [`append`].
 ///
 /// # Errors
-/// `InvalidData` for what is no append.
+/// `InvalidData` for a malformed append.
 pub(crate) fn open_append(
     body: &Bytes,
 ) -> io::Result<(u32, u64, AppendEntriesRequest<TypeConfig>)> {
@@ -240,7 +239,7 @@ pub(crate) fn open_append(
     Ok((head.group, head.stream, request))
 }
 
-/// The answer to an append.
+/// The response to an append.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum AppendReply {
     /// The follower's log matches up to this position.
@@ -274,7 +273,7 @@ impl From<AppendReply> for AppendResult<TypeConfig> {
     }
 }
 
-/// A request for a vote, or for the promise of one.
+/// A vote or pre-vote request.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VoteForward {
     pub(crate) group: u32,
@@ -311,7 +310,7 @@ impl VoteForward {
     }
 }
 
-/// The answer to it.
+/// The response to a vote or pre-vote request.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VoteAnswer {
     vote: VoteForm,
@@ -339,7 +338,7 @@ impl From<VoteAnswer> for VoteResponse<TypeConfig> {
     }
 }
 
-/// The leader hands over.
+/// A leadership transfer request.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TransferForward {
     pub(crate) group: u32,
@@ -363,14 +362,14 @@ impl TransferForward {
     }
 }
 
-/// The answer to a transfer of leadership. The log of the node that was asked has the reason.
+/// The response to a leadership transfer. The target node logs the reason for a refusal.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum TransferAnswer {
-    /// It stands for election.
+    /// The target starts an election.
     Accepted,
-    /// It has another vote by now.
+    /// The target's vote has changed.
     VoteChanged(VoteForm, VoteForm),
-    /// It does not have the whole log yet.
+    /// The target does not have the whole log yet.
     NotFlushed(Option<WirePosition>, Option<WirePosition>),
 }
 

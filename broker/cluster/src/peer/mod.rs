@@ -1,11 +1,11 @@
-//! The other nodes, over the transport.
+//! Connections and Raft messages to the other nodes.
 //!
 //! ```text
 //! peers     four connections to each peer, so that no vote waits behind a snapshot
-//! message   what requests and answers say
-//! network   the peers as openraft wants them
-//! held      news of what is committed, until entries go anyway
-//! snapshot  snapshots on their way to a peer
+//! message   the wire format of requests and responses
+//! network   openraft's network traits
+//! held      delays commit notifications until the next entries are sent
+//! snapshot  sends snapshots to a peer
 //! ```
 //!
 //! This folder may use `membership` and `raft`.

@@ -1,8 +1,7 @@
-//! The peers as openraft wants them.
+//! Implements openraft's network traits.
 //!
-//! Heartbeats, votes and transfers go one by one over the control connection; entries are streamed
-//! over their own, many requests before the first answer, and answered in order, since a connection
-//! keeps the order and the other side takes them in it.
+//! Heartbeats, votes and transfers are single requests on the control connection. Entries are
+//! pipelined on their own connection, and the peer handles them and responds in order.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -37,32 +36,30 @@ use super::snapshot;
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::types::{Member, Position, TypeConfig, Vote};
 
-/// Most appends of one stream without an answer.
+/// The most appends in flight on one stream.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
-/// Bytes of appends of one stream without an answer above which no further one is sent; a larger
-/// one travels alone.
+/// A stream pauses while this many bytes are in flight. A larger append is still sent.
 const APPEND_BYTES_IN_FLIGHT_MAX: usize = 8 << 20;
 
-/// How long an append may go unanswered: it is on the disk then. Openraft would give it three
-/// quarters of a heartbeat, which every stall of a disk exceeds; whether the peer lives at all is
-/// found out by heartbeats and pings.
+/// The timeout of an append, which includes the follower's disk write. Openraft's timeout, three
+/// quarters of a heartbeat, is shorter than any disk stall. Heartbeats and pings detect dead peers.
 const APPEND_MAX: Duration = Duration::from_secs(5);
 
-/// Wait before openraft tries again to reach a peer that has no connection.
+/// The delay before openraft retries a peer without a connection.
 const BACKOFF: Duration = Duration::from_millis(200);
 
 /// Numbers the streams of appends of this process.
 static STREAMS: AtomicU64 = AtomicU64::new(1);
 
-/// Makes the clients of one group.
+/// Creates the Raft clients of one group.
 pub(crate) struct Network {
     pub(crate) group: u32,
     pub(crate) peers: Arc<Peers>,
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
 }
 
-/// The way to one member of one group.
+/// The Raft client for one member of one group.
 pub(crate) struct Peer {
     group: u32,
     peers: Arc<Peers>,
@@ -118,7 +115,7 @@ impl Peer {
         })
     }
 
-    /// One request over the control connection, and its answer.
+    /// Sends one request over the control connection, and returns the response.
     async fn call(
         &self,
         verb: Verb,
@@ -155,7 +152,7 @@ impl Peer {
         reply(&self.call(verb, action, parts, option.soft_ttl()).await?)
     }
 
-    /// Asks for a vote, or whether it would be given.
+    /// Requests a vote or a pre-vote.
     async fn ask_vote(
         &self,
         verb: Verb,
@@ -186,8 +183,8 @@ impl Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let Some(connection) = self.links.entries.connection() else {
-            // Openraft backs off where it makes the next request: without asking for one it would
-            // try again at once, and for ever.
+            // Openraft backs off while it produces the next request. Without polling for one, it
+            // would retry in a busy loop.
             return Box::pin(futures::stream::once(async move {
                 input.next().await;
                 count(&self.peers.counters.entries, false);
@@ -209,7 +206,7 @@ impl Peer {
     }
 }
 
-/// Reads an answer.
+/// Decodes a response.
 fn reply<A: DeserializeOwned>(body: &Bytes) -> Result<A, Error> {
     match message::open(body) {
         Ok((answer, _)) => Ok(answer),
@@ -229,7 +226,7 @@ struct Appends<'s, S> {
     bytes: usize,
 }
 
-/// An append without an answer yet.
+/// An append in flight.
 struct Unanswered {
     sent: Sent,
     bytes: usize,
@@ -241,8 +238,8 @@ impl<S> Appends<'_, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    /// Sends while there is room, and gives the next answer. The stream ends with the first that is
-    /// not a success.
+    /// Sends appends up to the in-flight limits, and returns the next response. The stream ends at
+    /// the first failure.
     async fn next(mut self) -> Option<(Result<Appended, Error>, Option<Self>)> {
         loop {
             let has_room =
@@ -316,8 +313,7 @@ where
             Err(_) => return (Err(self.peer.unreachable()), None),
         };
         match reply::<AppendReply>(&answer).map(Appended::from) {
-            // A batch that was taken in part ends the stream, since the next ones do not fit any
-            // more.
+            // A partly accepted batch ends the stream, since the next ones would leave a gap.
             Ok(Ok(matches)) if matches == append.last => (Ok(Ok(matches)), Some(self)),
             other => (other, None),
         }
@@ -360,7 +356,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             if !self.is_control {
                 return Ok(self.stream(input));
             }
-            // A heartbeat: one request, and its answer.
+            // A heartbeat is a single request.
             let this = &*self;
             let answers: BoxStream<'s, _> = Box::pin(futures::stream::once(async move {
                 match input.next().await {
@@ -402,8 +398,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 .balancing
                 .map_or(0, |it| it.copy_mib_per_second)
         };
-        // The deadlines of `option` are for the whole; ours are for each chunk, however many there
-        // are.
+        // Ignore the deadlines of `option`, which cover the whole snapshot. Each chunk has its own.
         tokio::select! {
             sent = snapshot::send(&self.links, self.group, &vote, &snapshot, rate) => sent,
             closed = cancel => Err(closed.into()),

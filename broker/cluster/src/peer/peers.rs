@@ -1,4 +1,4 @@
-//! The connections to all peers: for each purpose its own, made at once and made again when lost.
+//! The connections to all peers: one for each purpose, opened eagerly and reopened when lost.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,22 +12,21 @@ use crate::membership::MembershipView;
 use crate::membership::handshake::{self, Purpose};
 use crate::raft::types::Member;
 
-/// Most requests of clients that this node has forwarded and that are not answered yet, long polls
-/// included.
+/// The most forwarded client requests in flight, including long polls.
 const FORWARDS_MAX: usize = 16_384;
 
 /// Counts of the messages to peers.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Heartbeats, votes and transfers: answered, and not.
+    /// Heartbeats, votes and transfers: with and without a response.
     pub(crate) control: [AtomicU64; 2],
-    /// Appends: answered, and not.
+    /// Appends: with and without a response.
     pub(crate) entries: [AtomicU64; 2],
-    /// Forwarded requests: answered, and not.
+    /// Forwarded requests: with and without a response.
     pub(crate) requests: [AtomicU64; 2],
 }
 
-/// Counts one call that was answered, or not.
+/// Counts one call, with or without a response.
 pub(crate) fn count(counters: &[AtomicU64; 2], answered: bool) {
     counters[usize::from(!answered)].fetch_add(1, Ordering::Relaxed);
 }
@@ -36,7 +35,7 @@ pub(crate) fn count(counters: &[AtomicU64; 2], answered: bool) {
 pub(crate) struct Peers {
     pub(crate) membership: Arc<MembershipView>,
     pub(crate) counters: Counters,
-    /// Room for requests that are forwarded.
+    /// Limits the forwarded requests in flight.
     forwards: Semaphore,
     links: Mutex<BTreeMap<u64, Arc<Links>>>,
 }
@@ -64,17 +63,17 @@ impl Peers {
         }
     }
 
-    /// Room for a request that is forwarded.
+    /// Acquires a permit to forward a request.
     ///
     /// # Errors
-    /// [`Unavailable::Overloaded`] when too many are under way.
+    /// [`Unavailable::Overloaded`] when too many are in flight.
     pub(crate) fn place(&self) -> Result<SemaphorePermit<'_>, Unavailable> {
         let place = self.forwards.try_acquire();
         place.map_err(|_| Unavailable::Overloaded)
     }
 
-    /// The connections to `node`; made now when there are none, or when it has moved or has other
-    /// data.
+    /// The connections to `node`. Opens them if there are none, or its address or incarnation has
+    /// changed.
     pub(crate) fn to(&self, node: u64, member: &Member) -> Arc<Links> {
         let mut links = self.lock();
         if let Some(links) = links.get(&node).filter(|links| links.member == *member) {
@@ -91,12 +90,12 @@ impl Peers {
         members.get(&node).map(|member| self.to(node, member))
     }
 
-    /// Closes the connections to all that are no members any more.
+    /// Closes the connections to nodes that are no longer members.
     pub(crate) fn keep(&self, members: &BTreeMap<u64, Member>) {
         self.lock().retain(|node, _| members.contains_key(node));
     }
 
-    /// Closes all.
+    /// Closes all connections.
     pub(crate) fn close(&self) {
         self.lock().clear();
     }
@@ -108,7 +107,7 @@ impl Peers {
         links.is_some_and(|links| links.requests.connection().is_some())
     }
 
-    /// To how many peers votes and heartbeats can be sent now.
+    /// The number of peers with an open control connection.
     pub(crate) fn connected(&self) -> usize {
         let links = self.lock();
         let connected = |links: &&Arc<Links>| links.control.connection().is_some();
@@ -116,7 +115,7 @@ impl Peers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Links>>> {
-        // The map is whole between any two statements under the lock.
+        // Poisoning is harmless: the map is consistent after every statement.
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -141,7 +140,7 @@ impl Links {
     }
 }
 
-/// Connects to a member for one purpose, and notes what it says of itself.
+/// Connects to a member for one purpose, and records its format versions.
 async fn connect(
     membership: Arc<MembershipView>,
     node: u64,

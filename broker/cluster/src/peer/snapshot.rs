@@ -1,9 +1,9 @@
-//! Snapshots on their way to another node; see [`crate::raft::incoming_snapshot`] for the other side.
+//! Sends snapshots to another node. [`crate::raft::incoming_snapshot`] receives them.
 //!
-//! A begin names group and vote; opaque chunks follow, each answered when it is on the disk of the
-//! other side; an end is answered when the snapshot is installed. Each step has its own deadline,
-//! and while one chunk is written the next is read. Chunks check themselves, see
-//! [`crate::raft::snapshot`].
+//! A begin message names the group and the vote. Opaque chunks follow, each acknowledged once it is
+//! on the receiver's disk. The end message is acknowledged after the installation. Each step has
+//! its own deadline, and the next chunk is read while one is written. Chunks carry their own
+//! checksums: see [`crate::raft::snapshot`].
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::peers::Links;
 use crate::raft::snapshot::{CHUNK_MAX, Snapshot};
 use crate::raft::types::{TypeConfig, Vote};
 
-/// How long a chunk may go unanswered: it is on the disk of the other side then.
+/// The timeout of a chunk, which includes the receiver's disk write.
 const CHUNK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long the other side may take to make a snapshot durable and to install it.
@@ -39,7 +39,7 @@ pub(crate) struct SnapshotHead {
     pub(crate) vote: VoteForm,
 }
 
-/// The answer to an end message: the receiver's vote, which may be newer.
+/// The response to an end message: the receiver's vote, which may be newer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Installed(VoteForm);
 
@@ -58,7 +58,7 @@ fn unreachable(node: u64) -> Error {
 /// Sends a snapshot and waits until it is installed. Snapshots to one peer are sent one at a time.
 ///
 /// # Errors
-/// What went wrong here, on the way or there.
+/// A local read error, a network error, or the receiver's refusal.
 pub(crate) async fn send(
     links: &Links,
     group: u32,
@@ -108,7 +108,7 @@ fn nonsense(error: &io::Error) -> Error {
     NetworkError::from_string(error).into()
 }
 
-/// One side of a transfer.
+/// The sending side of a transfer.
 struct Sender {
     connection: Arc<Connection>,
     node: u64,

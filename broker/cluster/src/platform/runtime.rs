@@ -21,7 +21,7 @@ fn delay_to_tick(deadline: TokioInstant) -> Duration {
     millrace_transport::tick_after(deadline, TICK) - deadline
 }
 
-/// Tokio's, with common ticks. In the simulation, randomness comes from the seed.
+/// The Tokio runtime with aligned ticks. In the simulation, randomness comes from the seed.
 pub(crate) struct Runtime(TokioRuntime);
 
 impl Debug for Runtime {

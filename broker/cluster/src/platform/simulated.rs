@@ -20,8 +20,7 @@ fn here() -> u64 {
     simulation::node_here().expect("the harness says which node runs")
 }
 
-/// Says what is applied, to be compared with what others apply: an entry with its body, if it has
-/// one.
+/// Records an applied entry and its body, if any, for comparison with other nodes.
 pub(crate) fn note_applied(group: GroupId, term: u64, index: u64, body: Option<&[u8]>) {
     simulation::note_applied(group.0, index, term, body.map_or(0, crc32c::crc32c));
     let batch = body.and_then(|body| Batch::decode(body).ok());
@@ -44,7 +43,7 @@ pub(crate) fn uuid() -> Uuid {
     Uuid::from_u64_pair(simulation::random(), simulation::random())
 }
 
-/// Does `work`.
+/// Runs `work` inline.
 pub(crate) fn waiting<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
@@ -56,7 +55,7 @@ pub(crate) fn blocking<R: Send + 'static>(
     ready(Ok(work()))
 }
 
-/// Gives the items one by one to whoever takes them.
+/// Sends `items` to the channel from a task.
 pub(crate) fn feed<T: Send + 'static>(
     items: impl Iterator<Item = T> + Send + 'static,
     give: mpsc::Sender<T>,

@@ -1,8 +1,8 @@
-//! Applying: one lane for each group, the only way to its machine and its tables.
+//! Applies log entries. Each group has one apply lane, the only access to its state machine.
 //!
-//! **Invariants**: no entry is applied that is not durable here; an outcome is sent only when its
-//! batch is committed to the tables as one unit with its position; receivers are woken and the
-//! catalog is published before that.
+//! **Invariants**: an entry is applied only once it is durable on this node. An outcome is sent
+//! only after its batch and position are committed atomically to the tables, receivers are woken,
+//! and the catalog is published.
 
 mod view;
 
@@ -29,10 +29,10 @@ pub(crate) use view::View;
 
 /// Gives access to a group's applier, to one caller at a time.
 ///
-/// Applying is memory work of microseconds, since rows reach the disk later, on the tables' own
-/// thread. So it runs on the thread that has the entries: a thread of its own would cost two
-/// switches of context for each batch, which was a third of the latency of a lone publish. What
-/// waits for the disk (a flush, a snapshot) goes through [`ApplyLane::call_blocking`].
+/// Applying takes microseconds in memory, since the tables' own thread writes the rows later. So it
+/// runs on the thread that has the entries: a dedicated thread would cost two context switches for
+/// each batch, a third of the latency of a lone publish. Work that blocks on the disk (a flush, a
+/// snapshot) goes through [`ApplyLane::call_blocking`].
 #[derive(Clone)]
 pub(crate) struct ApplyLane {
     applier: Arc<Mutex<Option<Applier>>>,
@@ -134,14 +134,14 @@ impl ApplyLane {
         }
     }
 
-    /// Closes the tables. Whatever comes later is refused.
+    /// Closes the tables. Later calls fail.
     pub(crate) fn stop(&self) {
         drop(self.lock().take());
     }
 
     /// Locks the applier, which blocks applying. The guard holds `None` if the group has stopped.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Applier>> {
-        // A panic while applying is a bug: what it left behind must never be applied to again.
+        // A panic while applying is a bug, and the state that it left must never be used again.
         self.applier.lock().expect("applying has panicked before")
     }
 }
@@ -161,7 +161,7 @@ pub(crate) struct Applier {
     membership: StoredMembership,
     /// The last snapshot built or installed since the node started.
     snapshot: Option<SnapshotMeta>,
-    /// Set by the first fault: nothing is applied any more.
+    /// The first fault. Nothing is applied after it.
     fault: Option<Fault>,
 }
 
@@ -215,10 +215,10 @@ impl Applier {
         self.snapshot.is_some()
     }
 
-    /// Replaces all state by what was received. Quick: the rows are in place already.
+    /// Replaces all state with a received snapshot. This is fast, as the rows are already staged.
     ///
     /// # Errors
-    /// The snapshot does not match `meta`: nothing was changed. Or the disk failed: nothing is
+    /// If the snapshot does not match `meta`, nothing is changed. After a disk failure, nothing is
     /// applied any more.
     pub(crate) fn install(&mut self, meta: &SnapshotMeta, staging: Staging) -> Result<(), Fault> {
         let began = Instant::now();
@@ -251,7 +251,7 @@ impl Applier {
     }
 
     fn take_over(&mut self, meta: SnapshotMeta, staging: Staging) -> Result<(), Fault> {
-        // Queues that the snapshot does not have are gone: their waiting receivers are told.
+        // Notify the receivers of queues that the snapshot does not have.
         let before = self.machine.queues_receivable();
         self.machine.tables_mut().install(staging)?;
         self.machine.reload()?;
@@ -408,7 +408,7 @@ impl Applier {
         let layout = catalog.layout.version;
         let before = self.view.catalog.swap(Arc::clone(&catalog));
         if before.placement.partitions != catalog.placement.partitions {
-            // Those who wait on a raised queue must watch its new partitions too.
+            // The receivers of a queue that gained partitions must watch those too.
             self.view.waiters.wake_all();
         }
         set(&self.view.layout, layout);
@@ -426,7 +426,7 @@ impl Applier {
     }
 }
 
-/// Sets a watched value; those who watch are woken only by a change.
+/// Sets a watched value, and wakes the watchers only if it changed.
 fn set<T: PartialEq>(watched: &watch::Sender<T>, value: T) {
     watched.send_if_modified(|now| {
         let changed = *now != value;

@@ -1,11 +1,10 @@
-//! The time of a group, as the node that leads it proposes it.
+//! The time of a group, as its leader proposes it.
 //!
-//! Leases, delays, retention and deduplication windows end by it, so it must neither jump nor stand
-//! still. It begins at the time of day, goes on by the monotonic clock, and draws near to the time
-//! of day by at most one part in [`SLEW`]: a clock that is set an hour forward, or runs at any
-//! speed, ends a lease of 30 s by 0.6 s too early at most. Where the group's last time is later
-//! than ours, another leader's clock having been ahead, time goes on from there and does not wait
-//! for ours.
+//! Leases, delays, retention and deduplication windows expire by this time, so it must neither jump
+//! nor stop. It starts at the wall-clock time, advances with the monotonic clock, and slews toward
+//! the wall clock by at most one part in [`SLEW`]. So a wall clock that jumps or drifts ends a 30 s
+//! lease at most 0.6 s early. If the previous leader's clock was ahead, time continues from the
+//! group's last timestamp instead of waiting for the local clock.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +15,7 @@ use tokio::time::Instant;
 use crate::platform;
 use crate::raft::apply::View;
 
-/// The group's time gains or loses at most one nanosecond in so many on the monotonic clock.
+/// The group's time deviates from the monotonic clock's rate by at most one part in this many.
 const SLEW: i128 = 50;
 
 const NANOS_A_MS: i128 = 1_000_000;
@@ -36,7 +35,7 @@ struct ClockReading {
 }
 
 impl Clock {
-    /// A clock that shows the time of day.
+    /// Creates a clock that starts at the wall-clock time.
     pub(crate) fn new(view: Arc<View>) -> Self {
         let hand = ClockReading {
             shows: nanos(time_of_day()),
@@ -48,7 +47,7 @@ impl Clock {
         }
     }
 
-    /// The group's time now: not before that of the last entry that is applied here.
+    /// The group's current time, never earlier than that of the last locally applied entry.
     pub(crate) fn now(&self) -> Timestamp {
         let group = Timestamp(self.view.at.load(Ordering::Relaxed));
         let mut hand = self.hand.lock().unwrap_or_else(PoisonError::into_inner);
@@ -69,7 +68,7 @@ impl ClockReading {
     }
 }
 
-/// The time of day by this machine's clock, which may jump.
+/// This machine's wall-clock time, which may jump.
 fn time_of_day() -> Timestamp {
     Timestamp(platform::time_of_day_ms())
 }
@@ -87,8 +86,8 @@ mod tests {
     const START: Timestamp = Timestamp(1_800_000_000_000);
     const HOUR_MS: u64 = 3_600_000;
 
-    /// Reads the clock after 10 s, in milliseconds since the start. The clock is advanced every 100
-    /// ms, and `time_of_day` gives the time of day after so many ms.
+    /// Reads the clock after 10 s, in ms since the start. It advances in steps of 100 ms, and
+    /// `time_of_day` maps the elapsed ms to the wall-clock time.
     fn after_ten_seconds(group: Timestamp, time_of_day: impl Fn(u64) -> u64) -> u64 {
         let began = Instant::now();
         let mut hand = ClockReading {

@@ -1,4 +1,4 @@
-//! How votes, memberships, entries and positions become bytes and come back.
+//! The binary encoding of votes, memberships, entries and positions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,7 +13,7 @@ use crate::raft::types::{
     Body, Entry, Member, Membership, Position, StoredMembership, Vote, position,
 };
 
-/// The tags that tell the kind of a record's body.
+/// The tags that identify the kind of a record's body.
 const TAG_BLANK: u8 = 0;
 const TAG_BATCH: u8 = 1;
 const TAG_MEMBERSHIP: u8 = 2;
@@ -149,12 +149,12 @@ pub(crate) fn to_entry(record: LogEntry) -> io::Result<Entry> {
     })
 }
 
-/// A position of openraft as one of the log.
+/// Converts an openraft position to the store's log id.
 pub(crate) fn to_log(position: &Position) -> LogId {
     LogId::new(**position.committed_leader_id(), position.index)
 }
 
-/// A position of the log as one of openraft.
+/// Converts the store's log id to an openraft position.
 pub(crate) fn from_log(id: LogId) -> Position {
     position(id.term, id.index)
 }

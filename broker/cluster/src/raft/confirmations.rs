@@ -1,4 +1,4 @@
-//! Confirmations that this node leads, shared by all who ask at one time.
+//! Leadership confirmations, shared among concurrent callers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,13 +9,13 @@ use tokio::sync::Mutex;
 /// began, and at most one round is in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
-    /// How many have asked.
+    /// The number of calls so far.
     asked: AtomicU64,
     /// The last finished round. Only the holder of the lock may begin a new one.
     last: Mutex<Round>,
 }
 
-/// A round, and whom it serves.
+/// A finished heartbeat round, and the callers that it serves.
 #[derive(Debug)]
 struct Round {
     /// The number of the last caller that the round serves.
@@ -60,7 +60,7 @@ mod tests {
 
     use super::*;
 
-    /// Rounds that take 10 ms; each gives its number.
+    /// Rounds that take 10 ms; each returns its number.
     #[derive(Default)]
     struct Rounds(AtomicU64);
 

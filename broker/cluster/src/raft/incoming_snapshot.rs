@@ -1,5 +1,4 @@
-//! Snapshots that come in from other nodes: one at a time over a connection, and one at a time for
-//! a group.
+//! Receives snapshots from other nodes: one at a time for each connection and for each group.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -12,17 +11,17 @@ use crate::platform;
 use crate::raft::apply::ApplyLane;
 use crate::raft::snapshot::{Incoming, Snapshot};
 
-/// The snapshot that comes in over one connection, and of which group, if one does: one step at a
-/// time, in order. It ends with the connection.
+/// The snapshot that is arriving over one connection, if any, and its group. Its steps run one at a
+/// time, in order. It is dropped with the connection.
 pub(crate) type IncomingSnapshot = Arc<Slot>;
 
 type Slot = Mutex<Option<(GroupId, Incoming)>>;
 
-/// Takes snapshots in for one group.
+/// Receives the snapshots of one group.
 pub(crate) struct SnapshotReceiver {
     group: GroupId,
     applier: ApplyLane,
-    /// In which term a snapshot was begun last, and over which connection.
+    /// The term and the connection of the most recently started snapshot.
     last: Mutex<Option<(u64, Weak<Slot>)>>,
     is_closed: AtomicBool,
 }
@@ -46,9 +45,9 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Begins to take a snapshot of the leader of `term`; one of this connection that was not ended
-    /// is forgotten. So is one of this group from a former leader: a leader that loses the lead
-    /// stops in the middle, and its connection goes on.
+    /// Starts to receive a snapshot from the leader of `term`. Discards an unfinished snapshot on
+    /// this connection, and one of this group from a former leader: a deposed leader stops sending,
+    /// but its connection stays open.
     ///
     /// # Errors
     /// A [`Fault`] as [`Incoming::begin`].
@@ -80,10 +79,10 @@ impl SnapshotReceiver {
     }
 }
 
-/// Takes a chunk.
+/// Writes the next chunk.
 ///
 /// # Errors
-/// A [`Fault`] as [`Incoming::push`]; the snapshot is forgotten.
+/// A [`Fault`] as [`Incoming::push`]; the snapshot is discarded.
 pub(crate) async fn push(arriving: &IncomingSnapshot, chunk: Bytes) -> Result<(), Fault> {
     let mut arriving = arriving.lock().await;
     let (group, mut incoming) = arriving.take().ok_or_else(none_begun)?;
@@ -95,7 +94,7 @@ pub(crate) async fn push(arriving: &IncomingSnapshot, chunk: Bytes) -> Result<()
 /// Ends the transfer. Returns the snapshot, durable but not installed.
 ///
 /// # Errors
-/// A [`Fault`] when it is not whole.
+/// A [`Fault`] when it is incomplete.
 pub(crate) async fn finish(arriving: &IncomingSnapshot) -> Result<Snapshot, Fault> {
     let (_, incoming) = arriving.lock().await.take().ok_or_else(none_begun)?;
     blocking(move || incoming.finish()).await
@@ -108,7 +107,7 @@ fn none_begun() -> Fault {
     )
 }
 
-/// Runs `work` where it may block.
+/// Runs `work` on a thread that may block.
 async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, Fault> + Send + 'static,
 ) -> Result<R, Fault> {

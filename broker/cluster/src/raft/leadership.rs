@@ -1,4 +1,4 @@
-//! Who leads a group, as this node knows it.
+//! The leader of a group, as known to this node.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use crate::raft::state_machine::Raft;
 use crate::raft::types::TypeConfig;
 
-/// Who leads a group.
+/// The leader of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leader {
-    /// This node, and it is the only one with a vote: what is applied here is all there is.
+    /// This node, as the only voter. Its applied state is always current.
     Alone,
     /// This node.
     Here,
-    /// Another one.
+    /// Another node.
     At(u64),
     /// No leader is known.
     Unknown,
@@ -34,26 +34,26 @@ impl fmt::Display for Leader {
     }
 }
 
-/// Who leads a group, to be watched.
+/// The current leader of a group, which can be watched.
 #[derive(Debug)]
 pub(crate) struct Leadership {
     watched: watch::Sender<Leader>,
-    /// The same as a number: every request looks at it, and takes no lock for that.
+    /// The same leader as a number, so that every request can read it without a lock.
     now: AtomicU64,
-    /// How often this node's disk was seen to hang while it led.
+    /// The number of disk stalls seen while this node led.
     hangs: AtomicU64,
 }
 
-/// Numbers that stand for leaders; all others are those of nodes, which are far smaller.
+/// Sentinel values of [`Leader`]. All other values are node numbers, which are far smaller.
 const UNKNOWN: u64 = 0;
 const ALONE: u64 = u64::MAX;
 const HERE: u64 = u64::MAX - 1;
 
 impl Leader {
-    /// The node to ask; `None` when it is this one.
+    /// The node to send requests to; `None` for this node.
     ///
     /// # Errors
-    /// [`Unavailable::NoQuorum`] when nobody is known to lead.
+    /// [`Unavailable::NoQuorum`] when no leader is known.
     pub(crate) fn place(self) -> Result<Option<u64>, Unavailable> {
         match self {
             Self::Alone | Self::Here => Ok(None),
@@ -62,7 +62,7 @@ impl Leader {
         }
     }
 
-    /// The number of the node that leads, as node `own` knows it.
+    /// The leader's node number. `own` is the number of this node.
     pub(crate) fn node(self, own: u64) -> Option<u64> {
         match self {
             Self::Alone | Self::Here => Some(own),
@@ -110,7 +110,7 @@ pub(crate) fn leader(metrics: &ServerMetrics) -> Leader {
 }
 
 impl Leadership {
-    /// As it is now.
+    /// Starts with the current leader of `raft`.
     pub(crate) fn of(raft: &Raft) -> Self {
         let metrics = raft.server_metrics();
         Self::new(leader(&metrics.borrow_watched()))
@@ -124,18 +124,18 @@ impl Leadership {
         }
     }
 
-    /// Who leads.
+    /// The current leader.
     pub(crate) fn leader(&self) -> Leader {
         Leader::of(self.now.load(Ordering::Acquire))
     }
 
-    /// How often this node's disk was seen to hang while it led. A batch that was in flight when
-    /// this count rose gets no answer until the disk recovers.
+    /// The number of disk stalls seen while this node led. A batch that was in flight when this
+    /// count rose gets no result until the disk recovers.
     pub(crate) fn hangs(&self) -> u64 {
         self.hangs.load(Ordering::Relaxed)
     }
 
-    /// The disk of this node hangs while it leads.
+    /// Records a disk stall while this node leads.
     pub(crate) fn note_hang(&self) {
         self.hangs.fetch_add(1, Ordering::Relaxed);
     }
@@ -159,7 +159,7 @@ impl Leadership {
         matches!(self.leader(), Leader::Here | Leader::Alone)
     }
 
-    /// Ready when somebody else leads than `before`, or at `deadline`.
+    /// Waits until the leader differs from `before`, or until `deadline`.
     pub(crate) async fn change(&self, before: Leader, deadline: Instant) {
         let mut leader = self.watched.subscribe();
         let changed = leader.wait_for(|leader| *leader != before);

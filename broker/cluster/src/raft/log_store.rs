@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 use crate::raft::codec;
 use crate::raft::types::{Entry, Position, TypeConfig, Vote};
 
-/// Bytes of entries that one read for replication returns; openraft counts entries, ours are up to
-/// 512 KiB.
+/// The byte limit of one read for replication. Openraft limits only the number of entries, and each
+/// can have 512 KiB.
 const READ_BYTES: usize = 1 << 20;
 
 /// One group's log, for openraft.
@@ -28,13 +28,13 @@ fn failed(error: impl std::fmt::Display) -> io::Error {
     io::Error::other(error.to_string())
 }
 
-/// Waits for `start` to be durable.
+/// Calls `start`, and waits until its write is durable.
 pub(crate) async fn durable(
     start: impl FnOnce(Box<dyn FnOnce(Result<(), Arc<LogError>>) + Send>) -> Result<(), Arc<LogError>>,
 ) -> io::Result<()> {
     let (done, is_done) = oneshot::channel();
     start(Box::new(move |result| {
-        // Nobody waits any more when openraft was stopped; the record is written all the same.
+        // The receiver is gone if openraft was stopped. The record is still written.
         let _ = done.send(result);
     }))
     .map_err(failed)?;

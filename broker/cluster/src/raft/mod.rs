@@ -1,6 +1,6 @@
-//! The adapters for openraft: its types, the log, the state machine, snapshots, and who leads.
+//! The adapters for openraft: its types, the log, the state machine, snapshots and leadership.
 //!
-//! It may use `waiting`, and knows nothing of connections.
+//! This folder may use `waiting` and `platform`, and does no networking.
 
 pub(crate) mod apply;
 pub(crate) mod bad_entry;

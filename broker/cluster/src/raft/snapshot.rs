@@ -1,16 +1,14 @@
-//! Snapshots of a group: its rows at one position with the payloads that they refer to, as openraft
-//! asks for them and as they travel to another node.
+//! Snapshots of a group: its rows at one position, with the payloads that they refer to.
 //!
 //! # For the transport
-//! openraft hands a [`Snapshot`] to `RaftNetworkV2::full_snapshot`. Its data gives chunks
-//! ([`SnapshotData::chunks`], an iterator that reads the disk, or [`SnapshotData::stream`] for
-//! async code), each with a checksum and a sequence number of its own, none larger than
-//! [`CHUNK_MAX`]. The other node begins an [`Incoming`] on the group's [`ApplyLane`], pushes what
-//! arrives in order, and [`Incoming::finish`] gives a [`Snapshot`] for
-//! `Raft::install_full_snapshot`. Position and membership travel inside.
+//! Openraft passes a [`Snapshot`] to `RaftNetworkV2::full_snapshot`. The sender reads its chunks
+//! with [`SnapshotData::chunks`], which blocks, or [`SnapshotData::stream`]. Each chunk has a
+//! checksum and a sequence number, and is at most [`CHUNK_MAX`] bytes. The receiver pushes them in
+//! order into an [`Incoming`] on the group's [`ApplyLane`]. [`Incoming::finish`] then returns a
+//! [`Snapshot`] for `Raft::install_full_snapshot`. The chunks include position and membership.
 //!
-//! `Incoming` reads and writes the disk in every call, its end included: use it where blocking is
-//! fine (`spawn_blocking`). Dropping it, or the snapshot that came of it, leaves nothing behind.
+//! Every call of `Incoming` blocks on the disk, as does dropping it, so use `spawn_blocking`.
+//! Dropping it, or the resulting snapshot, leaves no data behind.
 
 use std::io;
 use std::sync::Arc;
@@ -34,28 +32,27 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>
 /// Largest chunk of a snapshot, its header included, in bytes.
 pub(crate) const CHUNK_MAX: usize = CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX;
 
-/// Chunks that wait for the network: at most 2 MiB of memory a follower.
+/// The chunks that are read ahead of the network: at most 2 MiB of memory for each follower.
 const CHUNKS_WAITING: usize = 2;
 
-/// Wait before a snapshot is tried again for which the disk had no room.
+/// The delay before retrying a snapshot that failed for lack of disk space.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
 /// The contents of a snapshot.
 #[derive(Debug)]
 pub(crate) enum SnapshotData {
-    /// Made here: a view of rows and payloads, read when they are asked for. It keeps segments of
-    /// the log and old rows on the disk while it is there.
+    /// Built on this node: a view of rows and payloads, read on demand. It pins log segments and
+    /// old rows on the disk until it is dropped.
     Built(Arc<SnapshotSource>),
-    /// Came from another node, complete and verified, and is not installed yet.
+    /// Received from another node, complete and verified, but not installed yet.
     Received(Staging),
 }
 
 impl SnapshotData {
-    /// All chunks in order, made as they are asked for. Blocks on the disk; ends after the first
-    /// error.
+    /// All chunks in order, read on demand. Blocks on the disk, and ends after the first error.
     ///
     /// # Errors
-    /// It was received and not built here.
+    /// The snapshot was received, not built here.
     pub(crate) fn chunks(&self) -> Result<Chunks, Fault> {
         match self {
             Self::Built(source) => Ok(source.chunks()),
@@ -63,8 +60,8 @@ impl SnapshotData {
         }
     }
 
-    /// [`SnapshotData::chunks`] for async code: made on a thread that may block, a few ahead of who
-    /// takes them. Drop the receiver to end it early.
+    /// [`SnapshotData::chunks`] for async code: a blocking thread reads a few chunks ahead. Drop
+    /// the receiver to stop it early.
     pub(crate) fn stream(&self) -> Result<mpsc::Receiver<Result<Bytes, Fault>>, Fault> {
         let chunks = self.chunks()?;
         let (give, take) = mpsc::channel(CHUNKS_WAITING);
@@ -87,33 +84,32 @@ impl SnapshotData {
     }
 }
 
-/// A snapshot on its way in, for one group: one at a time. Every call blocks.
+/// A snapshot that is being received. A group has one at a time. Every call blocks.
 #[derive(Debug)]
 pub(crate) struct Incoming(snapshot::Incoming);
 
 impl Incoming {
-    /// Begins to receive for the group of `lane`. Nothing of the group is touched before the
-    /// snapshot is installed.
+    /// Starts to receive a snapshot for the group of `lane`, which is unchanged until installation.
     ///
     /// # Errors
-    /// Another one is being received; the group has stopped; the disk refused.
+    /// Another snapshot is being received, the group has stopped, or the disk failed.
     pub(crate) fn begin(lane: &ApplyLane) -> Result<Self, Fault> {
         snapshot::Incoming::begin(lane.tables()).map(Self)
     }
 
-    /// Takes the next chunk.
+    /// Writes the next chunk.
     ///
     /// # Errors
-    /// It is damaged, cut off, too long, out of order, repeated, of another snapshot or group, or
-    /// of a newer form; or the disk refused. Nothing can be pushed any more then: begin again.
+    /// The chunk is damaged, truncated, too long, out of order, repeated, of another snapshot or
+    /// group, or in a newer format; or the disk failed. The transfer must then start again.
     pub(crate) fn push(&mut self, chunk: &Bytes) -> Result<(), Fault> {
         self.0.push(chunk)
     }
 
-    /// All chunks came: the snapshot, durable and not installed.
+    /// Returns the snapshot after its last chunk, durable but not installed.
     ///
     /// # Errors
-    /// Chunks are missing, its position cannot be read, or the disk refused.
+    /// Chunks are missing, the position cannot be read, or the disk failed.
     pub(crate) fn finish(self) -> Result<Snapshot, Fault> {
         let staging = self.0.finish()?;
         let meta = snapshot_meta(|name| staging.system(name))?;
@@ -126,8 +122,8 @@ impl Incoming {
 pub(crate) struct Builder(pub(crate) ApplyLane);
 
 impl Builder {
-    /// The group as it is now, without holding up those who apply. `synced`: its position is
-    /// durable on return, so the log may be purged up to there.
+    /// Takes a snapshot of the current state without blocking the applier. With `synced`, its
+    /// position is durable on return, so the log may be purged up to there.
     pub(crate) fn build(lane: &ApplyLane, synced: bool) -> Result<Snapshot, Fault> {
         let source = SnapshotSource::take(
             lane.tables(),
@@ -160,7 +156,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             let lane = self.0.clone();
             let built = platform::blocking(move || Self::build_and_note(&lane)).await;
             match built.unwrap_or_else(|panic| Err(Fault::new("build a snapshot", panic))) {
-                // An error would end the group here, and a full disk need not stay full.
+                // An error would stop this replica, but a full disk may be temporary.
                 Err(fault) if self.0.tables().is_short() => {
                     tracing::warn!(%fault, "a snapshot is waiting for disk space");
                     tokio::time::sleep(ROOM_PAUSE).await;

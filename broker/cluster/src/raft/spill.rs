@@ -1,4 +1,4 @@
-//! Sparse segments of the log are emptied in the background.
+//! Moves payloads out of sparse log segments in the background.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,15 +10,13 @@ use tokio::time::Instant;
 
 use crate::platform;
 
-/// Rest for each second of work, so that a node with many rows spends a tenth of a core at most.
+/// Seconds of pause for each second of work, so that spilling uses at most a tenth of a core.
 const REST: u32 = 9;
 
-/// Compacts payloads outside the log when they take this much more than one and a half times what
-/// lives.
+/// Spilled payloads are compacted when they take this much more than 1.5 times their live size.
 const TIDY_SLACK_BYTES: u64 = 32 << 20;
 
-/// The spiller of a node. Its lock is held for a round, so that whoever has it knows that none is
-/// under way.
+/// The spiller of a node. Each round holds the lock, so taking it waits for the current round.
 pub(crate) type Shared = Arc<Mutex<Spiller>>;
 
 /// Runs rounds until the tables are closed. A round that fails has changed nothing; the fault is

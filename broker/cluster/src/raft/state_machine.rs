@@ -19,7 +19,7 @@ const APPLY_ENTRIES_MAX: usize = 64;
 /// The Raft instance of one group.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// The way from openraft to the apply lane.
+/// Adapts the apply lane to openraft's state machine trait.
 #[derive(Clone)]
 pub(crate) struct StateMachine(pub(crate) ApplyLane);
 
@@ -93,7 +93,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Runs what waits for the disk off the threads that serve requests.
+/// Runs blocking disk work off the threads that serve requests.
 async fn blocking<R: Send + 'static>(
     doing: &'static str,
     call: impl FnOnce() -> Result<R, Fault> + Send + 'static,

@@ -11,7 +11,7 @@ use openraft::{LogId, RaftTypeConfig};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Which types this broker uses openraft with.
+/// The broker's type configuration for openraft.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
@@ -21,8 +21,8 @@ impl RaftTypeConfig for TypeConfig {
     type NodeId = u64;
     type Node = Member;
     type Term = u64;
-    /// One leader a term, as Raft has it: a position in the log is then (term, index), which is
-    /// what a record keeps.
+    /// One leader for each term, as in standard Raft. A log position is then (term, index), which
+    /// is what a record stores.
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Membership = Membership;
@@ -41,7 +41,7 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// What a position in the log holds besides the index.
+/// The leader id in a log position, which is its term.
 type Committed =
     <openraft::impls::leader_id_std::LeaderId<u64, u64> as openraft::vote::RaftLeaderId>::Committed;
 
@@ -51,8 +51,7 @@ pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 
-/// Tells the data of a node from other data under the same number: made with the data, never
-/// changed.
+/// Distinguishes data directories with the same node number. Created with the data; never changes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -60,7 +59,7 @@ pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfi
 pub(crate) struct Incarnation(pub(crate) Uuid);
 
 impl Incarnation {
-    /// A new one, which no data has had before.
+    /// A new random incarnation.
     pub(crate) fn new() -> Self {
         Self(crate::platform::uuid())
     }
@@ -72,18 +71,16 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// What the members of a group know of each other. The default one is nobody; openraft's test suite
-/// wants it.
+/// A member of a group. The default is a placeholder that openraft's test suite requires.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
-    /// Where its peers reach it, `HOST:PORT`.
+    /// Its peer address, `HOST:PORT`.
     pub(crate) address: String,
-    /// Which data it has. A node of this number with other data is refused: it may have lost its
-    /// votes.
+    /// A node with this number but another incarnation is refused: it may have lost its votes.
     pub(crate) incarnation: Incarnation,
 }
 
-/// Names a cluster: a digest of its first members.
+/// Identifies a cluster: a digest of its initial members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct ClusterId(pub(crate) Uuid);
@@ -142,8 +139,8 @@ impl fmt::Display for Outcomes {
     }
 }
 
-/// Calls back with the result of a write, on the thread that has it: no task is woken only to wake
-/// others.
+/// Calls back with the result of a write on the current thread, so that no task is woken only to
+/// wake others.
 pub(crate) struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {

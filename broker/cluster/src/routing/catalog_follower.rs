@@ -1,10 +1,9 @@
-//! Data groups follow the catalog.
+//! Propagates catalog changes to the data groups.
 //!
-//! A change of the catalog is committed in group 0; the leader of each data group then proposes
-//! what concerns it, with the catalog's revision. Up to that entry the group refuses plans that
-//! follow the change, and from it on plans made against an older revision. So a change is in force
-//! everywhere when the request that made it is answered. The same path closes a gap left by a
-//! crash.
+//! A change is committed in group 0. The leader of each data group then proposes the part that
+//! affects it, with the catalog's revision. Before that entry the group refuses plans made after
+//! the change, and after it plans made against an older revision. So a change is in force
+//! everywhere when its request returns. The same path closes a gap left by a crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +17,10 @@ use crate::group::{Group, SURE_MAX};
 use crate::raft::leadership::Leader;
 use crate::routing::route::Route;
 
-/// How long to wait after news could not be proposed.
+/// The delay before retrying after changes could not be proposed.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Revisions after which group 0 forgets news that every data group has adopted.
+/// Group 0 drops the changes that all data groups have adopted in steps of this many revisions.
 const NEWS_KEPT: u64 = 256;
 
 /// Keeps `data` at the revision of `meta`, for as long as both live.
@@ -62,11 +61,10 @@ fn news(meta: &Group, after: Revision, group: millrace_model::GroupId) -> Result
         .call(|applier| applier.machine.news(after, group))
 }
 
-/// Ready when every group of `data` stands at `revision` or later.
+/// Waits until every group of `data` has adopted `revision`.
 ///
 /// # Errors
-/// [`Unavailable::OutcomeUnknown`] when that takes too long: the change is committed, and will be
-/// adopted later.
+/// [`Unavailable::OutcomeUnknown`] on timeout: the change is committed, and will be adopted later.
 pub(crate) async fn adopted(
     data: Vec<Arc<Route>>,
     revision: Revision,
@@ -87,7 +85,7 @@ pub(crate) async fn adopted(
         .unwrap_or(Err(Unavailable::OutcomeUnknown))
 }
 
-/// Drops news that every data group has adopted, from time to time.
+/// Periodically drops the catalog changes that every data group has adopted.
 pub(crate) async fn forget(meta: Arc<Group>, data: impl Fn() -> Vec<Arc<Route>>) {
     let mut catalog = meta.view().revision.subscribe();
     let mut forgotten = Revision(0);

@@ -1,5 +1,5 @@
-//! Commands for a leader elsewhere. Those that come while others are under way go together, in one
-//! message.
+//! Forwards commands to remote leaders. Commands that arrive while others are in flight are batched
+//! into one message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,15 +14,13 @@ use crate::peer::message::length;
 use crate::peer::peers::Peers;
 use crate::routing::forward::{self, Reply, Request};
 
-/// Most messages to one leader that are not answered yet: while one is in its log, the next one
-/// waits there already.
+/// The most messages in flight to one leader: while it commits one, the next already waits there.
 const UNDER_WAY_MAX: usize = 2;
 
 /// The result of a command: the outcome, and the revision of the catalog after it.
 type ForwardResult = Result<(Outcome, Revision), Unavailable>;
 
-/// A group and the node that leads it. A former leader that does not answer must not hold up what
-/// goes to the next.
+/// A group and its leader. An unresponsive former leader must not delay commands for the new one.
 type Leader = (GroupId, u64);
 
 /// Forwards commands to leaders on other nodes, in batches.
@@ -31,24 +29,23 @@ pub(crate) struct CommandForwarder {
     ways: Mutex<BTreeMap<Leader, LeaderQueue>>,
 }
 
-/// The commands on their way to the leader of one group.
+/// The commands that are queued or in flight for the leader of one group.
 ///
-/// The next message leaves when none is under way, or when as many commands wait as are under way.
-/// Sent sooner, a message would have few commands, and each message is a batch in the leader's log:
-/// with 64 clients such batches had 15 commands, against 29 when the clients ask the leader
-/// directly.
+/// The next message is sent when none is in flight, or when as many commands wait as are in flight.
+/// An earlier message would have few commands, and each message is a batch in the leader's log:
+/// with 64 clients such batches had 15 commands, against 29 with clients connected to the leader.
 #[derive(Default)]
 struct LeaderQueue {
     waiting: VecDeque<Waiting>,
-    /// Whether somebody is about to send what waits.
+    /// Whether a task is about to send the waiting commands.
     is_gathering: bool,
-    /// Messages that are not answered yet.
+    /// The number of messages in flight.
     messages: usize,
-    /// The commands in them.
+    /// The number of commands in them.
     commands: usize,
 }
 
-/// A command on its way.
+/// An encoded command to forward.
 struct PendingCommand {
     /// The encoded command, and its payloads.
     parts: Vec<Bytes>,
@@ -86,15 +83,15 @@ impl CommandForwarder {
     /// Commits a command in a group, at the node that leads it.
     ///
     /// # Errors
-    /// [`Unavailable`]; [`Unavailable::NoQuorum`] says that nothing was done.
+    /// [`Unavailable`]; [`Unavailable::NoQuorum`] means that nothing was done.
     pub(crate) async fn commit(
         self: &Arc<Self>,
         leader: Leader,
         proposal: &Proposal,
         deadline: Instant,
     ) -> ForwardResult {
-        // A change of the catalog is answered only when all groups have adopted it. It is sent
-        // alone, so that no other command waits for that.
+        // A catalog change returns only when all groups have adopted it. It is sent alone, so that
+        // no other command waits for that.
         let is_alone = matches!(proposal.command, Command::Catalog(_));
         let parcel = PendingCommand::new(proposal, deadline);
         if is_alone {
@@ -111,17 +108,17 @@ impl CommandForwarder {
         })
     }
 
-    /// Changes the way to a leader.
+    /// Runs `change` on the queue for a leader.
     fn way<T>(&self, leader: Leader, change: impl FnOnce(&mut LeaderQueue) -> T) -> T {
         change(self.lock().entry(leader).or_default())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Leader, LeaderQueue>> {
-        // Ways are whole between any two statements under the lock.
+        // Poisoning is harmless: the queues are consistent after every statement.
         self.ways.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends what waits, if another message may leave.
+    /// Sends the waiting commands, if another message is due.
     fn go_on(self: &Arc<Self>, leader: Leader) {
         if self.way(leader, LeaderQueue::begin) {
             tokio::spawn(Arc::clone(self).send_waiting(leader));
@@ -129,7 +126,7 @@ impl CommandForwarder {
     }
 
     async fn send_waiting(self: Arc<Self>, leader: Leader) {
-        // Requests that are ready go first: their commands come along.
+        // Let runnable requests add their commands to this message first.
         yield_now().await;
         let batch = self.way(leader, LeaderQueue::next);
         self.go_on(leader);
@@ -156,12 +153,12 @@ impl CommandForwarder {
         let outcomes = self.send(leader, parcels, deadline).await;
         let outcomes = outcomes.unwrap_or_else(|unavailable| vec![Err(unavailable); count]);
         for (reply, outcome) in replies.into_iter().zip(outcomes) {
-            // Whoever waited may be gone.
+            // The caller may have been cancelled.
             let _ = reply.send(outcome);
         }
     }
 
-    /// Sends commands in one message: an outcome for each.
+    /// Sends commands in one message, and returns a result for each.
     async fn send(
         &self,
         (group, leader): Leader,
@@ -191,7 +188,7 @@ impl CommandForwarder {
 }
 
 impl LeaderQueue {
-    /// Whether somebody must send what waits now.
+    /// Whether the caller must send the waiting commands now.
     fn begin(&mut self) -> bool {
         let is_due = match self.messages {
             0 => !self.waiting.is_empty(),
@@ -200,7 +197,7 @@ impl LeaderQueue {
         is_due && !std::mem::replace(&mut self.is_gathering, true)
     }
 
-    /// The commands of the next message: as much as a batch of the log takes.
+    /// Takes the commands of the next message, up to the limits of a log batch.
     fn next(&mut self) -> Vec<Waiting> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some(next) = self.waiting.front()
@@ -218,7 +215,7 @@ impl LeaderQueue {
         batch
     }
 
-    /// A message of so many commands was answered, or never will be.
+    /// Records that a message with this many commands has completed or failed.
     fn end(&mut self, commands: usize) {
         self.messages -= 1;
         self.commands -= commands;

@@ -1,10 +1,10 @@
-//! Requests that go to another node because it leads the group: at most one hop. `peer_port`
-//! answers them.
+//! Requests that are forwarded to the leader of a group, over at most one hop. `cluster::peer_port`
+//! handles them.
 //!
-//! A node that does not lead says so, and the sender looks for the leader again. A request that was
-//! not sent, or was refused before it reached the log, is retried. A request that was sent and not
-//! answered has an unknown outcome, unless it changes nothing. A lost receive counts as changing
-//! nothing: its entries come back when their leases end.
+//! A node that does not lead refuses, and the sender looks for the leader again. A request that was
+//! not sent, or was refused before it reached the log, is retried. A request without a response has
+//! an unknown outcome, unless it changes nothing. A lost receive counts as changing nothing: its
+//! entries come back when their leases end.
 
 pub(crate) mod placement;
 
@@ -44,45 +44,45 @@ use crate::group::members::{GroupChange, GroupChangeError};
 use crate::peer::message::{self, Verb, cut};
 use crate::peer::peers::{Peers, count};
 
-/// A request to the leader of a group. Variants are only ever added at the end.
+/// A request to another node, usually a group's leader. Variants are only ever added at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Commit commands. Each follows in binary form, with its payloads; `commands` has the lengths
+    /// Commits commands. Each follows in binary form, with its payloads; `commands` has the lengths
     /// of these parts.
     Commit {
         group: GroupId,
         commands: Vec<Vec<u32>>,
     },
-    /// Lease entries, waiting for the first.
+    /// Leases entries, waiting for the first.
     Receive {
         group: GroupId,
         receive: Receive,
         wait_ms: u64,
     },
-    /// Answer a question.
+    /// Runs a query.
     Query { group: GroupId, query: Query },
-    /// Read stored events.
+    /// Reads stored events.
     Payloads {
         group: GroupId,
         places: Vec<PayloadRef>,
     },
-    /// Tell which entry a reader must have applied to have seen everything.
+    /// Returns the index that a replica must apply before a linearizable read.
     ReadIndex { group: GroupId },
-    /// Tell how the group stands.
+    /// Returns the group's status.
     Status { group: GroupId },
-    /// Change the members of the group.
+    /// Changes the members of the group.
     Change { group: GroupId, change: GroupChange },
-    /// Write down that data of this version may come. Since version 2.
+    /// Records durably that data in this format may arrive. Since version 2.
     Prepare { version: FormatVersion },
-    /// Tell how much room the node's disk lacks.
+    /// Returns the bytes that must be freed on the node's disk.
     DiskShortfall,
-    /// Read the log of the node's plugins.
+    /// Reads the log of the node's plugins.
     PluginLog(LogQuery),
-    /// Tell how the versions of a deployment did on the node.
+    /// Returns the score of a deployment on the node.
     Score(DeploymentId),
-    /// Tell what the node knows of itself.
+    /// Returns the node's report.
     Report,
-    /// Tell of the node's backtests, or cancel them.
+    /// Lists or cancels the node's backtests.
     Backtests(BacktestsWanted),
     /// A request about groups that only some nodes hold. Since format 2.
     Placement(placement::PlacementRequest),
@@ -97,49 +97,49 @@ pub(crate) enum Request {
     PushAttempts(QueueId),
     /// The links that the node runs.
     Links,
-    /// What the node's disk can take. Since format 3.
+    /// Returns the remaining capacity of the node's disk. Since format 3.
     Space,
     /// Reserves disk space for the move that began at `revision`. Since format 3.
     Reserve { revision: Revision, bytes: u64 },
-    /// Why replicas on the node have halted. Since format 3.
+    /// Returns the reasons why replicas on the node have halted. Since format 3.
     Halted,
     /// As `Score`, with the events on which only the new version failed. Since format 3.
     FullScore(DeploymentId),
 }
 
-/// What a full disk can still take. Commands without events always pass.
+/// The remaining capacity of a full disk. Commands without events always pass.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Remainder {
-    /// Bytes of events that another group has accepted.
+    /// Bytes available for events that another group has accepted.
     pub(crate) deliveries: u64,
-    /// Bytes of the moves that have begun.
+    /// Bytes available for moves that have already begun.
     pub(crate) moves: u64,
 }
 
-/// The answer. Variants are only ever added at the end.
+/// The response to a [`Request`]. Variants are only ever added at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// The outcomes of commands, and the revision of the catalog after them.
     Outcomes(Vec<Result<Outcome, UnavailableForm>>, Revision),
     /// Leases; their events, of these lengths, follow.
     Received(Vec<Lease>, Vec<u32>),
-    /// No leases: why.
+    /// The reason why a receive was refused.
     Refused(Refusal),
-    /// An answer.
+    /// The result of a query.
     Answer(AnswerForm),
     /// Stored events of these lengths follow.
     Payloads(Vec<u32>),
-    /// The entry to have applied.
+    /// The read index.
     Index(u64),
-    /// How the group stands.
+    /// The group's status.
     Status(GroupStatus),
     /// The result of a change of the members.
     Changed(Result<(), GroupChangeError>),
-    /// It could not be done.
+    /// The request failed.
     Unavailable(UnavailableForm),
-    /// The version is written down. Since version 2.
+    /// The version is recorded. Since version 2.
     Prepared,
-    /// Bytes that must be freed before the disk has enough room again.
+    /// Bytes that must be freed before the disk has enough space again.
     DiskShortfall {
         lacking: u64,
     },
@@ -156,7 +156,7 @@ pub(crate) enum Reply {
     /// The outcome of the settlement, and the leases as in [`Reply::Received`].
     SettledAndReceived(Outcome, Vec<Lease>, Vec<u32>),
     PushAttempts(PushHistory),
-    /// Their activities, as JSON.
+    /// The activities of the node's links, as JSON.
     Links(Vec<u8>),
     /// `None` if the disk is not full.
     Space(Option<Remainder>),
@@ -168,7 +168,7 @@ pub(crate) enum Reply {
     },
 }
 
-/// The wire form of an answer. The catalog and audits are never sent.
+/// The wire form of an [`Answer`]. The catalog and audits are never sent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum AnswerForm {
     Refused(Refusal),
@@ -199,7 +199,7 @@ pub(crate) enum AnswerForm {
 /// The wire form of `Unavailable`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum UnavailableForm {
-    /// The node does not lead, or cannot be sure: nothing was done.
+    /// The node does not lead, or cannot confirm that it does. Nothing was done.
     NoQuorum,
     Overloaded,
     NotReady(String),
@@ -298,10 +298,10 @@ impl From<AnswerForm> for Answer {
     }
 }
 
-/// Asks node `leader`.
+/// Sends a request to node `leader`.
 ///
 /// # Errors
-/// [`NoAnswer`]: whether it was sent.
+/// [`NoAnswer`], which shows whether the request was sent.
 pub(crate) async fn ask(
     peers: &Peers,
     leader: u64,
@@ -314,10 +314,10 @@ pub(crate) async fn ask(
     asked
 }
 
-/// Asks node `leader` for a change.
+/// Sends node `leader` a request that changes state.
 ///
 /// # Errors
-/// [`Unavailable`]; [`Unavailable::NoQuorum`] says that nothing was done.
+/// [`Unavailable`]; [`Unavailable::NoQuorum`] means that nothing was done.
 pub(crate) async fn ask_change(
     peers: &Peers,
     leader: u64,
@@ -380,7 +380,7 @@ async fn exchange(
     })
 }
 
-/// Leased entries from an answer.
+/// Pairs the leases of a response with their events.
 ///
 /// # Errors
 /// `InvalidData` when events are missing.

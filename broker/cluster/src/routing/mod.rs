@@ -1,6 +1,7 @@
-//! Reaches a group wherever it is led: routes, and requests and commands for other nodes.
+//! Tracks the leader of each group, forwards requests and commands to it, and propagates catalog
+//! changes to the data groups.
 //!
-//! It may use `group` and the folders below that.
+//! This folder may use `group`, `peer` and `raft`.
 
 pub(crate) mod catalog_follower;
 pub(crate) mod command_forwarder;

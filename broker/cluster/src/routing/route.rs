@@ -1,4 +1,4 @@
-//! How this node reaches a group, whether or not it has a replica of it.
+//! The route from this node to a group, with or without a local replica.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -99,7 +99,7 @@ impl Route {
         newest(&self.claims()).map_or(local, |(_, claim)| claim.kept_bytes)
     }
 
-    /// Recomputes the leader. A claim counts more than a local follower, which hears nothing
+    /// Recomputes the leader. A claim takes precedence over a local follower, which gets no updates
     /// once it is removed.
     pub(crate) fn refresh(&self) {
         let claims = self.claims();

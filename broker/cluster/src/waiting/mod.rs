@@ -1,4 +1,4 @@
-//! Requests that wait on this node: receivers without messages, and commands without a batch.
+//! Receivers that wait for messages, and commands that wait for a batch.
 //!
 //! This folder uses no other.
 

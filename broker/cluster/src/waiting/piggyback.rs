@@ -1,22 +1,19 @@
-//! Receives that are proposed on behalf of sleeping receivers, in the batch that brings their
-//! events.
+//! Proposes receives on behalf of sleeping receivers, in the batch that brings their events.
 //!
-//! A receiver that is woken by an applied event proposes its receive then, which is a second
-//! agreement and a second sync for each event. At 1,000 events a second that was a fifth of the
-//! time from a publish to its receipt.
+//! Otherwise a receiver proposes its receive after the event is applied, which costs a second Raft
+//! round and a second sync. At 1,000 events a second, that was a fifth of the end-to-end latency.
 
 use std::collections::BTreeMap;
 
 use millrace_model::log::command::{Carried, CarriedTo, EventOptions, Publish};
 use millrace_model::{Command, Marks, Proposal, QueueId, Timestamp, limit};
 
-/// A batch of more commands gets no receives added. On a busy broker, receivers get larger answers
+/// A batch of more commands gets no receives added. On a busy broker, receivers get more messages
 /// if they are woken after the batch is applied: with ten queues and 32 receivers, adding receives
 /// to batches of any size cut the rate by a tenth.
 const COMMANDS_MAX: usize = 4;
 
-/// Most bytes of a receive as it is encoded: four numbers of up to ten bytes, and what kind of
-/// command it is.
+/// The largest encoded receive: four numbers of up to ten bytes each, and the command's tag.
 pub(crate) const RECEIVE_BYTES_MAX: usize = 48;
 
 const _: () = assert!(COMMANDS_MAX < limit::BATCH_COMMANDS_MAX);
@@ -98,8 +95,7 @@ mod tests {
     const SOON: QueueId = QueueId(1);
     const LATER: QueueId = QueueId(2);
 
-    /// One event for a queue at once, one that takes the queue's delay, one with a delay of its
-    /// own.
+    /// Three deliveries: without a delay, with the queue's delay, and with a delay of its own.
     const DELAYS: [(QueueId, Option<u64>); 3] = [(SOON, Some(0)), (SOON, None), (LATER, Some(5))];
 
     fn publish() -> Publish {

@@ -1,7 +1,7 @@
-//! Gives leases back whose receiver left before it got them.
+//! Returns leases whose receiver disconnected before it got them.
 //!
-//! Otherwise the entries would be out of reach until the leases end. Nobody has seen the messages,
-//! so the receive does not count.
+//! Otherwise the entries would be unavailable until the leases end. No consumer has seen the
+//! messages, so the receive does not count.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ struct ReturnPath {
 }
 
 impl Returns {
-    /// Into `queue`, whose load is `load`. `catalog` has the format version.
+    /// Returns leases through `queue`, counted in `load`. `catalog` has the format version.
     pub(crate) fn new(
         queue: &mpsc::UnboundedSender<Waiting>,
         load: &Arc<Load>,
@@ -37,7 +37,7 @@ impl Returns {
         }))
     }
 
-    /// To no batcher.
+    /// A handle without a batcher.
     #[cfg(test)]
     pub(crate) fn nowhere() -> Self {
         Self::new(
@@ -54,8 +54,8 @@ impl Returns {
         }
     }
 
-    /// Gives leases of one queue back. Where too much waits already, or the group has stopped, they
-    /// end by themselves.
+    /// Gives back leases of one queue. If the backlog is full or the group has stopped, they expire
+    /// instead.
     pub(crate) fn give_back(&self, leases: &[Lease]) {
         let (Some(first), Some(queue)) = (leases.first(), self.0.queue.upgrade()) else {
             return;
@@ -72,7 +72,7 @@ impl Returns {
             is_deferrable: false,
             proposal,
             bytes,
-            // Nobody asked for it, so nobody is told.
+            // No caller waits for the outcome.
             reply: oneshot::channel().0,
         };
         if queue.send(waiting).is_err() {
@@ -81,19 +81,19 @@ impl Returns {
     }
 }
 
-/// An answer that a caller waits for. If it is dropped unread, its leases are given back.
+/// A result that a caller waits for. If it is dropped unread, its leases are given back.
 pub(crate) struct PendingResult {
     answer: oneshot::Receiver<CommandResult>,
     returns: Returns,
 }
 
 impl PendingResult {
-    /// Waits for `answer`; what nobody takes of it goes to `returns`.
+    /// Wraps `answer`. Unread leases go to `returns`.
     pub(crate) fn new(answer: oneshot::Receiver<CommandResult>, returns: Returns) -> Self {
         Self { answer, returns }
     }
 
-    /// The answer.
+    /// Waits for the result.
     pub(crate) async fn answered(&mut self) -> CommandResult {
         let answer = (&mut self.answer).await;
         answer.unwrap_or(Err(Unavailable::OutcomeUnknown))
@@ -102,7 +102,7 @@ impl PendingResult {
 
 impl Drop for PendingResult {
     fn drop(&mut self) {
-        // Closed first, so that whoever answers later sees that nobody listens.
+        // Close first, so that a later send fails and the sender gives the leases back.
         self.answer.close();
         if let Ok(Ok(outcome)) = self.answer.try_recv() {
             self.returns.untold(&outcome);
@@ -117,7 +117,7 @@ pub(crate) struct UndeliveredLeases<'a> {
 }
 
 impl<'a> UndeliveredLeases<'a> {
-    /// Leases that `returns` takes back.
+    /// Guards `leases`, which go to `returns` on drop.
     pub(crate) fn new(returns: &'a Returns, leases: Vec<Lease>) -> Self {
         Self { returns, leases }
     }

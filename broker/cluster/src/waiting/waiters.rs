@@ -22,24 +22,23 @@ use sleepers::{Place, Sleepers};
 use crate::waiting::backlog::CommandResult;
 use crate::waiting::returns::Returns;
 
-/// What the receivers of one queue share.
+/// The shared state of one queue's receivers.
 ///
 /// **Invariant**: a receive is proposed only under a [`Claim`] of at least one receivable entry
-/// that no other proposed receive has claimed, or behind a command of the same batch that brings
-/// or settles one. So a crowd of receivers costs commands for each message, not for each receiver.
+/// that no other proposed receive has claimed, or after a command of the same batch that adds or
+/// settles one. So the number of commands grows with the messages, not with the receivers.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    /// Entries that can be received, or in a FIFO queue keys with such entries, as the machine told
-    /// after the last applied batch.
+    /// The receivable entries after the last applied batch. A FIFO queue counts keys instead.
     receivable: AtomicU64,
-    /// The part of `receivable` that receives under way will take.
+    /// The part of `receivable` that receives in flight have claimed.
     claimed: AtomicU64,
-    /// Whether keys are counted. How many entries each of them has is not known: a receive claims
-    /// one, and others find more in the rest.
+    /// Whether `receivable` counts keys. Their numbers of entries are unknown, so a receive claims
+    /// one key and leaves the rest to others.
     by_key: AtomicBool,
-    /// Who sleeps.
+    /// The sleeping receivers.
     sleepers: Sleepers,
-    /// Counts of their answers.
+    /// Counts of completed receives.
     calls: Calls,
     /// Set when the queue is gone.
     gone: AtomicBool,
@@ -49,7 +48,7 @@ pub(crate) struct Waiters {
     watchers: OnceLock<watch::Sender<()>>,
 }
 
-/// What one receive under way will take.
+/// The entries reserved for one receive in flight.
 pub(crate) struct Claim<'a> {
     waiters: &'a Waiters,
     count: u64,
@@ -63,7 +62,7 @@ impl Drop for Claim<'_> {
 }
 
 impl Waiters {
-    /// Claims up to `max` receivable entries; `None` when there are none to be had.
+    /// Claims up to `max` receivable entries; `None` if none are unclaimed.
     pub(crate) fn claim(&self, max: u32) -> Option<Claim<'_>> {
         let max = if self.by_key.load(Ordering::SeqCst) {
             1
@@ -116,7 +115,7 @@ impl Waiters {
 
     /// Sleeps until `deadline`, until entries can be claimed, until the queue is gone, or until all
     /// sleepers are woken. Does not sleep if `stay`, which is checked after enlisting, is false. If
-    /// the batcher proposed `receive` on the sleeper's behalf, returns the answer. If the future is
+    /// the batcher proposed `receive` on the sleeper's behalf, returns the result. If the future is
     /// dropped before that, the leases go to `returns`.
     pub(crate) async fn sleep(
         &self,
@@ -129,7 +128,7 @@ impl Waiters {
         tokio::pin!(wake);
         wake.as_mut().enable();
         let mut place = self.sleepers.enlist(receive, returns);
-        // Looked at again after enlisting: what became ready in between wakes nobody else.
+        // Check again after enlisting, or an entry that became ready in between would be missed.
         if self.free() == 0 && !self.is_gone() && stay() {
             let woken = async {
                 tokio::select! {
@@ -169,7 +168,7 @@ impl Waiters {
         self.wake_watchers();
     }
 
-    /// How many messages the waiting consumers ask for, unless there are some.
+    /// The number of messages that the waiting consumers request; 0 if messages are ready.
     pub(crate) fn demand(&self) -> u32 {
         /// A watcher stands for all of a node's consumers of a partitioned queue.
         const PER_WATCHER: u32 = 10;
@@ -206,7 +205,7 @@ impl Waiters {
         self.sleepers.rest();
     }
 
-    /// How many sleep.
+    /// The number of sleeping receivers.
     #[cfg(test)]
     pub(crate) fn asleep(&self) -> u64 {
         self.sleepers.count()
@@ -241,7 +240,7 @@ impl Waiters {
     }
 }
 
-/// A queue, as one group has it: while it moves, two groups know of it.
+/// A queue in one group. While it moves, it exists in two groups.
 type QueueAt = (GroupId, QueueId);
 
 /// The receivers of all queues of the node.
@@ -249,11 +248,11 @@ type QueueAt = (GroupId, QueueId);
 pub(crate) struct WaitersByQueue {
     /// All queues; `None` for those that nobody has used yet.
     queues: Mutex<BTreeMap<QueueAt, Option<Arc<Waiters>>>>,
-    /// The queues that somebody has received from. They have a lock of their own, so that no
-    /// receive waits while other nodes ask for their figures.
+    /// The queues that have had receivers. They have their own lock, so that no receive waits while
+    /// other nodes collect their stats.
     used: Mutex<BTreeMap<QueueId, Arc<Waiters>>>,
     waiting: AtomicUsize,
-    /// Set when the node stops: nobody waits any more, whatever queues there are.
+    /// Set when the node stops. Receives no longer wait on any queue.
     closed: AtomicBool,
 }
 
@@ -270,7 +269,7 @@ impl WaitersByQueue {
         Some(waiters)
     }
 
-    /// Lets other nodes know of the receivers of a queue from now on, unless there are too many.
+    /// Includes a queue's receivers in this node's reports, unless the list is full.
     fn list(&self, queue: QueueId, waiters: &Arc<Waiters>) {
         waiters.calls.is_listed.store(true, Ordering::Relaxed);
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
@@ -279,7 +278,7 @@ impl WaitersByQueue {
         }
     }
 
-    /// The figures of the consumers of each queue in use.
+    /// The receiver stats of each queue in use.
     pub(crate) fn figures(&self) -> BTreeMap<QueueId, ReceiverFigures> {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, waiters| !waiters.is_gone());
@@ -308,8 +307,8 @@ impl WaitersByQueue {
         taken
     }
 
-    /// Takes over what can be received from `queue` after a batch of `group`; `None` says that the
-    /// queue is gone from there.
+    /// Updates the receivable count of `queue` after a batch of `group`. `None` means that the
+    /// queue is no longer in that group.
     pub(crate) fn update(&self, group: GroupId, queue: QueueId, receivable: Option<Receivable>) {
         let mut queues = self.lock();
         match receivable {
@@ -328,7 +327,7 @@ impl WaitersByQueue {
         }
     }
 
-    /// Wakes everybody for good: the node stops.
+    /// Ends all current and future waits, because the node stops.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let queues = std::mem::take(&mut *self.lock());
@@ -336,12 +335,12 @@ impl WaitersByQueue {
         waiters.for_each(|waiters| waiters.close());
     }
 
-    /// Whether the node stops: a receive ends with what it has.
+    /// Whether the node is stopping. Receives then return without waiting.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Wakes everybody to look again: another node may lead by now.
+    /// Wakes all receivers to check their conditions again, for example after a leader change.
     pub(crate) fn wake_all(&self) {
         let queues = self.lock();
         let waiters = queues.values().flatten();
@@ -355,14 +354,13 @@ impl WaitersByQueue {
         (before < limit::WAITERS_MAX).then_some(waiting)
     }
 
-    /// How many long polls wait.
+    /// The number of waiting long polls.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<QueueAt, Option<Arc<Waiters>>>> {
-        // The map is whole between any two statements under the lock, so a panic elsewhere leaves
-        // it usable.
+        // Poisoning is harmless: the map is consistent after every statement.
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

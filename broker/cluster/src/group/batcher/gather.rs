@@ -58,7 +58,7 @@ mod tests {
     });
 
     /// Submits commands at the given milliseconds. Returns the positions of those in the first
-    /// batch, and when it left.
+    /// batch, and when that batch was complete.
     async fn first_batch(commands: Vec<(u64, Command, bool)>) -> (Vec<usize>, u128) {
         let ((sender, mut queue), began) = (mpsc::unbounded_channel(), Instant::now());
         let _open = sender.clone();

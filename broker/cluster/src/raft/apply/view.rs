@@ -19,17 +19,17 @@ use crate::waiting::waiters::WaitersByQueue;
 pub(crate) struct View {
     /// The node's receivers.
     pub(crate) waiters: Arc<WaitersByQueue>,
-    /// The figures of the group's queues and topics.
+    /// The stats of the group's queues and topics.
     pub(crate) board: Arc<Board>,
     /// The catalog; only group 0 sets it.
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
-    /// The revision that the group stands at.
+    /// The catalog revision that the group has applied.
     pub(crate) revision: watch::Sender<Revision>,
     /// The group's time, as of the last applied entry, in ms since 1970.
     pub(crate) at: AtomicU64,
     /// The next time at which something is due; [`Timestamp::MAX`] if nothing is.
     pub(crate) due: watch::Sender<Timestamp>,
-    /// When the ticker looks at `due` again. Only an earlier time needs to wake it.
+    /// When the ticker next checks `due`. Only an earlier time needs to wake it.
     pub(crate) ticker_at: AtomicU64,
     /// Index of the last applied entry.
     pub(crate) applied: AtomicU64,
@@ -37,19 +37,19 @@ pub(crate) struct View {
     pub(crate) applied_bytes: watch::Sender<u64>,
     /// The deliveries that wait for other data groups.
     pub(crate) outboxes: watch::Sender<BTreeMap<GroupId, Outbox>>,
-    /// The last sequence that was taken in from the outbox of each other data group.
+    /// The last sequence accepted from the outbox of each other data group.
     pub(crate) inboxes: watch::Sender<BTreeMap<GroupId, u64>>,
     /// The version of the layout; only group 0 sets it.
     pub(crate) layout: watch::Sender<u64>,
-    /// The queues that leave for another group.
+    /// The queues that are moving to another group.
     pub(crate) departures: watch::Sender<Vec<Departure>>,
     /// Queue entries that this node handed over to other groups, retries included.
     pub(crate) handed_over: AtomicU64,
-    /// Deliveries that this node carried to other groups, retries included.
+    /// Deliveries that this node relayed to other groups, retries included.
     pub(crate) carried: AtomicU64,
     /// Deliveries from other groups that were dropped because their destination was deleted.
     pub(crate) dropped: AtomicU64,
-    /// Bytes of events that topics keep.
+    /// Bytes of events that topics retain.
     pub(crate) kept_bytes: AtomicU64,
     /// Snapshots built here.
     pub(crate) built: Timed,
@@ -61,7 +61,7 @@ pub(crate) struct View {
     pub(crate) halted: Notify,
 }
 
-/// How often something was done, and how long it took in all.
+/// The count and total duration of an operation.
 #[derive(Debug, Default)]
 pub(crate) struct Timed {
     pub(crate) count: AtomicU64,

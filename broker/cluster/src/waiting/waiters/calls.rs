@@ -1,4 +1,4 @@
-//! How often consumers ask a queue for messages, and whether they wait in vain.
+//! Counts the receives of a queue, and detects stuck receivers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 /// stuck.
 const STUCK_MIN: Duration = Duration::from_secs(30);
 
-/// Receives of a queue that this node has answered.
+/// Counts of a queue's receives that this node has completed.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     receives: AtomicU64,
@@ -21,7 +21,7 @@ pub(super) struct Calls {
     /// Since when every check has found receivers waiting while messages were ready, and how many
     /// receives had been served at that time.
     in_vain: Mutex<Option<(Instant, u64)>>,
-    /// Whether other nodes are told of the queue, if there is room for it.
+    /// Whether the queue was submitted to the size-limited list that other nodes read.
     pub(super) is_listed: AtomicBool,
 }
 
@@ -40,8 +40,7 @@ impl Calls {
         add(&self.batch_empty_receives, is_empty && is_batch);
     }
 
-    /// The figures of the receivers, while `waiting` of them wait and `free` messages can be
-    /// received.
+    /// The receiver stats, given `waiting` receivers and `free` receivable messages.
     pub(super) fn figures(&self, waiting: u64, free: u64) -> ReceiverFigures {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let (receives, empty_receives) = (read(&self.receives), read(&self.empty_receives));
@@ -78,7 +77,7 @@ mod tests {
         let calls = Calls::default();
         let mut seen = Vec::new();
         for second in 0..100 {
-            // Somebody waits all the time, and messages are there for two stretches.
+            // One receiver always waits, and messages are ready during two periods.
             let free = u64::from((10..45).contains(&second) || second >= 50);
             if second >= 50 && second % 20 == 0 {
                 calls.count(1, false);

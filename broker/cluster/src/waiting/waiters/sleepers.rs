@@ -13,18 +13,17 @@ use crate::waiting::backlog::CommandResult;
 use crate::waiting::returns::{PendingResult, Returns};
 
 /// After a receive proposed for a sleeper has leased nothing, no more are proposed for this long.
-/// Arrivals are predicted from commands: that a queue delays them, or that an event came twice, is
-/// known only when they are applied.
+/// Arrivals are only predicted: a queue's delay or a duplicate event shows up when applying.
 const REST: Duration = Duration::from_secs(1);
 
-/// The receivers of one queue that sleep, in the order in which they came.
+/// The sleeping receivers of one queue, in order of arrival.
 ///
 /// **Invariant**: a receiver is woken to propose its receive, or the receive is proposed for it;
-/// never both. Whoever takes it off the list decides.
+/// never both. The task that removes it from the list decides.
 #[derive(Debug, Default)]
 pub(super) struct Sleepers {
     list: Mutex<List>,
-    /// How many are on the list.
+    /// The length of the list.
     count: AtomicU64,
 }
 
@@ -35,16 +34,16 @@ struct List {
     rests_until: Option<Instant>,
 }
 
-/// A receive that sleeps.
+/// A sleeping receiver.
 #[derive(Debug)]
 pub(crate) struct Sleeper {
     /// The command that the receive would propose.
     pub(crate) receive: Receive,
-    /// The channel for its answer.
+    /// The channel for its result.
     pub(crate) reply: oneshot::Sender<CommandResult>,
 }
 
-/// A place on the list, left when dropped.
+/// An entry in the list, removed on drop.
 pub(super) struct Place<'a> {
     sleepers: &'a Sleepers,
     number: u64,
@@ -92,7 +91,7 @@ impl Sleepers {
         self.lock().rests_until = Some(Instant::now() + REST);
     }
 
-    /// How many messages the first thousand sleepers ask for.
+    /// The number of messages that the first thousand sleepers request.
     pub(super) fn demand(&self) -> u32 {
         self.lock()
             .sleepers
@@ -102,7 +101,7 @@ impl Sleepers {
             .sum()
     }
 
-    /// How many sleep.
+    /// The number of sleepers.
     pub(super) fn count(&self) -> u64 {
         self.count.load(Ordering::SeqCst)
     }
@@ -113,13 +112,13 @@ impl Sleepers {
     }
 
     fn lock(&self) -> MutexGuard<'_, List> {
-        // The list is whole between any two statements under the lock.
+        // Poisoning is harmless: the list is consistent after every statement.
         self.list.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Place<'_> {
-    /// Leaves the list; false when it was taken off, and an answer comes.
+    /// Leaves the list. Returns false if the batcher took this sleeper, so that a result follows.
     pub(super) fn withdraw(&mut self) -> bool {
         let mut list = self.sleepers.lock();
         let was_there = list.sleepers.remove(&self.number).is_some();
@@ -127,7 +126,7 @@ impl Place<'_> {
         was_there
     }
 
-    /// The answer to the receive that was proposed for it; waits for ever if none is.
+    /// Waits for the result of the receive proposed for this sleeper, forever if there is none.
     pub(super) async fn answered(&mut self) -> CommandResult {
         self.answer.answered().await
     }
