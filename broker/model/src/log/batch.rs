@@ -4,8 +4,8 @@
 //! body   = length of header: u32 LE | header | payloads, one after the other
 //! header = format: u8 | postcard of (at, items)
 //! ```
-//! The body is made once, by the leader, and stays the same bytes in the log, on the wire and in
-//! memory; a payload is referred to by its place in it.
+//! The leader encodes the body once. The log, the wire and memory hold the same bytes, and a
+//! payload is referenced by its position in them.
 
 use bytes::{BufMut, Bytes};
 use serde::ser::SerializeSeq as _;
@@ -42,7 +42,7 @@ impl<C> Proposal<C> {
 }
 
 impl Proposal {
-    /// How many bytes it takes in a batch: the encoded command, and its payloads.
+    /// The size in a batch, in bytes: the encoded command and its payloads.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let encoded = postcard::experimental::serialized_size(&Growing(Written::of(self)));
@@ -71,7 +71,7 @@ pub struct Item {
 }
 
 impl Batch {
-    /// Most bytes of a body beside those of its commands ([`Proposal::bytes`]).
+    /// The maximum bytes of a body in addition to its commands ([`Proposal::bytes`]).
     pub const FRAME_BYTES_MAX: usize = 32;
 
     /// Makes the body of a log entry. Inverse of [`Batch::decode`].
@@ -85,7 +85,7 @@ impl Batch {
         Self::encode_sized(at, proposals, bytes)
     }
 
-    /// The same, for a caller that has added up the [`Proposal::bytes`] already.
+    /// Like [`Batch::encode`], for a caller that has already summed [`Proposal::bytes`].
     #[must_use]
     pub fn encode_sized<'p, I>(at: Timestamp, proposals: I, bytes: usize) -> Bytes
     where
@@ -108,11 +108,10 @@ impl Batch {
         body.into()
     }
 
-    /// Reads the header of a body, and where its payloads begin.
+    /// Decodes the header of a body, and returns it with the offset of the payloads.
     ///
     /// # Errors
-    /// A [`Fault`] when the body is not one that [`Batch::encode`] made: the log is damaged, or
-    /// newer.
+    /// A [`Fault`] if the body is damaged or has a newer format.
     pub fn decode(body: &[u8]) -> Result<(Self, u32), Fault> {
         let fault = |reason: &str| Fault::new("decode a batch", reason);
         let (length, rest) = body.split_first_chunk().ok_or_else(|| fault("too short"))?;
@@ -139,8 +138,7 @@ impl Batch {
         Ok((batch, start))
     }
 
-    /// The places of all payloads of the batch, those of one item after those of the one before,
-    /// for a body whose payloads begin at `start`.
+    /// The positions of all payloads in item order, for a body whose payloads begin at `start`.
     pub fn payloads(&self, index: u64, start: u32) -> impl Iterator<Item = PayloadRef> + '_ {
         let mut offset = start;
         let lens = self.items.iter().flat_map(|item| &item.payload_lens);
@@ -152,7 +150,7 @@ impl Batch {
     }
 }
 
-/// A [`Batch`] as it is written, of commands that stay where they are.
+/// The serialized form of a [`Batch`], which borrows its commands.
 #[derive(Serialize)]
 struct Header<I: Serialize> {
     at: Timestamp,
@@ -182,7 +180,7 @@ struct Lengths<'p>(&'p [Bytes]);
 
 impl<'p, I: Iterator<Item = &'p Proposal> + Clone> Serialize for Items<I> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // The binary form begins with the number, which an iterator need not know.
+        // The encoding begins with the count, which an iterator need not know.
         let mut items = serializer.serialize_seq(Some(self.0.clone().count()))?;
         for proposal in self.0.clone() {
             items.serialize_element(&Growing(Written::of(proposal)))?;
@@ -305,7 +303,7 @@ mod tests {
         })
     }
 
-    /// Commands of the kinds that grow.
+    /// Commands of variable size.
     fn proposal() -> impl Strategy<Value = Proposal> {
         let deliveries = vec(delivery(), 0..40);
         let event = (deliveries, vec(park(), 0..3)).prop_map(|(deliveries, parked)| Routed {

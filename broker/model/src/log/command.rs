@@ -1,8 +1,7 @@
-//! What can be asked of a group: every command of the broker.
+//! The commands that change the state of a group.
 //!
-//! Commands of the catalog go to group 0, all others to the data group of their topic or queue.
-//! Payloads travel beside the command, in [`crate::log::batch::Proposal::payloads`]; a command names
-//! them by ordinal.
+//! Catalog commands go to group 0, all others to the data group of their topic or queue. A command
+//! refers to its payloads by their index in [`crate::Proposal::payloads`].
 
 mod access_request;
 mod across;
@@ -60,7 +59,7 @@ pub enum Command {
     /// Changes the catalog. As JSON text, so that configuration stays extensible.
     // This variant is boxed to keep `Command` small and cheap to move.
     Catalog(#[serde(with = "json_text")] Box<CatalogCommand>),
-    /// Tells a data group what changed in the catalog, up to a revision.
+    /// Applies the catalog's changes to a data group, up to a revision.
     Adopt(#[serde(with = "json_text")] Adopt),
     /// Accepts events of a topic, with their plans.
     Publish(Publish),
@@ -68,7 +67,7 @@ pub enum Command {
     Send(Send),
     /// Leases entries.
     Receive(Receive),
-    /// Ends leases or sets their ends anew: ack, nack and extend.
+    /// Ends or extends leases: ack, nack and extend.
     Settle(Settle),
     /// Deletes one entry of a queue, or all.
     Purge(Purge),
@@ -76,33 +75,33 @@ pub enum Command {
     Redrive(Redrive),
     /// Delivers parked events by a new plan.
     RedriveParked(RedriveParked),
-    /// Does what is due: ends of leases and delays, retention, deduplication windows, left-overs of
-    /// purges.
+    /// Runs due work: ends leases and delays, applies retention, expires deduplication windows, and
+    /// cleans up after purges.
     Tick,
-    /// Takes in what another group has accepted for queues and parked lists of this one.
+    /// Stores events that another group accepted for this group's queues and parked lists.
     Deliver(Deliver),
-    /// Drops what another group has taken in.
+    /// Drops the outbox items that another group has stored.
     Delivered(Delivered),
     /// Takes over a part of a queue that moves here.
     TakeOver(TakeOver),
     /// Drops parked events.
     Discard(Discard),
-    /// Drops the oldest events that topics keep: the disk of a member is nearly full.
+    /// Drops the oldest retained events, because a member's disk is nearly full.
     GiveWay {
-        /// Bytes of events that are to go, from the topic that keeps most.
+        /// The bytes to drop, from the topic that retains the most.
         bytes: u64,
     },
     /// Ends a transaction.
     Conclude(Conclude),
-    /// Brings acked entries back.
+    /// Restores acked entries.
     Rewind(Rewind),
-    /// Begins a redrive that goes on by itself.
+    /// Starts a background redrive.
     StartRedrive(StartRedrive),
     /// Cancels a redrive.
     StopRedrive(StopRedrive),
     /// Advances the cursor of a subscription over the events of its topic.
     Advance(Advance),
-    /// Has a subscription process past events again.
+    /// Makes a subscription reprocess past events.
     Replay(Replay),
     /// Changes the state of a subscription's plugin.
     SetState(SetState),
@@ -114,11 +113,11 @@ pub enum Command {
     StopRedo(StopRedo),
     /// Advances a redo.
     Redo(Redo),
-    /// Leases entries behind a sequence.
+    /// Leases entries after a sequence.
     ReceiveAfter(ReceiveAfter),
     /// Stores copies of another broker's messages or parked events.
     Import(Import),
-    /// Closes a queue that is to be deleted on a condition.
+    /// Closes a queue for a conditional deletion.
     Close(Close),
     /// Runs another command once for an idempotency key.
     Keyed(Keyed),

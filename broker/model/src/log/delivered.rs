@@ -1,9 +1,9 @@
-//! The record of what a subscription has delivered of an event. Redos, replays and redrives of
-//! parked events all read and extend it.
+//! The record of a subscription's deliveries of an event. Redos, replays and redrives of parked
+//! events all read and extend it.
 //!
 //! The record is part of the subscription's [`Decision`]: first the messages of that decision, then
 //! those of earlier ones that were not retracted, newest first. It has at most
-//! [`limit::DECISIONS_KEPT_MAX`] messages, and forgets the oldest.
+//! [`limit::DECISIONS_KEPT_MAX`] messages, and drops the oldest.
 
 use crate::base::id::QueueId;
 use crate::limit;
@@ -16,11 +16,11 @@ use crate::messaging::output::{Destination, Original, Output, UNTOUCHED};
 pub struct Message {
     /// The queue that it went to.
     pub queue: QueueId,
-    /// The sequence that it got there; 0 if another group gave it, or it is not sent yet.
+    /// Its sequence there; 0 if another group assigned it, or it is not sent yet.
     pub sequence: u64,
     /// As [`Edited::forms`].
     pub form: u64,
-    /// What else is known of it.
+    /// Its delay, piece number and status.
     pub detail: Detail,
 }
 
@@ -107,8 +107,8 @@ impl EventOutputs {
         self.decision.messages(self.entries.iter().copied())
     }
 
-    /// Whether the record has all that became of the event: it did not go on to a topic, and had
-    /// no more deliveries than are kept.
+    /// Whether the record covers all deliveries of the event: it was not forwarded to a topic, and
+    /// the record was not truncated.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.decision.topics.is_empty() && self.entries.len() == self.decision.deliveries as usize
@@ -139,7 +139,7 @@ impl Decisions {
     }
 }
 
-/// Describes the outputs that a record has already as the record does. The state machine reads no
+/// Copies the recorded form to each output that the record already has. The state machine reads no
 /// events, so it can only compare forms for equality. `wanted` has a message for each output.
 pub fn align(
     original: &Original<'_>,
@@ -159,17 +159,17 @@ pub fn align(
     }
 }
 
-/// How the messages that a plugin wants for an event differ from its record.
+/// The difference between an event's record and the messages that a plugin wants for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// Places in the record of the messages that are not wanted.
+    /// Indexes in the record of the messages that are not wanted.
     pub wrong: Vec<usize>,
-    /// Places in the record of the messages that are wanted.
+    /// Indexes in the record of the messages that are wanted.
     pub right: Vec<usize>,
-    /// Places of the wanted messages that the record lacks.
+    /// Indexes of the wanted messages that the record lacks.
     pub missing: Vec<usize>,
-    /// Whether the last decision was another one. If not, the wrong messages were known to be
-    /// wrong, and matter only if they are waiting again.
+    /// Whether the last decision was different. If not, the wrong messages were already known, and
+    /// matter only if they are waiting again.
     pub is_change: bool,
 }
 

@@ -18,9 +18,9 @@ pub trait NamedConfig: Clone + Eq + Serialize + DeserializeOwned + Send + Sync +
     const PLURAL: &'static str;
     /// The first byte of the row keys.
     const TAG: u8;
-    /// Whom the resources belong to.
+    /// The owner of the resources.
     const OWNERSHIP: Ownership;
-    /// How many there may be.
+    /// The maximum number of resources.
     const MAX: usize;
     /// The format feature that a put or delete needs.
     const FEATURE: Option<Feature>;

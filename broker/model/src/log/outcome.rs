@@ -1,4 +1,4 @@
-//! What came of a command.
+//! The outcomes of commands.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::messaging::stamp::{Stamp, Stamped};
 use crate::rollout::redo::RedoTask;
 use crate::time::Timestamp;
 
-/// The outcome of one command, in the shape of the command.
+/// The outcome of one command.
 ///
 /// It travels between nodes, so variants are only ever added at the end; configuration in it is
 /// JSON text.
@@ -62,37 +62,36 @@ pub enum Outcome {
         /// It is new.
         created: bool,
     },
-    /// Something of the catalog was deleted.
+    /// A resource of the catalog was deleted.
     Deleted,
-    /// The group stands at this revision.
+    /// The group is at this revision.
     Adopted(Revision),
-    /// Events of a topic or queue were accepted, in order; each has its own result. Of a request
-    /// with a key it is one result for each event of the request, those among them that were
-    /// refused before the command was made.
+    /// The results of the events for a topic or queue, in order. For a request with a key, there is
+    /// one result for each event of the request, including those refused before the command.
     Accepted(Vec<Result<Accepted, Refusal>>),
-    /// Entries were leased; none is fine.
+    /// The leased entries; may be empty.
     Received(Vec<Lease>),
     /// Receipts were settled (acked, nacked or extended).
     Settled(Settled),
-    /// So many entries, or parked events, were dropped.
+    /// The number of entries or parked events that were dropped.
     Purged(u64),
-    /// So many entries were moved.
+    /// The number of entries that were moved.
     Redriven(u64),
-    /// Parked events were planned anew.
+    /// Parked events were replanned.
     ParkedRedriven(ParkedRedriven),
-    /// The tick did what it could.
+    /// A tick ran.
     Ticked {
         /// Entries, windows and rows that were moved or dropped.
         work: u64,
     },
-    /// Everything up to this sequence of the outbox is taken in ([`crate::Command::Deliver`]), or
-    /// dropped from it ([`crate::Command::Delivered`]).
+    /// The outbox is stored ([`crate::Command::Deliver`]) or dropped
+    /// ([`crate::Command::Delivered`]) up to this sequence.
     Carried(u64),
-    /// How far the queues of a [`crate::Command::TakeOver`] are taken over, each in its order.
+    /// The progress of each queue of a [`crate::Command::TakeOver`], in order.
     TakenOver(Vec<Taken>),
-    /// Acked entries came back.
+    /// Acked entries were restored.
     Rewound(Rewound),
-    /// A redrive as it stands now.
+    /// The status of a redrive.
     RedriveTask(RedriveTask),
     /// A schedule was created, updated or confirmed.
     Schedule {
@@ -126,7 +125,7 @@ pub enum Outcome {
         /// It is new.
         created: bool,
     },
-    /// A key was made.
+    /// A key was created.
     Key {
         /// The key.
         #[serde(with = "json_text")]
@@ -156,7 +155,7 @@ pub enum Outcome {
         /// It is new.
         created: bool,
     },
-    /// The log of alarms has this record now, or had it already.
+    /// The number of the record in the alarm log, whether new or existing.
     AlarmNoted(u64),
     /// The policy of a queue or topic was set or confirmed.
     ResourcePolicy {
@@ -182,17 +181,17 @@ pub enum Outcome {
         /// It is new.
         created: bool,
     },
-    /// How far a subscription is now.
+    /// The position of a subscription.
     Cursor(Cursor),
-    /// A redo as it stands now.
+    /// The status of a redo.
     Redo(Box<RedoTask>),
-    /// How far an import is.
+    /// The progress of an import.
     Imported(Imported),
     /// The deadline for deleting a queue that was closed; `None` if the condition does not hold.
     Closed(Option<crate::Timestamp>),
-    /// How far a step of a redrive came.
+    /// The progress after a redrive step.
     RedriveProgress(RedriveProgress),
-    /// What the target of a topic's move needs next.
+    /// The stage that the target of a topic's move needs next.
     TopicTaken(TopicStage),
     /// A link was created, updated or confirmed.
     Link {
@@ -204,33 +203,33 @@ pub enum Outcome {
     },
 }
 
-/// What came of one step of a rewind.
+/// The result of one step of a rewind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rewound {
-    /// How many entries came back.
+    /// The number of restored entries.
     pub moved: u64,
     /// `from` and `until` of the next step; `None` when all is done.
     pub next: Option<(u64, u64)>,
 }
 
-/// How much of a queue that moves has come to its new group, and so what the group needs next.
+/// The part of a moving queue that its new group needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Taken {
-    /// Left-overs of an earlier stay are being removed first: ask again in a moment.
+    /// Stale rows of the queue are being deleted first: retry shortly.
     Waits,
     /// Entries from this sequence on.
     Entries {
         /// The sequence.
         next: u64,
     },
-    /// Remembered requests behind this key; from the first on without one.
+    /// Stored results after this key; from the first if `None`.
     Keys {
         /// The key.
         after: Option<[u8; 16]>,
     },
-    /// Nothing: it has everything, or the queue is deleted, or this move was over before.
+    /// Nothing: the move is complete, the queue is deleted, or the move had already ended.
     Done,
-    /// The beginning: it is ready.
+    /// The first part: the group is ready.
     Begin,
     /// Acked entries from this sequence on.
     Acked {
@@ -292,13 +291,13 @@ impl From<EncodedAccepted> for Accepted {
 pub struct Lease {
     /// The right to settle it. Holds sequence and receive count.
     pub receipt: Receipt,
-    /// When it came into the queue.
+    /// When it was enqueued.
     pub enqueued_at: Timestamp,
     /// When it was received first.
     pub first_received_at: Timestamp,
     /// When the lease ends.
     pub visible_at: Timestamp,
-    /// Where it comes from, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// The stored event.
     pub payload: PayloadRef,
@@ -344,7 +343,7 @@ impl From<EncodedLease> for Lease {
     }
 }
 
-/// What came of some receipts.
+/// The result of settling receipts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settled {
     /// How many were settled.
@@ -353,7 +352,7 @@ pub struct Settled {
     pub failed: Vec<(u32, Refusal)>,
 }
 
-/// What came of a redrive of parked events.
+/// The result of a redrive of parked events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParkedRedriven {
     /// How many left the parked list.
@@ -375,7 +374,7 @@ pub struct Imported {
     pub is_full: bool,
 }
 
-/// What the target of a topic's move needs next. Variants are only ever added at the end.
+/// The stage that the target of a topic's move needs next. Variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicStage {
     /// Waits until the target has deleted stale rows of the topic and these subscriptions.

@@ -1,4 +1,4 @@
-//! What can be asked of a group without changing it.
+//! Read-only queries of a group, and their responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ use crate::rollout::redo::RedoTask;
 use crate::time::Timestamp;
 use std::sync::Arc;
 
-/// A question. Answered between two batches, from what is applied.
+/// A query. It runs between two batches, against the applied state.
 ///
 /// It travels between nodes, so variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub enum Query {
         states: States,
         /// Only entries with a larger sequence.
         after: Option<u64>,
-        /// Most entries.
+        /// The maximum number of entries.
         limit: u32,
     },
     /// Parked events of a subscription, oldest first.
@@ -52,40 +52,40 @@ pub enum Query {
         subscription: SubscriptionId,
         /// Only those with a larger sequence.
         after: Option<u64>,
-        /// Most events.
+        /// The maximum number of events.
         limit: u32,
     },
     /// The digest of all tables, and whether every invariant holds.
     Audit,
-    /// The remembered result of a request with this key in this group.
+    /// The stored result of a request with this key in this group.
     Remembered {
         /// The scope in which the key is unique.
         scope: KeyScope,
         /// The key and the digest of the request.
         key: DeduplicationKey,
-        /// Whether the queue must have left the group: then nothing more is accepted there, and the
-        /// answer stands.
+        /// Whether the queue must have left the group. The group then accepts nothing more for it,
+        /// so the response is final.
         has_left: bool,
     },
-    /// How many entries of a queue that moves are not handed over yet.
+    /// The number of entries of a moving queue that are not handed over yet.
     Moving(QueueId),
-    /// Events that a topic keeps.
+    /// Retained events of a topic.
     Events {
         /// The topic.
         topic: TopicId,
         /// Which events.
         wanted: EventsWanted,
-        /// Most events.
+        /// The maximum number of events.
         limit: u32,
     },
-    /// The decisions about an event that a topic keeps.
+    /// The decisions about a retained event.
     Decisions {
         /// The topic.
         topic: TopicId,
         /// The sequence of the event.
         sequence: u64,
     },
-    /// The last redrives of a queue that go on, or went on, by themselves.
+    /// The last background redrives of a queue.
     Redrives(QueueId),
     /// Which of these receipts still name a lease.
     Leased {
@@ -94,39 +94,38 @@ pub enum Query {
         /// The receipts.
         receipts: Vec<Receipt>,
     },
-    /// What is leased by the receive with this nonce.
+    /// The leases of the receive with this nonce.
     LeasesOf {
         /// The queue.
         queue: QueueId,
         /// The nonce.
         nonce: u64,
     },
-    /// When somebody received last from a queue with [`crate::QueueConfig::idle_seconds`].
+    /// The time of the last receive from a queue with [`crate::QueueConfig::idle_seconds`].
     LastUse(QueueId),
-    /// Records of changes (group 0), the newest first.
+    /// Audit log records (group 0), newest first.
     Trail {
         /// Only those with a smaller number.
         before: Option<u64>,
-        /// Most records.
+        /// The maximum number of records.
         limit: u32,
     },
-    /// The position of a subscription that runs over the events of its topic.
+    /// The position of a subscription that processes its topic's retained events.
     Cursor(SubscriptionId),
-    /// What the plugin of a subscription remembers.
+    /// The plugin state of a subscription.
     State {
         /// The subscription.
         subscription: SubscriptionId,
-        /// The answer must be as of this step of its cursor.
+        /// The response must be as of this step of its cursor.
         step: Option<u64>,
-        /// Whether to read the state that a migration builds for the next plugin, not the present
-        /// one.
+        /// Whether to read the state that a migration builds, instead of the current one.
         of_next: bool,
         /// Which part.
         wanted: state::StateSelection,
     },
     /// The last redo of a subscription; without one, every redo that runs.
     Redos(Option<SubscriptionId>),
-    /// The deliveries that a subscription made of events that its topic keeps.
+    /// The deliveries that a subscription made of retained events.
     Made(MadeWanted),
     /// Continues the search for keys that a partition has yet to hand over.
     Handover {
@@ -137,8 +136,8 @@ pub enum Query {
         /// Where to continue.
         from: Handover,
     },
-    /// The mark of a link's stream, or with stream 0 the progress in a link's buffer. The response is
-    /// [`Answer::Remembered`], with one number in each `sequence`. Refused during a move.
+    /// The mark of a link's stream, or with stream 0 the progress in a link's buffer. The response
+    /// is [`Answer::Remembered`], with one number in each `sequence`. Refused during a move.
     LinkRecord(KeyScope, u64),
     /// A [`Query::Peek`] at a link's buffer that is refused during a move, and so omits no entry.
     LinkBuffer {
@@ -146,14 +145,14 @@ pub enum Query {
         queue: QueueId,
         /// Only entries with a larger sequence.
         after: u64,
-        /// Most entries.
+        /// The maximum number of entries.
         limit: u32,
     },
-    /// How far a queue is below its limits.
+    /// The remaining capacity of a queue.
     Vacancy(QueueId),
-    /// What a move of a queue would copy.
+    /// The size of the data that a move of a queue would copy.
     QueueFootprint(QueueId),
-    /// What a move of a topic with these subscriptions would copy.
+    /// The size of the data that a move of a topic with these subscriptions would copy.
     TopicFootprint(TopicId, Vec<SubscriptionId>),
     /// As [`Query::Events`], but not refused during a move. The old group has the events up to the
     /// start of the move, and the new one knows the last sequence.
@@ -162,7 +161,7 @@ pub enum Query {
         topic: TopicId,
         /// Which events.
         wanted: EventsWanted,
-        /// Most events.
+        /// The maximum number of events.
         limit: u32,
     },
 }
@@ -183,13 +182,13 @@ pub struct MadeWanted {
     pub topic: TopicId,
     /// The subscription.
     pub subscription: SubscriptionId,
-    /// The first event that is looked at.
+    /// The first event to examine.
     pub from: u64,
-    /// Most events that are looked at.
+    /// The maximum number of events to examine.
     pub limit: u32,
 }
 
-/// Which of the events that a topic keeps are wanted.
+/// A selection of a topic's retained events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventsWanted {
     /// The events from this sequence on, oldest first.
@@ -228,16 +227,16 @@ impl States {
     };
 }
 
-/// The answer, in the shape of the question.
+/// The response to a [`Query`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// There is nothing to answer about.
+    /// The query was refused.
     Refused(Refusal),
     /// The catalog.
     Catalog(Arc<Catalog>),
     /// A component.
     Component(Vec<u8>),
-    /// Counters, by the time of the last batch.
+    /// Counters, as of the last batch.
     Counters(QueueCounters),
     /// Entries, in order of their sequence.
     Peeked(Vec<Peeked>),
@@ -245,15 +244,15 @@ pub enum Answer {
     Parked(Vec<ParkedEvent>),
     /// The audit.
     Audit(Audit),
-    /// The result of the request, if it is remembered: one result an event.
+    /// The stored result of the request, if any: one item per event.
     Remembered(Option<Vec<Result<Accepted, Refusal>>>),
     /// Entries that are not handed over yet.
     Moving(u64),
     /// Events of a topic.
     Events(KeptEvents),
-    /// What became of an event; `None` when the topic does not keep it. First what was decided when
-    /// it was published, then what came of it when a subscription delivered it from its parked
-    /// list, which counts in place of that subscription's first decision.
+    /// The decisions about an event; `None` if the topic does not retain it. First those of the
+    /// publish, then those of deliveries from a subscription's parked list, which replace that
+    /// subscription's first decision.
     Decisions(Option<Vec<Decisions>>),
     /// Redrives, the oldest first.
     Redrives(Vec<RedriveTask>),
@@ -261,19 +260,19 @@ pub enum Answer {
     Leased(Vec<Receipt>),
     /// Leases, by sequence.
     LeasesOf(Vec<Lease>),
-    /// When somebody received last; the start of 1970 if nobody has.
+    /// The time of the last receive; the Unix epoch if there was none.
     LastUse(Timestamp),
     /// The records asked for.
     Trail(Vec<ChainedRecord>),
-    /// How far a subscription is, and the sequence of the last event of its topic.
+    /// The position of a subscription, and the last sequence of its topic.
     Cursor(Cursor, u64),
-    /// Keys with their values, in order: those that there are.
+    /// The keys that exist with their values, in order.
     State(Vec<state::Entry>),
     /// Redos, by subscription.
     Redos(Vec<(SubscriptionId, RedoTask)>),
-    /// What a subscription made of events.
+    /// The deliveries of a subscription.
     Made(MadeEvents),
-    /// How far that search has come.
+    /// The position of the handover search.
     Handover(Handover),
     /// The vacancy of a queue.
     Vacancy(Vacancy),
@@ -281,29 +280,29 @@ pub enum Answer {
     Footprint(Footprint),
 }
 
-/// The deliveries that a subscription made of some of the events that its topic keeps.
+/// The deliveries that a subscription made of a range of retained events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MadeEvents {
-    /// The events that it took, oldest first.
+    /// The events that it matched, oldest first.
     pub events: Vec<(KeptEvent, EventOutputs)>,
-    /// The first event that was not looked at.
+    /// The first event that was not examined.
     pub next: u64,
 }
 
-/// Some of the events that a topic keeps.
+/// A page of a topic's retained events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptEvents {
     /// The events, in the order that was asked for.
     pub events: Vec<KeptEvent>,
-    /// Where to go on, if there is more to look at: the sequence to ask from, or before.
+    /// The sequence at which the next page continues (from it, or before it), if there is more.
     pub next: Option<u64>,
-    /// The first sequence that the topic keeps; behind `last` when it keeps none.
+    /// The first retained sequence; greater than `last` if the topic retains no event.
     pub first: u64,
     /// The sequence of the last event of the topic.
     pub last: u64,
 }
 
-/// One event that a topic keeps.
+/// One retained event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptEvent {
     /// Its sequence.
@@ -321,15 +320,15 @@ pub struct Peeked {
     pub sequence: u64,
     /// Its state.
     pub state: EntryState,
-    /// When it came into the queue.
+    /// When it was enqueued.
     pub enqueued_at: Timestamp,
-    /// How often it was received.
+    /// Its receive count.
     pub receive_count: u32,
     /// When it was received first.
     pub first_received_at: Option<Timestamp>,
     /// When its lease or delay ends.
     pub visible_at: Option<Timestamp>,
-    /// Where it comes from, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// The stored event.
     pub payload: PayloadRef,
@@ -338,12 +337,12 @@ pub struct Peeked {
     pub stamp: Stamp,
 }
 
-/// Where an entry of a queue stands.
+/// The state of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum EntryState {
     /// A receive may take it.
     Ready,
-    /// Its time has not come.
+    /// Its delay has not ended.
     Delayed,
     /// It is under a lease.
     Leased,
@@ -358,7 +357,7 @@ pub struct ParkedEvent {
     pub parked_at: Timestamp,
     /// Stable code of the reason.
     pub code: String,
-    /// The reason, for people.
+    /// A human-readable reason.
     pub detail: String,
     /// The plugin version that failed, as `name@version`.
     pub plugin: Option<String>,
@@ -368,16 +367,16 @@ pub struct ParkedEvent {
     pub payload: PayloadRef,
 }
 
-/// What an audit found.
+/// The result of an audit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Audit {
     /// Digest of all rows.
     pub digest: Digest,
     /// Index of the last applied log entry.
     pub applied: u64,
-    /// The revision that the group stands at.
+    /// The group's revision.
     pub revision: Revision,
-    /// How many rows there are.
+    /// The number of rows.
     pub rows: u64,
     /// Invariants that do not hold, in words; empty when all do.
     pub violations: Vec<String>,

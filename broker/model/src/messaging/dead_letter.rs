@@ -1,4 +1,4 @@
-//! [`DeadLetterOrigin`]: where a dead letter comes from, and why it is dead.
+//! [`DeadLetterOrigin`]: the source queue of a dead letter, and the reason.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -19,16 +19,16 @@ pub enum DeadLetterReason {
     Expired,
 }
 
-/// The history of a dead letter before it came to the dead-letter queue.
+/// The history of a dead letter before it arrived in the dead-letter queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterOrigin {
     /// The queue that the entry was in. A redrive moves the entry back there.
     pub queue: QueueId,
-    /// The name of that queue, for people.
+    /// The name of that queue, for display.
     pub name: String,
     /// The sequence number of the entry in that queue.
     pub sequence: u64,
-    /// How often it was received there.
+    /// Its receive count there.
     pub receive_count: u32,
     /// When it was received first, if ever.
     pub first_received_at: Option<Timestamp>,

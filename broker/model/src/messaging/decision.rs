@@ -1,4 +1,4 @@
-//! What subscriptions decided about an event: topics keep it as long as the event.
+//! The decisions of subscriptions about an event. A topic retains them as long as the event.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,10 +6,10 @@ use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::limit;
 use crate::time::Timestamp;
 
-/// Most times of deliveries that are kept of an event.
+/// The maximum number of delivery times stored for an event.
 const TIMES_MAX: usize = 16;
 
-/// What one subscription decided about an event that its filter took.
+/// One subscription's decision about an event that matched its filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     /// The subscription.
@@ -19,15 +19,15 @@ pub struct Decision {
     /// How many of the event's deliveries into queues are this subscription's: the next ones, in
     /// the order of the plan.
     pub deliveries: u32,
-    /// Topics that the event went on to.
+    /// The topics that the event was forwarded to.
     pub topics: Vec<TopicId>,
-    /// Instructions that the plugin used for the event, in units of [`Decision::FUEL_UNIT`]: its
-    /// part of a call for several events.
+    /// The plugin's instructions for the event, in units of [`Decision::FUEL_UNIT`]. For a call
+    /// with several events, this event's share.
     pub fuel: u32,
-    /// The forms of the deliveries. With `None`, each is the event as it came.
+    /// The forms of the deliveries; `None` if all are the unchanged event.
     #[serde(with = "detailed")]
     pub edited: Option<Edited>,
-    /// Why, for people, where the outcome does not say it.
+    /// A human-readable reason, if the outcome does not explain itself.
     pub reason: Option<String>,
 }
 
@@ -45,7 +45,7 @@ pub struct Edited {
     pub details: Option<Vec<Detail>>,
 }
 
-/// What a topic records of a delivery besides its place and form.
+/// The data that a topic records of a delivery besides its position and form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detail {
     /// The delay that the plugin asked for, in milliseconds.
@@ -58,7 +58,7 @@ pub struct Detail {
     pub status: Status,
 }
 
-/// How a recorded delivery relates to the last decision about its event.
+/// The relation of a recorded delivery to the last decision about its event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
     /// It belongs to that decision.
@@ -142,9 +142,9 @@ impl Decision {
 /// at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It goes on.
+    /// It was delivered.
     Delivered,
-    /// The filter does not take it.
+    /// It does not match the filter.
     Filtered,
     /// The plugin dropped it.
     Dropped,
@@ -152,20 +152,20 @@ pub enum Verdict {
     Parked,
     /// The publish was refused.
     Rejected,
-    /// The subscription runs from events, and has not come to this one.
+    /// The subscription processes retained events, and has not reached this one.
     Waiting,
-    /// The subscription runs from events, and has moved past this one without handling it.
+    /// The subscription processes retained events, and has skipped this one.
     Skipped,
 }
 
 impl Verdict {
-    /// Why, for people, where nothing else is known.
+    /// The default human-readable reason.
     #[must_use]
     pub fn reason(self) -> Option<&'static str> {
         (self == Self::Dropped).then_some("the plugin dropped it")
     }
 
-    /// The word of the API.
+    /// The name in the API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -180,29 +180,29 @@ impl Verdict {
     }
 }
 
-/// All decisions about one event, and where they brought it.
+/// All decisions about one event, and the resulting deliveries.
 ///
-/// A sequence is 0 where another data group gave it: the event was carried there.
+/// A sequence is 0 if another data group assigned it, after the event was relayed there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decisions {
-    /// The revision of the catalog that they follow.
+    /// The catalog revision that they were made against.
     pub revision: Revision,
-    /// The decisions of the subscriptions that took the event, in the order in which it came to
+    /// The decisions of the subscriptions that matched the event, in the order in which it reached
     /// them: the first [`limit::DECISIONS_KEPT_MAX`].
     pub made: Vec<Decision>,
-    /// Each delivery, up to as many: the queue, and the sequence of the entry.
+    /// The queue and entry sequence of each delivery, up to the same limit.
     pub entries: Vec<(QueueId, u64)>,
     /// The sequence of the event in the parked list of each subscription that parked it.
     pub parked: Vec<u64>,
-    /// The plugin version of a redo that made them, as `name@version`; from format 2 on with `#`
-    /// and the digest of its configuration. Else it was that of the subscription at the revision.
+    /// The plugin version of the redo that made them, as `name@version`; from format 2 on with `#`
+    /// and the digest of its configuration. `None` means the subscription's version at `revision`.
     pub redone_by: Option<String>,
-    /// When deliveries into other groups may have been made, beside the time of the publish: the
-    /// latest times, the last one last. Whoever looks for such a message goes by it.
+    /// The latest times, besides the publish, at which deliveries into other groups may have been
+    /// made, oldest first. A search for such a message uses them.
     pub times: Vec<Timestamp>,
 }
 
-/// What one subscription made of an event.
+/// One subscription's decision and deliveries for an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventOutputs {
     /// The decision.
@@ -232,7 +232,7 @@ impl Decisions {
         })
     }
 
-    /// What one subscription made of the event, if it took it.
+    /// The outputs of one subscription, if it matched the event.
     #[must_use]
     pub fn made_by(&self, subscription: SubscriptionId) -> Option<EventOutputs> {
         let mut each = self.each();

@@ -1,5 +1,6 @@
-//! Decides whether a queue takes an event. Every way into a queue asks [`Vacancy::takes`], except
-//! for events that have nowhere else to stay: dead letters, and deliveries from other groups.
+//! Decides whether a queue accepts an event. Every path into a queue calls [`Vacancy::takes`],
+//! except for events that have nowhere else to stay: dead letters, and deliveries from other
+//! groups.
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,7 @@ impl Intake {
     }
 }
 
-/// How far a queue is below its limits.
+/// The remaining capacity of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vacancy {
     /// Messages until `max_entries`.

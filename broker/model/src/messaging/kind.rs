@@ -1,4 +1,4 @@
-//! The kinds of queues, and what a queue must know of an event.
+//! The kinds of queues, and the event metadata that queues need.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -9,13 +9,13 @@ use crate::limit;
 use crate::messaging::stamp::{Stamp, Stamped};
 use crate::time::Timestamp;
 
-/// What a queue must know of an event. The event is not read again after it was accepted.
+/// The metadata that a queue needs of an event, which is not read again after it was accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "EncodedMarks", into = "EncodedMarks")]
 pub struct Marks {
     /// Its lane, in a queue that has lanes.
     pub lane: Option<Lane>,
-    /// When nobody wants it any more.
+    /// When it expires.
     pub expires_at: Option<Timestamp>,
     /// The stamp that its entry gets; without one, the queue chooses.
     pub stamp: Stamp,

@@ -1,4 +1,4 @@
-//! [`Memory`]: what a plugin remembers, while it handles events.
+//! [`Memory`]: a plugin's access to its state while it handles events.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use crate::base::future::BoxFuture;
 use crate::messaging::state::{Entry, Refusal, Value, Write};
 use crate::time::Timestamp;
 
-/// The state is not as it was when the plan began: nothing of the plan counts.
+/// The state changed after planning began, so the whole plan is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state of the subscription was changed concurrently")]
 pub struct Moved;
@@ -21,8 +21,8 @@ pub enum Scanned {
     Skipped(String),
 }
 
-/// The state of one subscription while its plugin handles events, one after the other: each sees
-/// what those before it have changed.
+/// The state of one subscription while its plugin handles events in order. Each event sees the
+/// changes of the earlier ones.
 pub trait Memory: Debug + Send + Sync + 'static {
     /// A temporary overlay for the version that decides no events during a trial. `None` if there
     /// is no trial, or if both versions decide events.
@@ -36,7 +36,7 @@ pub trait Memory: Debug + Send + Sync + 'static {
     /// Drops all changes since the savepoint, including those of events that have ended.
     fn undo(&self);
 
-    /// The next event was accepted at this time.
+    /// Begins the next event, which was accepted at `at`.
     fn begin(&self, at: Timestamp);
 
     /// Ends the event and returns its changes. If `holds` is false, the event failed and its
@@ -60,7 +60,7 @@ pub trait Memory: Debug + Send + Sync + 'static {
         limit: u32,
     ) -> BoxFuture<'_, Result<Scanned, Moved>>;
 
-    /// Changes a key; the inner error says why not.
+    /// Changes a key; the inner error is the reason for a refusal.
     ///
     /// # Errors
     /// [`Moved`].

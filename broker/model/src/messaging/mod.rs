@@ -1,6 +1,6 @@
 //! Messages in queues and topics: receipts, dead letters, decisions, plugin state and totals.
 //!
-//! It may use `base`, but no configuration.
+//! This folder may use `base` and `limit`.
 
 pub mod dead_letter;
 pub mod decision;

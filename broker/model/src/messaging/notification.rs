@@ -56,7 +56,7 @@ pub struct Notification {
     pub dead_letter: Option<Name>,
 }
 
-/// The text whose stamp is the token in the link that ends a subscription.
+/// The text whose stamp is the token of an unsubscribe link.
 #[must_use]
 pub fn unsubscribe_text(topic: &str, subscription: &str) -> String {
     format!("unsubscribe\n{topic}\n{subscription}")
@@ -104,7 +104,7 @@ fn sqs() -> String {
     "sqs".to_owned()
 }
 
-/// A notification as consumers read it, in the order of SNS.
+/// The envelope that consumers read, with its fields in the order of SNS.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Envelope<'a> {
@@ -138,7 +138,7 @@ struct Typed {
 }
 
 impl Notification {
-    /// What is wrong with the setting; pointers begin at the subscription's configuration.
+    /// Validates the settings. Pointers are relative to the subscription's configuration.
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
         let most = limit::PUSH_URL_BYTES_MAX;
         let texts = [
@@ -157,16 +157,15 @@ impl Notification {
         })
     }
 
-    /// The link that ends the subscription, without its token; `None` if the link has no token.
-    /// The token is a secret of the consumers: whoever has the token needs no other right.
+    /// The unsubscribe link without its token; `None` if it has no token. The token is the
+    /// consumers' secret, and authorizes the request on its own.
     #[must_use]
     pub fn link_without_token(&self) -> Option<&str> {
         let (link, _) = self.unsubscribe_url.as_ref()?.split_once("&Token=")?;
         Some(link)
     }
 
-    /// Takes the link of `before` if this link is the same one without its token, as answers have
-    /// the link.
+    /// Keeps the link of `before` if this is the same link without its token, as responses show it.
     pub fn keep_token_of(&mut self, before: &Self) {
         let shown = before.link_without_token();
         if shown.is_some() && shown == self.unsubscribe_url.as_deref() {
@@ -180,8 +179,8 @@ impl Notification {
         !self.raw || event.extension(TEXTS).is_some()
     }
 
-    /// The event in its form for the consumer; `None` when it goes on as it is. `accepted_at` is
-    /// when the broker accepted the event.
+    /// The event in the consumer's form; `None` if it is delivered unchanged. `accepted_at` is when
+    /// the broker accepted the event.
     #[must_use]
     pub fn form(&self, event: &Event, accepted_at: Timestamp) -> Option<Event> {
         let text = self.own_text(event);
@@ -200,7 +199,7 @@ impl Notification {
         Some(changed)
     }
 
-    /// The text that the event has for this protocol alone.
+    /// The event's text for this specific protocol, if any.
     fn own_text(&self, event: &Event) -> Option<String> {
         let texts = event.extension(TEXTS).map(Attribute::text)?;
         let mut texts: BTreeMap<String, String> = serde_json::from_str(&texts).ok()?;
@@ -226,7 +225,7 @@ impl Notification {
             message: text,
             timestamp: accepted_at.to_string(),
             signature_version: is_signed.then_some("1"),
-            // Nobody checks one in a queue, and it would cost a millisecond an event.
+            // Queue consumers do not verify signatures, and signing costs a millisecond per event.
             signature: is_signed.then_some(""),
             signing_cert_url: self.signing_cert_url.as_deref(),
             unsubscribe_url: self.unsubscribe_url.as_deref(),
@@ -237,8 +236,8 @@ impl Notification {
     }
 }
 
-/// An event whose data is a notification. Of `event` it keeps what the broker reads: its id, keys,
-/// times and traces.
+/// An event whose data is a notification. It keeps the attributes of `event` that the broker reads:
+/// id, keys, times and traces.
 fn notification(event: &Event, told: Bytes) -> Event {
     let is_kept = |name: &str| message::is_own(name) && ![ATTRIBUTES, TEXTS].contains(&name);
     let extensions = event.extensions.iter();

@@ -1,10 +1,9 @@
-//! When two plugin versions have the same output: the one definition for backtests, drift and
-//! redos.
+//! The equality of two plugin versions' outputs, shared by backtests, drift and redos.
 //!
 //! The outputs for an event are a multiset of (queue or topic, content, delay). Their order does
 //! not matter, and repeats count. The content is the event's attributes as text, and its data as a
-//! JSON value or else as bytes. It excludes the id, which only says where an output stood among
-//! the others, and an SNS envelope, which the subscription adds.
+//! JSON value or else as bytes. It excludes the id, which only encodes an output's position, and an
+//! SNS envelope, which the subscription adds.
 
 mod canonical;
 
@@ -18,7 +17,7 @@ use crate::{depth, limit};
 /// Stands for the content of an event that was left untouched, which need not be hashed.
 pub const UNTOUCHED: u64 = 0;
 
-/// Where an output goes.
+/// The destination of an output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Destination {
     /// Into a queue.
@@ -40,7 +39,7 @@ pub struct Output {
     pub byte_hash: u64,
 }
 
-/// The event that outputs were made of. It is hashed at most once, and only if that is needed.
+/// The input event of the outputs. It is hashed lazily, at most once.
 #[derive(Debug)]
 pub struct Original<'e> {
     event: &'e Event,
@@ -121,7 +120,7 @@ pub fn byte_hash(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(std::array::from_fn(|at| digest[at])).max(1)
 }
 
-/// Whether the data is JSON, or would become JSON if a plugin handed it back.
+/// Whether the data is JSON, or would become JSON if a plugin returned it.
 fn has_json(event: &Event, data: &[u8]) -> bool {
     let parses = |text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
     matches!(event.data, Data::Json(_))

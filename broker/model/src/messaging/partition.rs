@@ -55,7 +55,7 @@ pub fn owner(key: u64, count: u32) -> u32 {
         .unwrap_or(0)
 }
 
-/// What a data group knows of a queue that is a partition.
+/// A data group's description of a queue that is a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
     /// Its position in `all`.
@@ -84,7 +84,7 @@ impl Partition {
     }
 }
 
-/// The position of a search for what an old partition still has of keys that it no longer owns.
+/// The position of a search for an old partition's data under keys that it no longer owns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Handover {
     /// No entry before this sequence has such a key. The search stays at the first one that does.

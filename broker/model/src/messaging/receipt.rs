@@ -12,8 +12,8 @@ use crate::base::id::QueueId;
 /// Names one lease of one entry. Valid until the lease ends or a newer one begins, on any node.
 ///
 /// As text it is base64url of 24 bytes: queue, sequence, receive count and nonce, big-endian. The
-/// nonce is random, so the receipt of a lease cannot be made up from the others' parts. But a
-/// receipt is not signed, and late acks and extends ignore the nonce: no field can be trusted.
+/// nonce is random, so a receipt cannot be guessed from other receipts. But a receipt is not
+/// signed, and late acks and extends ignore the nonce: no field can be trusted.
 ///
 /// [`Receipt::to_hex`] is a second text form of the same bytes. Parsing accepts both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ impl Receipt {
     }
 
     /// The receipt as 48 hex digits, for clients that cannot handle the `-` of base64url. Nodes
-    /// accept this form from [`Feature::HexReceipts`](crate::base::version::Feature::HexReceipts) on.
+    /// accept this form from [`Feature::HexReceipts`](crate::Feature::HexReceipts) on.
     #[must_use]
     pub fn to_hex(self) -> String {
         let (queue, sequence) = (self.queue.0, self.sequence);

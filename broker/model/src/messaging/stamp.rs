@@ -23,7 +23,7 @@ pub enum Stamp {
     Appended(Timestamp),
     /// As `Appended`, for the dead letter of an entry without a stamp.
     OldLetter(Timestamp),
-    /// As `Random`, for a message of a shared queue that was received so often elsewhere.
+    /// As `Random`, for a message of a shared queue, with its receive count elsewhere.
     Received(u64, u32),
     /// For an entry of a link's buffer: the sequence of its event in the topic.
     Retained(u64),
@@ -36,7 +36,7 @@ impl Stamp {
         *self == Self::None
     }
 
-    /// How often the message was received before it came to this queue.
+    /// The number of receives before the message arrived in this queue.
     #[must_use]
     pub fn earlier_receives(self) -> u32 {
         match self {

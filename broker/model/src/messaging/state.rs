@@ -1,4 +1,4 @@
-//! The state of subscriptions whose plugins remember: values by key.
+//! Plugin state: the key-value data of subscriptions with stateful plugins.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::Revision;
 use crate::time::Timestamp;
 
-/// A value that a plugin remembers.
+/// A value in a plugin's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value {
     /// The value.
@@ -16,44 +16,44 @@ pub struct Value {
 }
 
 impl Value {
-    /// Whether an event that was accepted at a time finds the value.
+    /// Whether the value is visible to an event accepted at `at`.
     #[must_use]
     pub fn is_there(&self, at: Timestamp) -> bool {
         self.expires_at.is_none_or(|expires_at| at < expires_at)
     }
 }
 
-/// What a change leaves under a key: a value, or nothing.
+/// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
     /// The key.
     pub key: String,
-    /// The value from now on.
+    /// The new value; `None` deletes the key.
     pub value: Option<Value>,
 }
 
 /// A key with its value.
 pub type Entry = (String, Value);
 
-/// How much a subscription remembers.
+/// The size of a subscription's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
-    /// The number under which the group keeps it; 0 when there is nothing.
+    /// The id under which the group stores it; 0 if there is no state.
     pub space: u32,
-    /// How many keys.
+    /// The number of keys.
     pub keys: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
 }
 
-/// The state that the next plugin makes of the present one.
+/// The state that the next plugin builds from the current one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
     /// The revision of the catalog that began it.
     pub revision: Revision,
-    /// When the next event was accepted. Values that are kept for a time are kept from then on.
+    /// When the next event was accepted. Times to live count from then.
     pub at: Timestamp,
-    /// How much the new state has so far.
+    /// The size of the new state so far.
     pub size: Size,
     /// The last key of the present state that was handed over.
     pub upto: Option<String>,
@@ -61,29 +61,29 @@ pub struct Migration {
     pub is_done: bool,
 }
 
-/// Which part of a state is wanted.
+/// A selection of keys in a state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateSelection {
     /// The values of these keys.
     Keys(Vec<String>),
-    /// Keys that begin so, in order.
+    /// The keys with a prefix, in order.
     Prefix {
-        /// The beginning; all keys have the empty one.
+        /// The prefix; an empty one matches all keys.
         prefix: String,
-        /// Only keys behind this one.
+        /// Only keys after this one.
         after: Option<String>,
-        /// Most keys. There are fewer when their values are large.
+        /// The maximum number of keys. Fewer are returned if their values are large.
         limit: u32,
     },
 }
 
-/// Why a change is not taken. The order is part of the contract with plugins.
+/// Why a write is refused. The order is part of the contract with plugins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The key is empty or too long.
     BadKey,
     /// The value is too large, or the event changes too much.
     TooLarge,
-    /// There are as many keys, or bytes, as there may be.
+    /// The limit of keys or bytes is reached.
     Full,
 }

@@ -1,9 +1,9 @@
-//! What has happened to a queue and a topic since they were created.
+//! Cumulative counters of queues and topics.
 //!
-//! The totals are in rows of the machine, so every replica has the same, and they survive restarts
-//! and moves. They never fall.
+//! The totals are rows of the state machine, so they are the same on every replica, and survive
+//! restarts and moves. They never decrease.
 
-/// Declares a struct of numbers that can be had as a list.
+/// Declares a struct of numbers that converts to and from an array.
 macro_rules! numbers {
     ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $field:ident,)* }) => {
         $(#[$about])*
@@ -13,7 +13,7 @@ macro_rules! numbers {
         }
 
         impl $name {
-            /// How many numbers it has.
+            /// The number of fields.
             pub const COUNT: usize = [$(stringify!($field)),*].len();
 
             /// The numbers in the order of the fields.
@@ -22,7 +22,7 @@ macro_rules! numbers {
                 [$(self.$field),*]
             }
 
-            /// By how much each number is larger than it was.
+            /// The increase of each field since `before`.
             #[must_use]
             pub fn since(&self, before: &Self) -> Self {
                 let (now, before) = (self.values(), before.values());
@@ -41,31 +41,31 @@ macro_rules! numbers {
 }
 pub(crate) use numbers;
 
-/// The numbers of two lists together, one by one. A sum stops at the largest number, since a panic
-/// would end the task that gathers all figures.
+/// Adds two arrays element by element. Saturates, since a panic would end the task that collects
+/// all stats.
 pub(crate) fn sums<const COUNT: usize>(own: [u64; COUNT], other: [u64; COUNT]) -> [u64; COUNT] {
     std::array::from_fn(|at| own[at].saturating_add(other[at]))
 }
 
-/// How an entry came into its queue.
+/// The way in which an entry entered its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entrance {
-    /// Somebody sent it to the queue, alone or with others in one request.
+    /// It was sent directly to the queue.
     Sent {
-        /// Whether with others.
+        /// Whether it was part of a batch.
         is_batch: bool,
     },
     /// A subscription delivered it, or it came from a queue of another group.
     Delivered,
-    /// It came back from a dead-letter queue.
+    /// It was redriven from a dead-letter queue.
     Redriven,
-    /// It had been acked and came back.
+    /// It had been acked, and a rewind restored it.
     Rewound,
-    /// It died in another queue.
+    /// It is a dead letter of another queue.
     DeadLetter,
 }
 
-/// How an entry left its queue.
+/// The way in which an entry left its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// A consumer acked it, or rejected it where there is no dead-letter queue.
@@ -74,9 +74,9 @@ pub enum Exit {
     Expired,
     /// It became a dead letter.
     DeadLettered,
-    /// It was deleted alone, or its transaction ended.
+    /// It was deleted individually, or its transaction ended.
     Deleted,
-    /// It was the oldest, and made room for another one.
+    /// It was the oldest entry of a full queue, and was dropped for a new one.
     Dropped,
     /// It was redriven into another queue.
     Redriven,
@@ -85,42 +85,41 @@ pub enum Exit {
 numbers! {
     /// The totals of a queue.
     ///
-    /// Invariant: [`QueueTotals::entered`] less [`QueueTotals::left`] is how many entries the queue
-    /// has.
+    /// Invariant: the queue has [`QueueTotals::entered`] minus [`QueueTotals::left`] entries.
     QueueTotals {
         /// Entries that were sent to the queue.
         sent,
         /// Entries that subscriptions delivered.
         delivered,
-        /// Entries that came back from dead-letter queues.
+        /// Entries redriven from dead-letter queues.
         redriven,
-        /// Acked entries that came back.
+        /// Acked entries restored by a rewind.
         rewound,
         /// Dead letters of other queues.
         dead_letters,
-        /// Bytes of all entries that came.
+        /// Bytes of all added entries.
         in_bytes,
-        /// Those of them that were sent with others.
+        /// Bytes of the entries sent in batches.
         batch_in_bytes,
-        /// Requests that sent something.
+        /// Send requests that added an entry.
         sends,
-        /// Those of them that sent several events.
+        /// Such requests with several events.
         batch_sends,
-        /// Leases given.
+        /// Leases granted.
         received,
-        /// Those of them that were not the first of their entry.
+        /// Leases that were redeliveries.
         redelivered,
         /// Bytes of the leased entries.
         received_bytes,
-        /// Requests that acked something.
+        /// Ack requests that settled an entry.
         acks,
-        /// Those of them that named several receipts.
+        /// Such requests with several receipts.
         batch_acks,
         /// Entries that left by [`Exit::Acked`].
         acked,
         /// Entries that left by [`Exit::Expired`].
         expired,
-        /// Entries that were deleted all at once.
+        /// Entries deleted by a purge.
         purged,
         /// Entries that left by [`Exit::DeadLettered`].
         dead_lettered,
@@ -134,7 +133,7 @@ numbers! {
 }
 
 impl QueueTotals {
-    /// Counts an entry that comes.
+    /// Counts an added entry.
     pub fn enter(&mut self, how: Entrance, bytes: u64) {
         self.in_bytes += bytes;
         let count = match how {
@@ -150,7 +149,7 @@ impl QueueTotals {
         *count += 1;
     }
 
-    /// Counts an entry that goes.
+    /// Counts a removed entry.
     pub fn leave(&mut self, how: Exit) {
         let count = match how {
             Exit::Acked => &mut self.acked,
@@ -182,13 +181,13 @@ impl QueueTotals {
         self.batch_acks += u64::from(is_batch);
     }
 
-    /// All entries that ever came.
+    /// The number of entries ever added.
     #[must_use]
     pub const fn entered(&self) -> u64 {
         self.sent + self.delivered + self.redriven + self.rewound + self.dead_letters
     }
 
-    /// All entries that ever went.
+    /// The number of entries ever removed.
     #[must_use]
     pub const fn left(&self) -> u64 {
         let by_time = self.expired + self.dead_lettered + self.dropped;
@@ -197,24 +196,23 @@ impl QueueTotals {
 }
 
 numbers! {
-    /// The totals of a topic, but for the number of its events: that is the sequence of the last
-    /// one.
+    /// The totals of a topic, except its event count, which is its last sequence.
     TopicTotals {
-        /// Events that were published with others.
+        /// Events published in batches.
         batch_published,
         /// Requests that published something.
         publishes,
-        /// Those of them that published several events.
+        /// Such requests with several events.
         batch_publishes,
         /// Bytes of all events.
         bytes,
-        /// Bytes of those that were published with others.
+        /// Bytes of the events published in batches.
         batch_bytes,
     }
 }
 
 impl TopicTotals {
-    /// Counts a request that published so many events with so many bytes.
+    /// Counts a publish request with its events and bytes.
     pub fn publish(&mut self, events: u64, bytes: u64, is_batch: bool) {
         self.publishes += 1;
         self.bytes += bytes;

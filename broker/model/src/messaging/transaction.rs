@@ -45,7 +45,7 @@ impl Default for Transactions {
 }
 
 impl Transactions {
-    /// What is wrong with the configuration; pointers begin at the queue's configuration.
+    /// Validates the configuration. Pointers are relative to the queue's configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let checks = [

@@ -1,4 +1,4 @@
-//! Alarms: rules on series, the notifiers that are told when a rule holds, and silences.
+//! Alarms: rules on series, the notifiers that report them, and silences.
 
 mod email;
 mod log;
@@ -25,7 +25,7 @@ pub use notifier::{HiddenUrl, NotifierConfig, Slack, Target, Webhook};
 pub use shipped::shipped;
 pub use silence::SilenceConfig;
 
-/// How far apart the samples of the series are, in seconds: each period is a multiple of it.
+/// The sampling interval of the series, in seconds. Each period is a multiple of it.
 pub const SAMPLE_SECONDS: u64 = 10;
 
 /// The configuration of an alarm (`docs/operate/alarms.md`).
@@ -164,14 +164,14 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// All values, with the word for each.
+    /// All values with their names.
     pub const ALL: [(Self, &str); 3] = [
         (Self::Info, "info"),
         (Self::Warning, "warning"),
         (Self::Critical, "critical"),
     ];
 
-    /// The word for it.
+    /// Its name.
     #[must_use]
     pub fn word(self) -> &'static str {
         Self::ALL[self as usize].1
@@ -179,7 +179,7 @@ impl Severity {
 }
 
 impl Comparison {
-    /// Whether `value` compares so with `threshold`.
+    /// Whether the comparison holds between `value` and `threshold`.
     #[must_use]
     pub fn holds(self, value: f64, threshold: f64) -> bool {
         match self {
@@ -190,7 +190,7 @@ impl Comparison {
         }
     }
 
-    /// The sign for it.
+    /// The operator.
     #[must_use]
     pub fn sign(self) -> &'static str {
         match self {
@@ -219,20 +219,20 @@ fn yes() -> bool {
 }
 
 impl AlarmConfig {
-    /// The kind of thing and the name of the series.
+    /// The kind of resource and the name of the series.
     #[must_use]
     pub fn series(&self) -> (&str, &str) {
         self.metric.split_once('.').unwrap_or((&self.metric, ""))
     }
 
-    /// What the values of the series are; `None` if there is no such series.
+    /// The type of the series; `None` if there is no such series.
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         let (_, name) = self.series();
         with_figures!(self.object()?, F => F::series(name).map(|series| series.kind))
     }
 
-    /// What kind of objects the alarm watches.
+    /// The kind of objects that the alarm watches.
     #[must_use]
     pub fn object(&self) -> Option<Object> {
         Object::of(self.series().0)
@@ -244,7 +244,7 @@ impl AlarmConfig {
         matches!(self.object(), Some(Object::Group | Object::Node))
     }
 
-    /// What is made of a period.
+    /// The aggregation of a period, or the default for the series.
     #[must_use]
     pub fn statistic(&self) -> Statistic {
         let usual = match self.kind() {
@@ -267,7 +267,7 @@ impl AlarmConfig {
         (!self.matches.contains('*')).then_some(&*self.matches)
     }
 
-    /// What is wrong with the configuration.
+    /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = self.out_of_range();

@@ -1,8 +1,8 @@
-//! The present figures of queues, topics and whatever else has some, for whoever looks.
+//! A registry of the current stats of queues, topics and other resources.
 //!
-//! The thread that applies batches writes the figures through a [`BoardWriter`]. It takes no lock
-//! once a thing has figures, so readers never hold up an event. A read during a write may mix the
-//! figures of two batches.
+//! The thread that applies batches writes the stats through a [`BoardWriter`]. It takes no lock
+//! once a resource has stats, so readers never delay an event. A read during a write may mix the
+//! stats of two batches.
 
 mod block;
 
@@ -18,7 +18,7 @@ use crate::with_figures;
 
 pub use block::{Block, BlockVersion};
 
-/// A thing that has figures.
+/// A resource that has stats.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
@@ -35,16 +35,16 @@ pub enum StatsKey {
     Group(GroupId),
     /// A node, with [`crate::observe::metric::NodeFigures`].
     Node(u64),
-    /// All queues together, those that were deleted, too. On no board.
+    /// The sum of all queues, including deleted ones. Not on any board.
     Queues,
-    /// All topics together, as with queues.
+    /// The sum of all topics, likewise.
     Topics,
     /// A link, with [`crate::observe::metric::LinkFigures`]: [`crate::catalog::Link::id`].
     Link(u64),
 }
 
 impl StatsKey {
-    /// The version of a plugin that is called `NAME@VERSION`: a digest stands for it.
+    /// The key of the plugin version `NAME@VERSION`: a digest of that name.
     #[must_use]
     pub fn plugin(name: &str) -> Self {
         let digest = digest::of(name.as_bytes()).0;
@@ -52,7 +52,7 @@ impl StatsKey {
         Self::Plugin(u64::from_le_bytes(*first))
     }
 
-    /// What kind of figures it has.
+    /// The kind of resource.
     #[must_use]
     pub fn object(self) -> Object {
         match self {
@@ -66,21 +66,21 @@ impl StatsKey {
         }
     }
 
-    /// How many numbers its figures are.
+    /// The number of values in its stats.
     #[must_use]
     pub fn count(self) -> usize {
         with_figures!(self.object(), F => <F as Figures>::COUNT)
     }
 }
 
-/// The figures of one thing, as [`Figures::write`] gives them. Absent until one of them is not 0:
-/// there may be a million queues that nobody has used.
+/// The stats of one resource, as [`Figures::write`] lays them out. Allocated on the first non-zero
+/// value, since there may be a million unused queues.
 type Cells = Arc<[AtomicU64]>;
 
-/// Things that are looked at under one lock.
+/// The number of resources copied under one lock.
 const SOME: usize = 1_024;
 
-/// The figures of all things of a group, as its replica on this node has them.
+/// The stats of a group's resources, as its replica on this node has them.
 #[derive(Debug, Default)]
 pub struct Board {
     cells: Mutex<BTreeMap<StatsKey, Option<Cells>>>,
@@ -91,14 +91,14 @@ pub struct Board {
 type Changes = BTreeMap<Block, Arc<AtomicU64>>;
 
 impl Board {
-    /// The figures of a thing, if this group has it.
+    /// The stats of a resource, if this group has it.
     #[must_use]
     pub fn get(&self, thing: StatsKey) -> Option<Vec<u64>> {
         let cells = self.lock().get(&thing).cloned()?;
         Some(cells.map_or_else(|| vec![0; thing.count()], |it| read(&it).collect()))
     }
 
-    /// Looks at the figures of every thing, in order.
+    /// Visits the stats of every resource, in order.
     pub fn each(&self, look: impl FnMut(StatsKey, &[u64])) {
         self.each_in(.., look);
     }
@@ -124,7 +124,7 @@ impl Board {
             .collect()
     }
 
-    /// Visits the next resources behind `after`, and returns the last one; `None` at the end.
+    /// Visits the next resources after `after`, and returns the last one; `None` at the end.
     pub fn page(
         &self,
         after: Option<StatsKey>,
@@ -158,7 +158,7 @@ impl Board {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StatsKey, Option<Cells>>> {
-        // The map is whole between any two statements, so a panic elsewhere leaves it usable.
+        // The map is consistent between any two statements, so a panic elsewhere leaves it usable.
         self.cells.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -199,7 +199,7 @@ impl BoardWriter {
         }
     }
 
-    /// Writes the figures of a thing; `None` when the thing is gone.
+    /// Writes the stats of a resource; `None` removes it.
     pub fn write<F: Figures>(&mut self, thing: StatsKey, figures: Option<&F>) {
         let Some(figures) = figures else {
             return self.remove(thing);
@@ -254,7 +254,7 @@ impl BoardWriter {
         self.known.extend(cells.map(|it| (thing, it)));
     }
 
-    /// Forgets everything: it will be written anew.
+    /// Clears the board, before it is rewritten.
     pub fn clear(&mut self) {
         self.known.clear();
         self.board.lock().clear();
@@ -263,7 +263,7 @@ impl BoardWriter {
     }
 }
 
-/// Most numbers of one thing.
+/// The maximum number of values of one resource.
 const VALUES_MAX: usize = 40;
 
 const _: () = assert!(<crate::observe::metric::QueueFigures as Figures>::COUNT <= VALUES_MAX);

@@ -1,11 +1,11 @@
-//! How long things take.
+//! Histograms of durations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The upper ends of the buckets, in microseconds; the last bucket has none.
+/// The upper bounds of the buckets, in microseconds; the last bucket has none.
 const BOUNDS_US: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000,
     5_000_000, 30_000_000,
@@ -19,29 +19,29 @@ pub struct Histogram {
     sum_ns: AtomicU64,
 }
 
-/// A histogram at one moment, as Prometheus wants it.
+/// A snapshot of a histogram, for Prometheus.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     /// The sum of all durations, in seconds.
     pub sum: f64,
-    /// How many there were.
+    /// The number of durations.
     pub count: u64,
-    /// The upper end of each bucket, in seconds, and how many durations it has alone. The last end
-    /// is infinity: readers refuse a histogram without that.
+    /// The upper bound of each bucket in seconds, and its non-cumulative count. The last bound is
+    /// infinity: readers reject a histogram without it.
     pub buckets: Vec<(f64, u64)>,
 }
 
-/// How often something was done, and how long all of that took.
+/// The count and total duration of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spent {
-    /// How often.
+    /// The count.
     pub count: u64,
     /// The time, in microseconds.
     pub micros: u64,
 }
 
 impl Spent {
-    /// How long it took on average since `before`, in microseconds; 0 if it was not done.
+    /// The mean duration since `before`, in microseconds; 0 if there was none.
     #[must_use]
     pub fn mean_since(self, before: Self) -> u64 {
         let count = self.count.saturating_sub(before.count);
@@ -58,7 +58,7 @@ impl Histogram {
         self.sum_ns.fetch_add(ns, Ordering::Relaxed);
     }
 
-    /// How many durations there were, and their sum.
+    /// The count and sum of the durations.
     #[must_use]
     pub fn spent(&self) -> Spent {
         Spent {

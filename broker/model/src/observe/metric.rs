@@ -1,8 +1,7 @@
-//! The catalogue of series: what the broker knows of each queue, topic, subscription, plugin, group
-//! and node at any time.
+//! The metric series of queues, topics, subscriptions, plugins, groups, nodes and links.
 //!
 //! [`Figures::TABLE`] is the only place where a series is declared. `GET /v1/series`, the history,
-//! `GET /v1/live`, `/metrics/objects` and the documentation follow from it.
+//! `GET /v1/live`, `/metrics/objects` and the documentation are derived from it.
 
 mod group;
 mod link;
@@ -27,27 +26,27 @@ pub use receivers::ReceiverFigures;
 pub use subscription::SubscriptionFigures;
 pub use topic::{ArrivalFigures, TopicFigures, TopicState};
 
-/// Whatever has series.
+/// A kind of resource that has series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Object {
     /// A queue.
     Queue,
     /// A topic.
     Topic,
-    /// A subscription, called `TOPIC/SUBSCRIPTION`.
+    /// A subscription, named `TOPIC/SUBSCRIPTION`.
     Subscription,
-    /// A version of a plugin, called `NAME@VERSION`.
+    /// A plugin version, named `NAME@VERSION`.
     Plugin,
-    /// A group, called by its number.
+    /// A group, named by its number.
     Group,
-    /// A node, called by its number.
+    /// A node, named by its number.
     Node,
     /// A link.
     Link,
 }
 
 impl Object {
-    /// All kinds, in the order in which people look for them.
+    /// All kinds, in display order.
     pub const ALL: [Self; 7] = [
         Self::Queue,
         Self::Topic,
@@ -58,27 +57,27 @@ impl Object {
         Self::Link,
     ];
 
-    /// The word for it, as in `queue:orders` and `queue.ready`.
+    /// Its name, as in `queue:orders` and `queue.ready`.
     #[must_use]
     pub fn word(self) -> &'static str {
         with_figures!(self, F => F::KIND)
     }
 
-    /// The kind that a word stands for.
+    /// The kind with this name.
     #[must_use]
     pub fn of(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.word() == word)
     }
 
-    /// Whether an object without a report has no figures, rather than zeros: a node of which
-    /// nothing is known yet need not be down.
+    /// Whether an object without a report has no stats, rather than zeros: a node that has not
+    /// reported yet need not be down.
     #[must_use]
     pub fn is_told_of(self) -> bool {
         matches!(self, Self::Group | Self::Node)
     }
 }
 
-/// Does something with the figures of a kind of object: `with_figures!(object, F => F::COUNT)`.
+/// Evaluates an expression with a kind's stats type: `with_figures!(object, F => F::COUNT)`.
 #[macro_export]
 macro_rules! with_figures {
     ($object:expr, $figures:ident => $do:expr) => {
@@ -115,8 +114,8 @@ macro_rules! with_figures {
     };
 }
 
-/// Declares the series of figures that are one list of numbers, behind the families that
-/// `/metrics/objects` has of them.
+/// Implements [`Figures`] for a flat list of numbers, given its kind, its `/metrics/objects`
+/// families and its series.
 macro_rules! counted {
     ($name:ident, $kind:literal, [$($family:expr,)*], [$($row:expr,)*]) => {
         impl super::Figures for $name {
@@ -145,14 +144,13 @@ macro_rules! counted {
 }
 pub(crate) use counted;
 
-/// What is known of a thing, as whole numbers.
+/// The stats of a resource, as integers.
 pub trait Figures: Copy + Default + Sized + 'static {
-    /// How many numbers it has.
+    /// The number of values.
     const COUNT: usize;
-    /// The kind of thing, as in `queue:orders`.
+    /// The kind of resource, as in `queue:orders`.
     const KIND: &'static str;
-    /// The families of `/metrics/objects`, without the prefix that all of a kind have, each with
-    /// what it means.
+    /// The families of `/metrics/objects`, without the kind's prefix, each with its help text.
     const FAMILIES: &'static [(&'static str, &'static str)];
     /// Its series.
     const TABLE: &'static [Metric<Self>];
@@ -163,11 +161,11 @@ pub trait Figures: Copy + Default + Sized + 'static {
     /// Reads what [`Figures::write`] has written; `None` if the list has another length.
     fn read(values: &[u64]) -> Option<Self>;
 
-    /// The figures that remain when the thing is deleted.
+    /// The stats that remain when the resource is deleted.
     #[must_use]
     fn ended(self) -> Self;
 
-    /// The figures of two things together.
+    /// Combines the stats of two resources.
     #[must_use]
     fn with(self, other: Self) -> Self;
 
@@ -212,18 +210,17 @@ pub enum Unit {
     Flag,
 }
 
-/// How a value is kept as a whole number.
+/// The encoding of a value as an integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// As it is.
     Whole,
     /// In millionths.
     Millionths,
-    /// An age, as the second since 1970 when it began: so it does not change while time passes. 0
-    /// when nothing has an age.
+    /// An age, stored as its start in seconds since 1970, so that it does not change as time
+    /// passes. 0 means none.
     Since,
-    /// The time until something, as the second since 1970 when it comes. 0 when nothing comes: that
-    /// is endless.
+    /// A remaining time, stored as its end in seconds since 1970. 0 means infinite.
     Until,
 }
 
@@ -232,7 +229,7 @@ pub enum Form {
 pub struct Metric<F: 'static> {
     /// Its name; empty if only `/metrics/objects` has it.
     pub name: &'static str,
-    /// What its values are.
+    /// Its type.
     pub kind: Kind,
     /// The unit of the series.
     pub unit: Unit,
@@ -244,10 +241,10 @@ pub struct Metric<F: 'static> {
     read: fn(&F) -> u64,
 }
 
-/// Where a series is in `/metrics/objects`.
+/// The place of a series in `/metrics/objects`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Export {
-    /// The family, without the prefix that all of its kind have.
+    /// The family, without the kind's prefix.
     pub family: &'static str,
     /// The label by which it differs from others of the family.
     pub label: Option<(&'static str, &'static str)>,
@@ -273,9 +270,8 @@ impl<F: Figures> Metric<F> {
         }
     }
 
-    /// A series without a name: the difference of two totals. Figures are read while they are
-    /// written ([`crate::observe::board`]): for a moment the part may be larger than the whole, so `read`
-    /// must not take that for granted.
+    /// A series without a name: the difference of two totals. Stats are read during writes
+    /// ([`crate::observe::board`]), so `read` must allow for a part that exceeds the whole.
     const fn unnamed(kind: Kind, unit: Unit, read: fn(&F) -> u64) -> Self {
         Self::new("", kind, unit, Form::Whole, read, "")
     }
@@ -347,7 +343,7 @@ mod tests {
         }
     }
 
-    /// A list that was read while it was written: each number is of another batch.
+    /// Simulates a torn read: each value is from a different batch.
     fn torn<F: Figures>() {
         for newest_first in [true, false] {
             let count = F::COUNT as u64;

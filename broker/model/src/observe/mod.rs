@@ -1,6 +1,6 @@
 //! Statistics, reports, alarms, findings and logs.
 //!
-//! It may use `config` and the folders below that.
+//! This folder may use `config`, `jobs`, `messaging`, `base` and `limit`.
 
 pub mod alarm;
 pub mod board;

@@ -1,4 +1,4 @@
-//! The log of plugins: lines that they wrote, which each node keeps for a while.
+//! Plugin logs, which each node retains for a while.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
 
-/// How much a line matters.
+/// The severity of a line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Level {
-    /// For whoever follows each step.
+    /// Step-by-step detail.
     #[default]
     Trace,
-    /// For whoever looks for a mistake.
+    /// Debugging information.
     Debug,
-    /// For whoever looks how things go.
+    /// Normal operation.
     Info,
-    /// Something that may be wrong.
+    /// A possible problem.
     Warn,
-    /// Something that is wrong.
+    /// An error.
     Error,
 }
 
 impl Level {
-    /// The words of the API, least first.
+    /// The names in the API, least severe first.
     pub const WORDS: [&str; 5] = ["trace", "debug", "info", "warn", "error"];
 
-    /// The word of the API.
+    /// The name in the API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::WORDS[self as usize]
     }
 
-    /// The level that has this word.
+    /// The level with this name.
     #[must_use]
     pub fn read(word: &str) -> Option<Self> {
         let levels = [
@@ -51,10 +51,10 @@ impl Level {
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
-    /// When it was written, in microseconds since 1970 by the clock of its node: a little later
-    /// where two lines would have the same time.
+    /// When it was written, in microseconds since 1970 by its node's clock. Raised slightly if two
+    /// lines would have the same time.
     pub at_us: u64,
-    /// How much it matters.
+    /// The severity.
     pub level: Level,
     /// The text.
     pub text: String,
@@ -62,7 +62,7 @@ pub struct LogLine {
     pub plugin: String,
     /// Topic and subscription that the plugin ran for.
     pub subscription: Option<(String, String)>,
-    /// How many events the plugin was called with; 0 while it started.
+    /// The number of events in the call; 0 during the plugin's start.
     pub events: u32,
     /// The id of the event, if the plugin was called with it alone.
     pub event: Option<String>,
@@ -75,7 +75,7 @@ impl LogLine {
         Timestamp(self.at_us / 1_000)
     }
 
-    /// About how many bytes it takes.
+    /// The approximate size in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let names = self.subscription.as_ref();
@@ -85,7 +85,7 @@ impl LogLine {
     }
 }
 
-/// Which lines are wanted. What is `None` does not matter.
+/// A filter for log lines. A field that is `None` matches all lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogQuery {
     /// Only lines of this plugin version, `name@version`.
@@ -98,19 +98,19 @@ pub struct LogQuery {
     pub event: Option<String>,
     /// Only lines of this level or a more serious one.
     pub level: Level,
-    /// The oldest lines behind this position; without one, the newest lines.
+    /// Selects the oldest lines after this position; `None` selects the newest lines.
     pub after: Option<LogPosition>,
-    /// Most lines.
+    /// The maximum number of lines.
     pub limit: u32,
 }
 
-/// How far the logs of all nodes were read. As text, it is a number and then `-NODE-NUMBER` for
+/// A read position in the logs of all nodes. As text, it is a number and then `-NODE-NUMBER` for
 /// each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// The time of the last line that was read of a node, in microseconds.
+    /// The time of the last line read from each node, in microseconds.
     pub nodes: BTreeMap<u64, u64>,
-    /// The same for every other node.
+    /// The position for all other nodes.
     pub others: u64,
 }
 
@@ -124,7 +124,7 @@ impl LogPosition {
         }
     }
 
-    /// How far the log of `node` was read.
+    /// The position in the log of `node`.
     #[must_use]
     pub fn of(&self, node: u64) -> u64 {
         self.nodes.get(&node).copied().unwrap_or(self.others)
@@ -139,7 +139,7 @@ impl fmt::Display for LogPosition {
     }
 }
 
-/// A text that is no position.
+/// The text is not a [`LogPosition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid log position")]
 pub struct NoPosition;
@@ -163,19 +163,19 @@ impl FromStr for LogPosition {
     }
 }
 
-/// The lines of one node that were asked for.
+/// The lines of one node that match a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeLog {
     /// The lines, oldest first.
     pub lines: Vec<LogLine>,
-    /// How far the log was read, in microseconds: with [`LogPosition::nodes`] it goes on from here.
+    /// The node's next position for [`LogPosition::nodes`], in microseconds.
     pub upto_us: u64,
 }
 
 /// Keeps the log of the plugins of one node. Implemented by `plugins/host`.
 pub trait PluginLog: fmt::Debug + Send + Sync + 'static {
-    /// The lines that are wanted; fewer than there are when they are large. `node` is this node's
-    /// number.
+    /// Returns the matching lines, or only some of them if they are large. `node` is this node's
+    /// id.
     fn read(&self, node: u64, query: &LogQuery) -> NodeLog;
 }
 

@@ -1,4 +1,4 @@
-//! What a node knows of the endpoints that it pushes to. It is kept in memory, and not replicated.
+//! The status of the endpoints that a node pushes to. Kept in memory, and not replicated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -97,7 +97,7 @@ impl PushStatus {
         lock(&self.failing).clone()
     }
 
-    /// Records an attempt. At the limit of queues, the less recently active half is forgotten.
+    /// Records an attempt. At the limit of queues, the less recently active half is evicted.
     pub fn record(&self, queue: QueueId, attempt: PushAttempt) {
         let mut all = lock(&self.histories);
         all.entry(queue).or_default().add(attempt);

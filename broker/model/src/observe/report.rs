@@ -1,5 +1,4 @@
-//! The report of a node: facts that the node alone knows. Each node asks all others every few
-//! seconds.
+//! Node reports: data that only one node has. Each node polls all others every few seconds.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -13,18 +12,18 @@ use crate::observe::metric::{
 };
 use crate::time::Timestamp;
 
-/// What a node tells of itself, and of what it leads and plans.
+/// A node's stats of itself, the groups that it leads, and the events that it plans.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Its time of day.
+    /// Its wall-clock time.
     pub at: Timestamp,
-    /// When it started: what it counts began at 0 then.
+    /// When it started, and its counters began at 0.
     pub started_at: Timestamp,
-    /// The figures of the node. The receiver of the report computes those that need two readings:
-    /// the clock offset and the recent activity. Until then, `sync_micros` is the duration of the
-    /// write in progress.
+    /// The stats of the node. The receiver of the report computes those that need two readings: the
+    /// clock offset and the recent activity. Until then, `sync_micros` is the duration of the write
+    /// in progress.
     pub node: NodeFigures,
-    /// The processor time, memory and files that the node has taken of its machine.
+    /// Its CPU, memory and file usage.
     pub usage: Usage,
     /// The groups that it leads.
     pub groups: Vec<(GroupId, GroupFigures)>,
@@ -32,44 +31,44 @@ pub struct Report {
     pub commits: BTreeMap<GroupId, Spent>,
     /// The subscriptions that have parked events in these groups.
     pub parked: Vec<(SubscriptionId, u64)>,
-    /// The subscriptions that run over events of these groups: how many events each is behind, and
-    /// how many it has missed.
+    /// The subscriptions that process retained events of these groups, each with its lag and its
+    /// number of missed events.
     pub followers: Vec<(SubscriptionId, u64, u64)>,
-    /// The figures of the consumers whose receives this node answers. At most
+    /// The stats of the receives that this node serves. At most
     /// [`crate::limit::REPORT_COUNTS_MAX`].
     pub receivers: BTreeMap<QueueId, ReceiverFigures>,
     /// Counts of subscriptions, topics and plugins.
     pub counts: Counts,
 }
 
-/// What a node takes of its machine.
+/// The resource usage of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// Processor time of the process, in microseconds.
     pub cpu_micros: u64,
-    /// Memory of the process that is in RAM, in bytes.
+    /// The resident memory of the process, in bytes.
     pub memory_bytes: u64,
     /// Files and connections that are open.
     pub open_files: u64,
-    /// How many may be; 0 if that is not known.
+    /// The limit of open files; 0 if unknown.
     pub open_files_max: u64,
     /// Syncs of the log.
     pub syncs: Spent,
 }
 
-/// What a node has counted since its start. At most [`crate::limit::REPORT_COUNTS_MAX`] of each.
+/// A node's counters since its start. At most [`crate::limit::REPORT_COUNTS_MAX`] of each kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// What subscriptions did with published events.
+    /// The decisions of subscriptions about published events.
     pub subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
-    /// What became of events that came to topics.
+    /// The refused and unmatched events of topics.
     pub topics: BTreeMap<TopicId, ArrivalFigures>,
-    /// What the versions of plugins did, by `NAME@VERSION`.
+    /// The stats of plugin versions, by `NAME@VERSION`.
     pub plugins: BTreeMap<String, PluginFigures>,
 }
 
-/// Knows when the certificates of this node end. Implemented by `broker/server`.
+/// Reports when this node's certificates expire. Implemented by `broker/server`.
 pub trait Expiry: Debug + Send + Sync + 'static {
-    /// When the first of them ends, in seconds since 1970.
+    /// When the first of them expires, in seconds since 1970.
     fn first_end(&self) -> Option<u64>;
 }

@@ -1,9 +1,9 @@
-//! Spans of requests, which collectors of traces take.
+//! The names of the request spans that are exported to trace collectors.
 
-/// The target of `tracing` that spans of requests have, and the links of those. Nobody listens to
-/// this target unless the operator names a collector, so they cost nothing until then.
+/// The `tracing` target of request spans and their links. It has no subscriber unless the operator
+/// configures a collector, so the spans cost nothing until then.
 ///
-/// Fields of a span are its attributes, by the names of OpenTelemetry. Some mean more:
+/// A span's fields are its attributes, with OpenTelemetry names. Some are special:
 ///
 /// - `otel.name`: its name, in place of the static one;
 /// - `otel.kind`: `server` for a request that came from outside;
@@ -12,6 +12,6 @@
 /// An event with the field `traceparent` links the span around it to another one.
 pub const SPANS: &str = "otel";
 
-/// The span of a whole request: there is one as soon as a collector is named, so that lines of the
-/// log can name the request. Those within it are there only if the request is sampled.
+/// The span of a whole request. It exists whenever a collector is configured, so that log lines can
+/// identify the request. Its child spans exist only if the request is sampled.
 pub const REQUEST: &str = "request";

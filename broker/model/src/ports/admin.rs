@@ -39,7 +39,8 @@ pub trait ClusterAdmin: Send + Sync + 'static {
     fn plan(&self, change: Option<LayoutChange>)
     -> BoxFuture<'_, Result<ClusterPlan, ChangeError>>;
 
-    /// Decides whether a move may start, and returns what moves where. Changes nothing.
+    /// Decides whether a move may start, and returns the resources and their target group. Changes
+    /// nothing.
     ///
     /// # Errors
     /// [`ChangeError::Conflict`] with the objection and its remedy.
@@ -61,11 +62,11 @@ pub trait Pieces: Send {
 /// A change of the members or leaders of all groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds a node that waits to be added: it catches up first, and has a vote after that.
+    /// Adds a node that waits to join. It catches up first, and then becomes a voter.
     Add {
         /// Its number.
         node: u64,
-        /// Where its peers reach it, `HOST:PORT`.
+        /// Its peer address, `HOST:PORT`.
         address: String,
     },
     /// Removes a node, whether it runs or not.
@@ -77,7 +78,7 @@ pub enum MemberChange {
     Transfer {
         /// Its number.
         node: u64,
-        /// Of this group; of all when there is none.
+        /// The group; `None` for all groups.
         group: Option<GroupId>,
     },
 }

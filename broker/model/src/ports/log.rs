@@ -35,9 +35,9 @@ pub enum Relay {
 
 /// The Raft groups of the cluster. Any node accepts any request and forwards it to the leader.
 pub trait ReplicatedLog: Send + Sync + 'static {
-    /// Commits one command, on whatever node the group is led: durable on a majority and applied by
-    /// the leader when the future is ready. A change of the catalog is ready only when every data
-    /// group has adopted it.
+    /// Commits one command through the group's leader. When the future is ready, the command is
+    /// durable on a majority of the group's replicas and applied by the leader. A catalog change is
+    /// ready only when every data group has adopted it.
     ///
     /// # Errors
     /// [`Unavailable`]: the variant shows whether the command took effect.
@@ -53,9 +53,9 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     /// [`Unavailable::OutcomeUnknown`] when that takes too long. The deliveries arrive later.
     fn relayed(&self, home: GroupId, relay: Relay) -> BoxFuture<'_, Result<(), Unavailable>>;
 
-    /// Leases entries, waiting up to `wait` for the first; costs nothing while it waits. Their
-    /// events come along when they have at most [`crate::limit::RECEIVE_ALONG_BYTES_MAX`] together;
-    /// else [`ReplicatedLog::fill`] reads them, so that memory can be reserved first.
+    /// Leases entries, waiting up to `wait` for the first; waiting costs nothing. Their events are
+    /// included if they total at most [`crate::limit::RECEIVE_ALONG_BYTES_MAX`]. Otherwise
+    /// [`ReplicatedLog::fill`] reads them, so that memory can be reserved first.
     ///
     /// # Errors
     /// [`Unavailable`] as [`ReplicatedLog::commit`]; the inner error when the queue is gone. That
@@ -108,29 +108,29 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     /// node.
     ///
     /// # Errors
-    /// [`Unavailable`] when the group cannot answer.
+    /// [`Unavailable`] when the group cannot respond.
     fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>>;
 
-    /// Asks this node, whose answer may be stale: for callers that can detect a stale answer.
-    /// Quicker than [`ReplicatedLog::query`], which is the default.
+    /// Queries this node, whose response may be stale: for callers that can detect that. Faster
+    /// than [`ReplicatedLog::query`], which is the default.
     ///
     /// # Errors
-    /// [`Unavailable`] when the group cannot answer.
+    /// [`Unavailable`] when the group cannot respond.
     fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
         self.query(group, query)
     }
 
-    /// Reads stored events, in the order asked for.
+    /// Reads stored events, in the requested order.
     ///
     /// # Errors
-    /// [`Unavailable`] when the group cannot answer.
+    /// [`Unavailable`] when the group cannot respond.
     fn payloads(
         &self,
         group: GroupId,
         places: Vec<PayloadRef>,
     ) -> BoxFuture<'_, Result<Vec<Bytes>, Unavailable>>;
 
-    /// Reads the events of leased messages that did not come along.
+    /// Reads the events that a receive did not include.
     ///
     /// # Errors
     /// As [`ReplicatedLog::payloads`].
@@ -152,19 +152,18 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         })
     }
 
-    /// Ready when a topic of the group has accepted an event behind the sequence `after`, as far as
-    /// this node knows. The node may never learn of the event, so the caller must also poll.
+    /// Ready when this node knows that a topic of the group has accepted an event after the
+    /// sequence `after`. The node may never learn of the event, so the caller must also poll.
     fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
         let _ = (group, topic, after);
         Box::pin(std::future::pending())
     }
 
-    /// Ready when [`ReplicatedLog::catalog`] holds every change of the catalog that was
-    /// acknowledged, through whatever node, before the call. At once on a node alone.
+    /// Ready when [`ReplicatedLog::catalog`] holds every catalog change that any node acknowledged
+    /// before the call. Immediately ready on a single node.
     ///
     /// # Errors
-    /// [`Unavailable`] when the group of the catalog has no leader, or this node does not catch up
-    /// in time.
+    /// [`Unavailable`] if group 0 has no leader, or this node does not catch up in time.
     fn fresh(&self) -> BoxFuture<'_, Result<(), Unavailable>>;
 
     /// Ready when `group` has adopted `revision`. The catalog shows a change a moment earlier.
@@ -179,8 +178,8 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// The catalog as applied here, which may be behind on a node that does not lead. Cheap: for
-    /// every request.
+    /// The catalog as applied here, which may be stale on a follower. Cheap enough for every
+    /// request.
     fn catalog(&self) -> Arc<Catalog>;
 
     /// A private copy of the whole catalog as applied here, for a dry run. Cheap.
@@ -197,7 +196,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         None
     }
 
-    /// How many messages the consumers ask for that wait on an empty queue which this node leads.
+    /// The number of messages that waiting consumers request from an empty queue led by this node.
     fn demand(&self, _group: GroupId, _queue: QueueId) -> u32 {
         0
     }
@@ -220,28 +219,28 @@ pub trait CatalogCopy: Send {
 pub struct Message {
     /// The lease.
     pub lease: Lease,
-    /// The stored event: CloudEvents JSON text. Empty when it did not come along.
+    /// The stored event: CloudEvents JSON text. Empty if the receive did not include it.
     pub event: Bytes,
 }
 
 /// Why a group cannot serve a request at the moment.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Unavailable {
-    /// Too much waits already: 429. Nothing was done.
+    /// Too many requests are pending: 429. Nothing was done.
     #[error("too many pending requests: retry later")]
     Overloaded,
-    /// The command has more bytes than one entry of the log may have: 413. Nothing was done.
+    /// The command exceeds the size limit of a log entry: 413. Nothing was done.
     #[error(
         "the request is {bytes} bytes with all its deliveries, and the limit is {limit}: publish \
          fewer events at once"
     )]
     TooLarge {
-        /// What it comes to.
+        /// Its size.
         bytes: u64,
         /// The limit.
         limit: u64,
     },
-    /// No leader with a majority is known: 503. Nothing was done.
+    /// No leader with a majority of the group's replicas is known: 503. Nothing was done.
     #[error(
         "no leader is available: retry in a second or two. If the error persists, a majority of \
          the nodes is unreachable: see `millrace cluster status`"

@@ -18,7 +18,7 @@ pub trait NodeReports: Send + Sync + 'static {
     /// The log lines of plugins.
     fn plugin_logs(&self, query: LogQuery) -> BoxFuture<'_, ByNode<NodeLog>>;
 
-    /// How the versions of a deployment performed.
+    /// The scores of a deployment's versions.
     fn scores(&self, deployment: DeploymentId) -> BoxFuture<'_, ByNode<Score>>;
 
     /// Lists backtests, and cancels them if `wanted` says so.

@@ -1,4 +1,4 @@
-//! The seam between `broker/service` and `plugins/host`: the decisions of filters and plugins.
+//! The interface between `service` and `plugins/host`: the decisions of filters and plugins.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -24,18 +24,18 @@ use crate::rollout::score::Both;
 use crate::rollout::trial::{TrialOutcome, TrialRequest};
 use crate::time::Timestamp;
 
-/// Decides where events go. Implemented by `plugins/host`; asked by the gateway; runs above Raft,
-/// never in it.
+/// Decides where events go. Implemented by `plugins/host` and called by `service`. It runs before
+/// events enter the log, never in the state machine.
 pub trait Router: Send + Sync + 'static {
-    /// Plans each event of the request, in order: one [`Plan`] an event.
+    /// Plans each event of the request, in order: one [`Plan`] per event.
     ///
     /// # Errors
-    /// [`PlanError`] when no plan can be made now for any of them; nothing was decided then.
+    /// [`PlanError`] if the events cannot be planned now. Nothing was decided then.
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>>;
 
-    /// Asks the admission plugin of the topic about events that are published to it: one
-    /// [`Admitted`] an event, in order. The topic of the request has such a plugin, or one on
-    /// trial. The versions of a trial are compared only if `rules` are given.
+    /// Runs the topic's admission plugin on published events: one [`Admitted`] per event, in order.
+    /// The topic must have such a plugin, or one on trial. The versions of a trial are compared
+    /// only if `rules` are given.
     ///
     /// # Errors
     /// As [`Router::plan`].
@@ -49,7 +49,7 @@ pub trait Router: Send + Sync + 'static {
     /// event has the topic as its only destination.
     ///
     /// # Errors
-    /// As [`Router::plan`]; and always where no plugins run.
+    /// As [`Router::plan`]. The default implementation always fails.
     fn backtest_admission(
         &self,
         request: AdmissionBacktest,
@@ -58,28 +58,27 @@ pub trait Router: Send + Sync + 'static {
         Box::pin(async { Err(PlanError::Unavailable(topic)) })
     }
 
-    /// Runs a subscription with its own plugin and with another one on the same events, and carries
-    /// nothing out: one [`Compared`] an event, in order. With [`BacktestRequest::scratch`] it may
-    /// stop after any event. The states then have the writes of exactly the compared events.
+    /// Runs two versions of a subscription on the same events, and delivers nothing: one
+    /// [`Compared`] per event, in order. With [`BacktestRequest::scratch`] it may stop after any
+    /// event. The states then have the writes of exactly the compared events.
     ///
     /// # Errors
     /// As [`Router::plan`].
     fn backtest(&self, request: BacktestRequest)
     -> BoxFuture<'_, Result<Vec<Compared>, PlanError>>;
 
-    /// Compiles a component and asks it what it is, in a sandbox. Bounded in time and memory.
+    /// Compiles a component and reads its description, in a sandbox. Bounded in time and memory.
     ///
     /// # Errors
-    /// [`InvalidComponent`] says what is wrong with it.
+    /// [`InvalidComponent`] with the reason.
     fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>>;
 
-    /// Hands `binding`'s configuration to the plugin version that it names, as it would be when
-    /// routing for a subscription that declares `destinations`
-    /// ([`crate::config::subscription::Destinations::names`]). Gives what the plugin reads of each event.
+    /// Configures the plugin version with `binding`, as for a subscription that declares
+    /// `destinations` ([`crate::config::subscription::Destinations::names`]). Returns the parts of
+    /// each event that the plugin reads.
     ///
     /// # Errors
-    /// [`ConfigureError`]: what the plugin has against it, with JSON Pointers into the
-    /// configuration.
+    /// [`ConfigureError`]: the plugin's objections, with JSON Pointers into the configuration.
     fn configure(
         &self,
         version: Arc<PluginVersion>,
@@ -87,19 +86,18 @@ pub trait Router: Send + Sync + 'static {
         destinations: Vec<String>,
     ) -> BoxFuture<'_, Result<Wishes, ConfigureError>>;
 
-    /// Runs a plugin version on events, all at once and again one by one from the last to the
-    /// first, and says what it answered: one [`TrialOutcome`] an event. The plugin has taken the
-    /// configuration before.
+    /// Runs a plugin version on all events at once, and again on each one in reverse order: one
+    /// [`TrialOutcome`] per event. The plugin must have accepted the configuration before.
     ///
     /// # Errors
     /// As [`Router::plan`].
     fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>>;
 
-    /// Runs one step of a migration: hands a part of a subscription's state to the plugin that is
-    /// to take over. The inner error is why that plugin failed.
+    /// Runs one step of a migration: passes a part of a subscription's state to the next plugin.
+    /// The inner error is why that plugin failed.
     ///
     /// # Errors
-    /// As [`Router::plan`]; and always where plugins remember nothing.
+    /// As [`Router::plan`]. The default implementation always fails.
     fn migrate(
         &self,
         request: MigrateRequest,
@@ -108,18 +106,16 @@ pub trait Router: Send + Sync + 'static {
         Box::pin(async { Err(PlanError::Unavailable(place)) })
     }
 
-    /// Counts events for which publishers to a topic got an error, for the figures of the topic.
-    /// Does nothing where nobody asks for these.
+    /// Counts events for which publishers got an error, for the topic's stats. The default
+    /// implementation does nothing.
     fn note_refused(&self, _topic: TopicId, _events: u64) {}
 
-    /// Why events of some subscription of the catalog would have to wait: a sentence for each
-    /// plugin that is still being loaded after the start of the node. Once the list has been empty,
-    /// it stays empty.
+    /// One message for each plugin of a subscription that is still loading after the node's start,
+    /// so that events would have to wait. Once the list has been empty, it stays empty.
     fn loading(&self, catalog: &Catalog) -> Vec<String>;
 }
 
-/// What an admission plugin leaves of an event: another form of it, `None` for the event as it is,
-/// or why the topic does not take it in.
+/// An admission plugin's result: the changed event, `None` if it is unchanged, or the rejection.
 pub type Admitted = Result<Option<Event>, Rejection>;
 
 /// The checks that a topic makes after its admission plugin: key, size and schema.
@@ -152,22 +148,22 @@ pub struct PlanRequest {
     pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
-    /// For which of its subscriptions.
+    /// The subscriptions to plan for.
     pub scope: Scope,
     /// The events.
     pub events: Arc<[Event]>,
     /// When the broker accepted them.
     pub accepted_at: Timestamp,
-    /// Whether the plans say what each subscription did ([`Plan::explained`]).
+    /// Whether to fill in [`Plan::explained`].
     pub explain: bool,
     /// Whether the same versions have planned these events before, and counted them then.
     pub is_repeat: bool,
-    /// The state of the subscription's plugin; `None` unless the plugin remembers and the events
-    /// are planned for its subscription alone.
+    /// The plugin state; `None` unless the plugin is stateful and the events are planned for its
+    /// subscription alone.
     pub memory: Option<Arc<dyn Memory>>,
 }
 
-/// A part of what the plugin of a subscription remembers, for the one that is to take over
+/// A part of a subscription's plugin state, for the next plugin to migrate
 /// ([`crate::SubscriptionConfig::migration`]).
 #[derive(Clone, Debug)]
 pub struct MigrateRequest {
@@ -179,43 +175,43 @@ pub struct MigrateRequest {
     pub subscription: Arc<Subscription>,
     /// Keys with their values, in order.
     pub old: Vec<Entry>,
-    /// From when on values count that are kept for a time.
+    /// The time from which times to live count.
     pub at: Timestamp,
-    /// The state that the next plugin makes.
+    /// The state that the next plugin builds.
     pub memory: Arc<dyn Memory>,
 }
 
-/// The values that a plugin made of a part of the state of another one.
+/// The result of one migration step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Migrated {
-    /// How many keys of the old state were migrated.
+    /// The number of old keys that were migrated.
     pub keys: usize,
-    /// What changes in its state.
+    /// The changes to the new state.
     pub writes: Vec<Write>,
 }
 
-/// For which subscriptions of a topic events are planned.
+/// The subscriptions of a topic for which events are planned.
 #[derive(Clone, Debug)]
 pub enum Scope {
     /// All of them: a publish.
     Topic,
     /// This one: a redrive of parked events.
     Redrive(Arc<Subscription>),
-    /// This one, which runs over the events that the topic keeps.
+    /// This one, which processes the topic's retained events.
     Follow(Arc<Subscription>),
     /// As `Follow`, for events whose earlier plans were not applied. They were counted then, and
     /// count in no score or tally again.
     Repeat(Arc<Subscription>),
 }
 
-/// Events on which a subscription is compared with itself under another plugin.
+/// Events on which two versions of a subscription are compared.
 #[derive(Clone, Debug)]
 pub struct BacktestRequest {
     /// The catalog to plan against.
     pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
-    /// The subscription with its own plugin, and with the other one. Their destinations can differ too.
+    /// The subscription with its current plugin, and with the candidate. Destinations may differ.
     pub versions: [Arc<Subscription>; 2],
     /// The events.
     pub events: Arc<[Event]>,
@@ -225,24 +221,23 @@ pub struct BacktestRequest {
     pub scratch: Option<[Arc<dyn Memory>; 2]>,
 }
 
-/// What a subscription makes of one event with its own plugin, and with another one.
+/// A subscription's results for one event, with its current plugin and with the candidate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Compared {
-    /// Whether the filter takes the event. If not, no plugin ran.
+    /// Whether the event matches the filter. If not, no plugin ran.
     pub is_taken: bool,
     /// Instructions that each plugin used for it.
     pub fuel: Both,
-    /// How long each plugin took for it, in nanoseconds: its part of a call for several, waiting
-    /// included.
+    /// Each plugin's time for it, in nanoseconds: its share of the call, including waiting.
     pub time_ns: Both,
-    /// The plans with both plugins, in this order; `None` when both decided the same. What goes on
-    /// to a topic is planned no further.
+    /// The plans of both plugins, in this order; `None` if they decided the same. Events forwarded
+    /// to a topic are planned no further.
     pub plans: Option<Box<[Plan; 2]>>,
-    /// The outputs of the other plugin; `None` when it failed.
+    /// The outputs of the candidate; `None` if it failed.
     pub outputs: Option<Vec<Output>>,
 }
 
-/// What filters and plugins decided for one event.
+/// The decisions of filters and plugins for one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Where it goes. `payload` 0 is the event as published, `n` is `bodies[n - 1]`.
@@ -251,29 +246,29 @@ pub struct Plan {
     pub bodies: Vec<Bytes>,
     /// Where it is parked.
     pub parked: Vec<Park>,
-    /// Set when nothing of the event is accepted: a plugin refused the publish itself, or the plan
-    /// passes a limit.
+    /// Set if the whole event is refused: a plugin rejected the publish, or the plan exceeds a
+    /// limit.
     pub rejection: Option<Rejection>,
-    /// The decisions of the subscriptions that took the event, in order; none when the topic keeps
-    /// no events.
+    /// The decisions of the subscriptions that matched the event, in order; empty if the topic
+    /// retains no events.
     pub decisions: Vec<Decision>,
     /// [`Output::byte_hash`] of the first deliveries, if they were edited. Only in a
     /// [`Scope::Redrive`].
     pub byte_hashes: Vec<u64>,
-    /// The last revision that changed the subscriptions of a topic that the event came to.
+    /// The last revision that changed the subscriptions of a topic that the event reached.
     pub since: Revision,
-    /// What each subscription did, in order; empty unless asked for.
+    /// The result of each subscription, in order; empty unless requested.
     pub explained: Vec<Explained>,
     /// Whether the plugin of a subscription failed on it.
     pub has_failed: bool,
-    /// What the plugin of the subscription remembers of it.
+    /// Its changes to the subscription's plugin state.
     pub writes: Vec<Write>,
     /// Deliveries, by index, whose `deliverat` a plugin has changed or removed, with the new value.
     /// The service converts it to a delay, since that depends on the current time.
     pub rescheduled: Vec<(usize, Option<Timestamp>)>,
 }
 
-/// Why nothing of one event is accepted. The other events of the request go on.
+/// Why an event is refused. The other events of the request are not affected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// A subscription's plugin refuses the publish (`on_failure: reject`): 422, or 503 when the
@@ -284,26 +279,24 @@ pub enum Rejection {
         subscription: String,
         /// The plugin's code.
         code: String,
-        /// The plugin's sentence.
+        /// The plugin's message.
         detail: String,
         /// Whether the plugin says that the event may succeed later (`failure.retry`).
         may_succeed: bool,
     },
-    /// The admission plugin of the topic refuses the event, with a code of its own and the place:
-    /// 422 `refused_by_admission`.
+    /// The topic's admission plugin refuses the event, with its own code and a pointer: 422
+    /// `refused_by_admission`.
     #[error("the topic rejected the event: {}: {}", .0.code, .0.detail)]
     ByAdmission(Problem),
-    /// The admission plugin of the topic failed on the event, so that nobody has judged it: 503
-    /// `admission_failed`.
+    /// The topic's admission plugin failed, so the event was not checked: 503 `admission_failed`.
     #[error("the admission plugin of the topic failed on the event: {code}: {detail}")]
     AdmissionFailed {
         /// The code of the failure.
         code: String,
-        /// A sentence.
+        /// The message.
         detail: String,
     },
-    /// The event has more deliveries, or comes past more subscriptions, than one event may: 422
-    /// `too_many_deliveries`.
+    /// The event exceeds the limit of deliveries or of subscriptions: 422 `too_many_deliveries`.
     #[error(
         "the event would have more than {} deliveries along its chain of topics, or pass through \
          more than {} subscriptions: remove subscriptions that lead to the same topic",
@@ -311,15 +304,15 @@ pub enum Rejection {
         limit::EVENT_DECISIONS_MAX
     )]
     TooManyDeliveries,
-    /// Filters need more steps for the event than one event may take: 422 `filters_too_expensive`.
+    /// The filters exceed the step limit of one event: 422 `filters_too_expensive`.
     #[error(
         "the filters of the subscriptions need more than {} steps for this event: publish fewer \
          values in the filtered properties, or use fewer conditions",
         limit::EVENT_FILTER_STEPS_MAX
     )]
     FiltersTooExpensive,
-    /// The plans of the request's events hold more than they may, or their filters have used the
-    /// request's budget: 413 `plans_too_large`.
+    /// The request's plans exceed their size limit, or its filters their step budget: 413
+    /// `plans_too_large`.
     #[error(
         "the deliveries and transformed events of the request exceed {} bytes, or their filters \
          exceed {} steps: publish fewer events at once, and without explain",
@@ -347,7 +340,7 @@ impl Rejection {
     }
 }
 
-/// What one subscription did with one event (`?explain=true`).
+/// One subscription's result for one event (`?explain=true`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explained {
     /// The topic, where it is not the one published to.
@@ -358,8 +351,7 @@ pub struct Explained {
     pub outcome: Verdict,
     /// Names of the queues and topics that it went to.
     pub to: Vec<String>,
-    /// For each of `to`, in which form the event went there, and with which delay: as
-    /// [`Delivery::payload`] and [`Delivery::delay_ms`].
+    /// The form and delay for each of `to`, as [`Delivery::payload`] and [`Delivery::delay_ms`].
     pub forms: Vec<(u32, Option<u64>)>,
     /// WebAssembly instructions that the plugin used for the event.
     pub fuel: u64,
@@ -367,22 +359,21 @@ pub struct Explained {
     pub plugin: Option<String>,
     /// The digest of its configuration.
     pub config_digest: Option<String>,
-    /// Why, for people.
+    /// A human-readable reason.
     pub reason: Option<String>,
 }
 
-/// Why no plan could be made, whatever the events are.
+/// Why no plan could be made, regardless of the events.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PlanError {
-    /// Too many events wait for this topic's plugins, or the plans in the making take all memory
-    /// that they may: 429.
+    /// Too many events wait for this topic's plugins, or the plans in progress have used up their
+    /// memory budget: 429.
     #[error(
         "the plugins of the topic are busy, or too many large requests are being routed: retry \
          later"
     )]
     Overloaded,
-    /// A subscription has used more instructions than it may
-    /// ([`crate::SubscriptionConfig::fuel_per_second`]): 429.
+    /// A subscription has exceeded [`crate::SubscriptionConfig::fuel_per_second`]: 429.
     #[error("{0} exceeds its `fuel_per_second` limit: publish more slowly")]
     FuelSpent(String),
     /// Running instances hold all of the plugin memory that the account can have: 429.
@@ -391,12 +382,12 @@ pub enum PlanError {
          `plugin_memory_bytes_max` of the broker"
     )]
     MemorySpent(String),
-    /// The component of a bound plugin cannot be had right now: 503.
+    /// The component of a bound plugin is currently unavailable: 503.
     #[error("a plugin cannot be loaded: {0}")]
     Unavailable(String),
 }
 
-/// What an inspection found.
+/// The result of inspecting a component.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inspection {
     /// `sha256:` and the hex digest of the bytes.
@@ -405,7 +396,7 @@ pub struct Inspection {
     pub name: String,
     /// The version that the component gives itself.
     pub version: String,
-    /// What it says of itself.
+    /// The component's description of itself.
     pub description: Description,
 }
 
@@ -420,7 +411,7 @@ pub enum InvalidComponent {
         /// The limit.
         limit: u64,
     },
-    /// It is not a component, imports what it may not, or fails to describe itself.
+    /// It is not a component, has forbidden imports, or fails to describe itself.
     #[error("{0}")]
     Invalid(String),
     /// Too many components wait for the compiler: 429.
@@ -431,7 +422,7 @@ pub enum InvalidComponent {
     Unavailable(String),
 }
 
-/// Why a configuration could not be handed over.
+/// Why a plugin could not be configured.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigureError {
     /// The plugin refuses it; pointers are into the plugin's configuration.
@@ -440,7 +431,7 @@ pub enum ConfigureError {
     /// The plugin failed while it read it.
     #[error("the plugin failed while it read its configuration: {0}")]
     Failed(String),
-    /// Busy, or the component cannot be had right now.
+    /// The host is busy, or the component is currently unavailable.
     #[error("the plugin cannot be loaded: {0}")]
     Unavailable(String),
 }

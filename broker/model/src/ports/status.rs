@@ -29,20 +29,20 @@ pub struct Status {
     pub groups: Vec<GroupStatus>,
     /// The format version of the cluster, as applied here.
     pub version: FormatVersion,
-    /// What the members support; only when it was asked for the cluster.
+    /// The formats that the members support; only in a cluster status.
     pub nodes: Vec<NodeFormats>,
-    /// The peer address of each member; only when it was asked for the cluster.
+    /// The peer address of each member; only in a cluster status.
     pub addresses: BTreeMap<u64, String>,
-    /// Why a replica on this node has stopped applying its log; only when asked for the cluster.
+    /// Why a replica on this node has stopped applying its log; only in a cluster status.
     pub halted: BTreeMap<GroupId, String>,
 }
 
-/// Which formats a node supports.
+/// The formats that a node supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFormats {
     /// The node.
     pub node: u64,
-    /// The oldest and the newest; `None` when it was not heard of yet.
+    /// The oldest and the newest; `None` until the node has reported them.
     pub range: Option<(FormatVersion, FormatVersion)>,
 }
 
@@ -51,7 +51,7 @@ pub struct NodeFormats {
 pub struct GroupStatus {
     /// The group.
     pub id: GroupId,
-    /// Its leader, if one is known that a majority follows.
+    /// Its leader, if one is known that a majority of the group's replicas follows.
     pub leader: Option<u64>,
     /// Its term.
     pub term: u64,

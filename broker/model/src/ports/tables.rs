@@ -5,25 +5,23 @@ use crate::{Fault, PayloadRef};
 /// One row: its key and its value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// First bytes of the keys of sequences: all other bytes of such a key are numbers, big-endian, and
-/// the last is the one that counts. Their rows are many and small, and come and go next to each
-/// other, so a store may keep neighbours together.
+/// The first bytes of sequence keys. The rest of such a key is big-endian numbers, of which the
+/// last is the sequence. These rows are many and small, and adjacent ones are inserted and removed
+/// together, so a store may pack them.
 pub const SEQUENCES: [u8; 7] = *b"ehnopsv";
 
-/// Bytes of each key of a sequence.
+/// The length of a sequence key, in bytes.
 pub const SEQUENCE_KEY_BYTES: usize = 13;
 
 /// Longest key, and longest bound of a scan, in bytes: a store may write lengths in 16 bits. A
 /// longer one is a bug, also in a read.
 pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 
-/// An ordered map of bytes, one for each group, with a count of live references to payloads of log
-/// entries beside it.
+/// A group's ordered map of bytes, with reference counts for the payloads of log entries.
 ///
-/// Only the thread that applies batches writes; every value is absolute, so that replaying a batch
-/// from the stored position gives the same rows. A write is visible to the next read. When it
-/// becomes durable is the store's business: everything of one batch, with the position of that
-/// batch, or nothing of it.
+/// Only the thread that applies batches writes. Every value is absolute, so replaying a batch from
+/// the stored position gives the same rows. A write is visible to the next read. The store decides
+/// when it becomes durable, but persists each batch atomically with its position.
 pub trait Tables {
     /// The value of `key`.
     ///
@@ -37,14 +35,14 @@ pub trait Tables {
     /// A [`Fault`] when a row cannot be read.
     fn scan(&self, from: &[u8], until: &[u8], limit: usize) -> Result<Vec<Row>, Fault>;
 
-    /// Writes a row that does not exist yet. A store may skip what is inserted and removed within
-    /// one flush, so this is a promise: no row of this key exists.
+    /// Writes a new row. The caller guarantees that the key does not exist, because a store may
+    /// skip a row that is inserted and removed within one flush.
     fn insert(&mut self, key: &[u8], value: Vec<u8>);
 
     /// Writes a row, new or not.
     fn put(&mut self, key: &[u8], value: Vec<u8>);
 
-    /// Removes a row; none is fine.
+    /// Removes a row, if it exists.
     fn remove(&mut self, key: &[u8]);
 
     /// Adds `count` live references to `payload`.

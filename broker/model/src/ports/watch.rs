@@ -1,31 +1,29 @@
-//! The seam between the service and what a node remembers of queues, topics and the like.
+//! The interface between the service and a node's metric history.
 
 use crate::observe::board::StatsKey;
 
-/// The past and the present of whatever has figures. Implemented by `broker/watch`.
+/// The current and past stats of resources. Implemented by `broker/watch`.
 ///
-/// Figures are lists as [`crate::observe::metric::Figures::write`] gives them.
+/// Stats are lists in the layout of [`crate::observe::metric::Figures::write`].
 pub trait Watch: Send + Sync + 'static {
-    /// The figures of a thing as this node has them, if it has any.
+    /// The current stats of a resource on this node, if any.
     fn now(&self, thing: StatsKey) -> Option<Vec<u64>>;
 
-    /// The last figures of a thing that this node remembers, from before its start if there are no
-    /// newer ones.
+    /// The last known stats of a resource, from before the node's start if there are no newer ones.
     fn last(&self, thing: StatsKey) -> Option<Vec<u64>> {
         self.now(thing)
     }
 
-    /// The history of a thing, for a user. The node drops the histories that nobody asked for
-    /// first.
+    /// The history of a resource, for a user. The node evicts unrequested histories first.
     fn past(&self, thing: StatsKey, range: Range) -> TimeSeries;
 
-    /// The same for the broker itself, which looks at everything.
+    /// Like [`Watch::past`], for the broker's own reads, which cover all resources.
     fn glance(&self, thing: StatsKey, range: Range) -> TimeSeries {
         self.past(thing, range)
     }
 
-    /// Whether a thing had only zeros at a time in the last hour. The history cannot show that: it
-    /// begins with a thing's first use.
+    /// Whether a resource had only zeros at a time in the last hour. The history cannot show that,
+    /// since it begins with the resource's first use.
     fn was_unused(&self, _thing: StatsKey, _at: u64) -> bool {
         false
     }
@@ -38,7 +36,7 @@ pub struct Range {
     pub from: u64,
     /// The last point is at this time or before.
     pub until: u64,
-    /// Seconds between two points. It may be more in the answer: the older the past, the coarser.
+    /// Seconds between two points. The result may have a larger step: older history is coarser.
     pub step: u64,
 }
 
@@ -49,12 +47,12 @@ pub struct TimeSeries {
     pub from: u64,
     /// Seconds between two points.
     pub step: u64,
-    /// The figures at each point; `None` where the node knows nothing.
+    /// The stats at each point; `None` where the node has no data.
     pub points: Vec<Option<Vec<u64>>>,
 }
 
 impl TimeSeries {
-    /// The figures at a time, or at the last point before it.
+    /// The stats at a time, or at the last point before it.
     #[must_use]
     pub fn at(&self, time: u64) -> Option<&[u64]> {
         let place = time.checked_sub(self.from)? / self.step.max(1);

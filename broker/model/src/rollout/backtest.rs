@@ -1,5 +1,5 @@
-//! Backtests: a plugin version is compared with that of a subscription on events that the topic
-//! keeps, and nothing is delivered.
+//! Backtests: compare a plugin version with a subscription's current one on retained events,
+//! without delivering anything.
 
 mod forecast;
 mod task;

@@ -1,5 +1,4 @@
-//! Deployments: which plugin versions a subscription had, and why each took the place of the one
-//! before.
+//! Deployments: the history of a subscription's plugin versions, with the reason for each change.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -25,7 +24,7 @@ pub struct Deployment {
     pub revision: Revision,
     /// When it was made.
     pub at: Timestamp,
-    /// Who made it; `None` when the broker did, since a guard said so.
+    /// Who made it; `None` if a guard made the broker do it.
     pub by: Option<Actor>,
     /// The version that the change set.
     #[serde(default, rename = "plugin")]
@@ -34,9 +33,9 @@ pub struct Deployment {
     pub canary: Option<Canary>,
     /// The reason that was given for the change.
     pub reason: Option<String>,
-    /// How the canary did until it ended.
+    /// The canary's score when it ended.
     pub score: Option<Figures>,
-    /// What happens to the state of the plugin before.
+    /// The handling of the previous plugin's state.
     pub old_state: OldState,
     /// Whether it is the first one of a subscription that ran without a plugin until then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -50,16 +49,16 @@ pub struct Deployment {
     pub previous_to: Option<Destinations>,
 }
 
-/// What is remembered of a change of plugins.
+/// The recorded details of a change of plugins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
-    /// Why.
+    /// The reason.
     pub reason: Option<String>,
-    /// The figures of the canary that ends with this deployment.
+    /// The score of the canary that ends with this deployment.
     pub score: Option<Figures>,
-    /// What happens to the state of the plugin before.
+    /// The handling of the previous plugin's state.
     pub old_state: OldState,
-    /// Whether other destinations make a deployment even with the same plugins.
+    /// Whether a change of destinations is a deployment even with the same plugins.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deploys_destinations: bool,
 }
@@ -129,7 +128,7 @@ impl Deployment {
         self.canary.as_ref().map_or(&self.pipeline, Canary::stages)
     }
 
-    /// What became of the deployment at `place` of a history, and the deployment that ended it.
+    /// The state of the deployment at `place` of a history, and the deployment that ended it.
     #[must_use]
     pub fn fate(all: &[Self], place: usize) -> (State, Option<&Self>) {
         let (own, later) = (&all[place], &all[place + 1..]);
@@ -208,7 +207,7 @@ pub enum OldState {
 }
 
 impl OldState {
-    /// Whether the next one goes on with it.
+    /// Whether the next version keeps the state.
     #[must_use]
     pub fn is_kept(&self) -> bool {
         *self == Self::Keep
@@ -261,11 +260,10 @@ impl Deploy {
         Candidates::of(self.plugin.as_ref(), self.plugins.as_deref())
     }
 
-    /// The share of events that the version begins with; `None` when it takes the place of the
-    /// present one for good.
+    /// The version's initial share of events; `None` if it replaces the current one outright.
     ///
     /// # Errors
-    /// What does not fit together.
+    /// A [`Problem`] if `share_percent` is out of range or conflicts with the mode.
     pub fn share(&self) -> Result<Option<u8>, Problem> {
         let wrong = |code: &str, detail: &str| Problem::new("/share_percent", code, detail);
         match (self.mode, self.share_percent) {

@@ -1,6 +1,6 @@
 //! Changes of plugin versions: trials, backtests, deployments, their scores, and redos.
 //!
-//! It may use `observe`, `config` and the folders below that.
+//! This folder may use `observe`, `config`, `jobs`, `messaging`, `auth`, `base` and `limit`.
 
 pub mod backtest;
 pub(crate) mod candidate;

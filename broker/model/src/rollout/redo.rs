@@ -1,4 +1,4 @@
-//! Redos: what a plugin made of events that their topic keeps is put right by another version.
+//! Redos: reprocess retained events with another plugin version, and correct their deliveries.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::jobs::cursor::Obstacle;
 use crate::jobs::job::{JobState, long_job};
 use crate::time::Timestamp;
 
-/// Sequences of changed events that a redo tells of.
+/// The maximum number of changed events that a redo lists as examples.
 const EXAMPLES_MAX: usize = 10;
 
-/// Events that go through a subscription once more, a few at a time.
+/// A job that reprocesses a subscription's events in small steps.
 ///
 /// Invariants: `from <= next <= to + 1`; it runs exactly while `ended_at` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct RedoTask {
     /// The plugins that decide now, under their full names.
     #[serde(with = "json_text")]
     pub pipeline: Pipeline,
-    /// What it does with what it finds.
+    /// The mode.
     pub mode: RedoMode,
     /// The first event.
     pub from: u64,
@@ -36,17 +36,17 @@ pub struct RedoTask {
     pub next: u64,
     /// The results so far.
     pub found: RedoCounts,
-    /// Why the next event is not done yet; of a redo that has failed, why it ended.
+    /// Why the next event is blocked, or why the redo failed.
     pub obstacle: Option<Obstacle>,
     /// When it began.
     pub started_at: Timestamp,
     /// When it ended, if it has.
     pub ended_at: Option<Timestamp>,
-    /// How it stands.
+    /// Its status.
     pub state: JobState,
 }
 
-/// What a redo does. The first two are encoded as `false` and `true`, as format 2 has them.
+/// The mode of a redo. The first two are encoded as `false` and `true`, as in format 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RedoMode {
     /// Corrects the messages.
@@ -84,10 +84,10 @@ impl RedoMode {
     }
 }
 
-/// What a redo has found and done; of a dry one, what it would have done.
+/// The results of a redo; for a dry one, the predicted results.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedoCounts {
-    /// Events of which something has changed.
+    /// Events whose outcome changed.
     pub changed: u64,
     /// Sequences of the first of them.
     pub examples: Vec<u64>,
@@ -97,30 +97,30 @@ pub struct RedoCounts {
     pub failed: u64,
     /// Why it failed on the first of them.
     pub failure: Option<Obstacle>,
-    /// Events that stay as they are because nobody can tell what belongs to them: they went on to a
-    /// topic, or would, or have more than [`crate::limit::DECISIONS_KEPT_MAX`] deliveries.
+    /// Events left unchanged because their deliveries are not fully known: they were or would be
+    /// forwarded to a topic, or have more than [`crate::limit::DECISIONS_KEPT_MAX`] deliveries.
     pub passed_over: u64,
-    /// Events that the topic dropped before their turn came.
+    /// Events that the topic dropped before the redo reached them.
     pub gone: u64,
     /// Messages by queue.
     pub queues: BTreeMap<QueueId, Corrected>,
 }
 
-/// Messages of one queue that a redo was about.
+/// The corrections of a redo in one queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Corrected {
-    /// Wrong ones that waited, and were taken back.
+    /// Wrong messages that were still waiting, and were retracted.
     pub recalled: u64,
-    /// Wrong ones that a consumer had already, or has now.
+    /// Wrong messages that a consumer had already received.
     pub consumed: u64,
-    /// Missing ones that were sent.
+    /// Missing messages that were sent.
     pub sent: u64,
 }
 
 long_job!(RedoTask);
 
 impl RedoCounts {
-    /// Counts an event of which something changes.
+    /// Counts a changed event.
     pub fn change(&mut self, sequence: u64) {
         self.changed += 1;
         if self.examples.len() < EXAMPLES_MAX {
@@ -134,7 +134,7 @@ impl RedoCounts {
         self.failure.get_or_insert(why);
     }
 
-    /// Adds what came of messages.
+    /// Adds to the counts of a queue.
     pub fn add(&mut self, queue: QueueId, more: &Corrected) {
         let own = self.queue(queue);
         own.recalled += more.recalled;

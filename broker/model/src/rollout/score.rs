@@ -1,4 +1,4 @@
-//! How two versions of a plugin do on the same events, and when the new one has to go.
+//! Scores of two plugin versions on the same events, and the conditions for a rollback.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -15,15 +15,15 @@ impl Guard {
         score.events >= self.min_events
     }
 
-    /// Whether the events suffice for a promotion. Those on which both versions fail say nothing,
-    /// and may all be retries of one.
+    /// Whether the events suffice for a promotion. Those on which both versions fail prove nothing,
+    /// and may all be retries of one event.
     #[must_use]
     pub fn is_proven_by(&self, score: &Score) -> bool {
         let shared = score.to.failed.saturating_sub(score.newly_failed);
         score.events.saturating_sub(shared) >= self.min_events
     }
 
-    /// Why the new version has to go, if it has to.
+    /// The reason for a rollback, if the score violates the guard.
     #[must_use]
     pub fn broken_by(&self, score: &Score) -> Option<String> {
         if !self.has_enough(score) {
@@ -65,18 +65,18 @@ impl Guard {
     }
 }
 
-/// What is counted of a deployment on one node since its start, or on all.
+/// The counters of a deployment, on one node since its start or summed over all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Score {
     /// Events that both versions ran on.
     pub events: u64,
-    /// Events that the versions sent to different places, or changed differently.
+    /// Events that the versions routed or transformed differently.
     pub drifted: u64,
-    /// Events that were not compared: there was no time for them.
+    /// Events that were not compared, for lack of time.
     pub skipped: u64,
-    /// Whether an answer of the new version was seen to depend on other events.
+    /// Whether a result of the new version was seen to depend on other events.
     pub is_impure: bool,
-    /// The present version.
+    /// The current version.
     pub from: Tally,
     /// The new version.
     pub to: Tally,
@@ -86,12 +86,12 @@ pub struct Score {
     pub newly_failed: u64,
 }
 
-/// What one version did.
+/// The counters of one version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     /// Events that it failed on.
     pub failed: u64,
-    /// The instructions that it took for each event.
+    /// The instructions that it used per event.
     pub fuel: Spread,
 }
 
@@ -109,7 +109,7 @@ impl Score {
         }
     }
 
-    /// The figures for people.
+    /// The summary that users see.
     #[must_use]
     pub fn figures(&self) -> Figures {
         let of = |figure: fn(&Tally) -> u64| Both {
@@ -198,7 +198,7 @@ pub struct Both {
     pub to: u64,
 }
 
-/// Names a deployment over all subscriptions.
+/// Identifies a deployment across all subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeploymentId {
     /// The subscription, or [`crate::catalog::Topic::admission_id`].
@@ -207,12 +207,12 @@ pub struct DeploymentId {
     pub number: u64,
 }
 
-/// Keeps the scores of one node, and what else it counts. Implemented by `plugins/host`.
+/// Keeps the scores and other counters of one node. Implemented by `plugins/host`.
 pub trait Scores: std::fmt::Debug + Send + Sync + 'static {
     /// The score of a deployment; an empty one when nothing was compared here.
     fn score(&self, deployment: DeploymentId) -> Score;
 
-    /// What subscriptions and plugins did on this node.
+    /// The stats of subscriptions and plugins on this node.
     fn counts(&self) -> Counts;
 }
 

@@ -71,7 +71,7 @@ pub struct StoredEvents {
     pub limit: Option<u32>,
 }
 
-/// Events for a plugin version, and how a subscription would use it.
+/// Events for a plugin version, with the settings that a subscription would have.
 #[derive(Clone, Debug)]
 pub struct TrialRequest {
     /// The plugin version.
@@ -84,19 +84,19 @@ pub struct TrialRequest {
     pub events: Vec<Event>,
     /// When they were accepted.
     pub accepted_at: Timestamp,
-    /// What the plugin remembers, if it does.
+    /// The plugin's state, if it is stateful.
     pub memory: Option<Arc<dyn Memory>>,
     /// The state that the plugin migrates first: keys with their values, in order.
     pub old_state: Vec<Entry>,
 }
 
-/// What a plugin made of one event.
+/// A plugin's results for one event.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TrialOutcome {
-    /// The answer when all events were given at once.
+    /// The result when all events were passed at once.
     pub answer: PluginAnswer,
-    /// The answer when the event was given alone, if that is another one: then the plugin is not
-    /// fit for use, since the broker gives events as they come.
+    /// The result when the event was passed alone, if different. The plugin is then unusable, since
+    /// the broker batches events as they arrive.
     pub alone: Option<PluginAnswer>,
     /// WebAssembly instructions that the plugin used for the event.
     pub fuel: u64,

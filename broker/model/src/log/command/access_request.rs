@@ -1,10 +1,10 @@
-//! What commands of the catalog do, in the words of policies.
+//! The access requests that policies check for catalog commands.
 
 use super::CatalogCommand;
 use crate::auth::access::{AccessRequest, Action, Resource};
 
 impl CatalogCommand {
-    /// The action and the thing; none for what the broker orders by itself.
+    /// The action and the resource; `None` for the broker's internal commands.
     #[must_use]
     pub fn access_request(&self) -> Option<AccessRequest<'_>> {
         use CatalogCommand as C;

@@ -1,4 +1,4 @@
-//! Commands of which a part is in other groups.
+//! Commands that deliver events between groups.
 
 use std::collections::BTreeSet;
 
@@ -20,21 +20,21 @@ pub struct Elsewhere {
 }
 
 impl Elsewhere {
-    /// The group of a queue that is not here.
+    /// The group of a queue; `None` if it is local.
     #[must_use]
     pub fn queue(&self, id: QueueId) -> Option<GroupId> {
         let at = self.queues.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         Some(self.queues[at].1)
     }
 
-    /// The group of a subscription's parked list that is not here.
+    /// The group of a subscription's parked list; `None` if it is local.
     #[must_use]
     pub fn subscription(&self, id: SubscriptionId) -> Option<GroupId> {
         let known = self.subscriptions.binary_search_by_key(&id, |(id, _)| *id);
         Some(self.subscriptions[known.ok()?].1)
     }
 
-    /// Whether everything is here.
+    /// Whether all destinations are local.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queues.is_empty() && self.subscriptions.is_empty()
@@ -49,17 +49,17 @@ impl Elsewhere {
     }
 }
 
-/// What one group accepted for another, in the order of its outbox. The proposal's payloads are
-/// those of the items, each once.
+/// Items that one group accepted for another, in outbox order. The proposal has each of their
+/// payloads once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deliver {
-    /// The group that accepted it.
+    /// The group that accepted the items.
     pub source: GroupId,
     /// The sequence of the first item in the outbox; the others follow without a gap.
     pub first: u64,
-    /// The latest revision that any of it was planned against: an older group must adopt it first.
+    /// The latest revision that an item was planned against. The target must adopt it first.
     pub revision: Revision,
-    /// What is taken in.
+    /// The items to store.
     #[serde(with = "encoding::list")]
     pub items: Vec<Carried>,
 }
@@ -75,7 +75,7 @@ pub struct Carried {
     pub to: CarriedTo,
 }
 
-/// Where something goes in another group. Variants are only ever added at the end.
+/// A destination in another group. Variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CarriedTo {
     /// Into a queue.
@@ -84,7 +84,7 @@ pub enum CarriedTo {
         queue: QueueId,
         /// Delay asked for, in milliseconds from the acceptance; `None` takes the queue's.
         delay_ms: Option<u64>,
-        /// What the queue must know of it.
+        /// The metadata that the queue needs.
         marks: Marks,
     },
     /// Into a parked list.
@@ -93,7 +93,7 @@ pub enum CarriedTo {
         subscription: SubscriptionId,
         /// Stable code of the reason.
         code: String,
-        /// The reason, for people.
+        /// A human-readable reason.
         detail: String,
         /// The plugin version that failed, as `name@version`.
         plugin: Option<String>,
@@ -104,9 +104,9 @@ pub enum CarriedTo {
     DeadLetter {
         /// The dead-letter queue.
         queue: QueueId,
-        /// What the queue must know of it.
+        /// The metadata that the queue needs.
         marks: Marks,
-        /// Where it died, and why.
+        /// Its source queue, and why it became a dead letter.
         letter: Box<crate::messaging::dead_letter::DeadLetterOrigin>,
     },
     /// Into a queue, by a repair: no other message is dropped for it.
@@ -115,13 +115,13 @@ pub enum CarriedTo {
         queue: QueueId,
         /// See [`CarriedTo::Queue`].
         delay_ms: Option<u64>,
-        /// What the queue must know of it.
+        /// The metadata that the queue needs.
         marks: Marks,
     },
 }
 
 impl CarriedTo {
-    /// The way into a queue, by a repair or for a new event.
+    /// The destination in a queue, for a repair or a new event.
     #[must_use]
     pub fn entry(queue: QueueId, delay_ms: Option<u64>, marks: Marks, is_repair: bool) -> Self {
         if is_repair {
@@ -150,11 +150,11 @@ impl CarriedTo {
     }
 }
 
-/// Confirms how much of its outbox another group has taken in.
+/// Confirms how much of the outbox another group has stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
     /// The other group.
     pub to: GroupId,
-    /// The last sequence that it has taken in.
+    /// The last sequence that it has stored.
     pub upto: u64,
 }

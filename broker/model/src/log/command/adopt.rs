@@ -1,4 +1,4 @@
-//! What data groups are told of the catalog.
+//! The catalog changes that data groups adopt.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,15 +10,14 @@ use crate::config::topic::Retention;
 use crate::jobs::cursor::Start;
 use crate::messaging::partition::Partition;
 
-/// News of the catalog for a data group. Idempotent: news that is older than the group, or was made
-/// for a revision that the group has left, is answered and changes nothing.
+/// Catalog changes for a data group. Idempotent: changes that are older than the group, or were
+/// made for a revision that it has left, get a response and have no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adopt {
-    /// The revision that the group stands at afterwards: plans made against an older one are
-    /// refused.
+    /// The group's revision afterwards. Plans made against an older one are refused.
     pub revision: Revision,
-    /// The revision that the group stands at before. News that were proposed while earlier ones
-    /// were under way repeat those, and a queue must not be awaited twice.
+    /// The group's revision before. Changes that are proposed while earlier ones are in flight
+    /// repeat those, and a queue must not be awaited twice.
     pub after: Revision,
     /// All changes of the catalog that concern this group since its last revision.
     pub changes: Vec<Change>,
@@ -27,13 +26,13 @@ pub struct Adopt {
 /// One change that a data group must know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// A queue was created or configured anew.
+    /// A queue was created or reconfigured.
     Queue {
         /// The queue.
         id: QueueId,
         /// Its name.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: QueueConfig,
         /// Its dead-letter queue, resolved.
         dead_letter: Option<QueueId>,
@@ -41,17 +40,16 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         partition: Option<Box<Partition>>,
     },
-    /// A queue was deleted: its entries go.
+    /// A queue was deleted, with its entries.
     QueueDeleted {
         /// The queue.
         id: QueueId,
     },
-    /// A topic keeps so many events from now on. Not told of a new topic that keeps as many as one
-    /// without a configuration.
+    /// Sets a topic's retention. Not sent for a new topic with the default retention.
     TopicKeeps {
         /// The topic.
         id: TopicId,
-        /// How many.
+        /// The new retention.
         retention: Retention,
     },
     /// A topic was deleted.
@@ -59,27 +57,26 @@ pub enum Change {
         /// The topic.
         id: TopicId,
     },
-    /// A subscription was deleted: its parked events go, and those that are still under way go when
-    /// they come.
+    /// A subscription was deleted. Its parked events are dropped, and those in flight on arrival.
     SubscriptionDeleted {
         /// The subscription.
         id: SubscriptionId,
     },
-    /// A subscription runs over the events of its topic from now on.
+    /// A subscription processes the retained events of its topic from now on.
     SubscriptionFollows {
         /// The subscription.
         id: SubscriptionId,
         /// The topic.
         topic: TopicId,
-        /// Where it begins; with the next event that is published when `None`.
+        /// The start position; `None` for the next published event.
         start: Option<Start>,
     },
-    /// The plugin of a subscription forgets everything.
+    /// The plugin state of a subscription is cleared.
     SubscriptionForgets {
         /// The subscription.
         id: SubscriptionId,
     },
-    /// The next plugin of a subscription makes its state of what the present one remembers.
+    /// The next plugin of a subscription starts to migrate the current plugin's state.
     SubscriptionMigrates {
         /// The subscription.
         id: SubscriptionId,
@@ -90,11 +87,10 @@ pub enum Change {
     SubscriptionMigrated {
         /// The subscription.
         id: SubscriptionId,
-        /// Whether the next plugin takes over with its state. Else nothing is left of that.
+        /// Whether the next plugin takes over with its state. If not, that state is deleted.
         takes_over: bool,
     },
-    /// A queue leaves the group: from here on it serves nothing of it, hands it over and sends on
-    /// what still comes.
+    /// A queue leaves the group, which stops serving it, hands it over and forwards later arrivals.
     QueueLeaves {
         /// The queue.
         id: QueueId,
@@ -121,12 +117,12 @@ pub enum Change {
         /// The revision that began the move.
         revision: Revision,
     },
-    /// A queue is awaited no more: it stays where it is.
+    /// A queue is no longer awaited: it stays where it is.
     QueueStays {
         /// The queue.
         id: QueueId,
     },
-    /// A queue was handed over: what is left of it here goes. What still comes is sent on.
+    /// A queue was handed over: its remaining rows are deleted, and later arrivals forwarded.
     QueueLeft {
         /// The queue.
         id: QueueId,
@@ -162,6 +158,6 @@ pub enum Change {
         /// The change of the topic, or of one of its subscriptions.
         change: Box<Change>,
     },
-    /// The cluster's state of recovery. Like its format, it comes with all changes.
+    /// The cluster's recovery state. Like the format, it accompanies every list of changes.
     Recovery(crate::admin::recovery::Recovery),
 }

@@ -39,23 +39,24 @@ pub enum CatalogCommand {
     PutTopic {
         /// The topic.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: TopicConfig,
         /// Why its admission plugin changes, if it does.
         #[serde(default, skip_serializing_if = "Cause::is_default")]
         cause: Cause,
         /// The data groups that a new one may be placed in; empty when there is only one.
         among: Vec<GroupId>,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a topic.
     DeleteTopic {
         /// The topic.
         name: Name,
-        /// Its subscriptions go with it; without this, a topic that has some is refused as in use.
+        /// Whether to delete its subscriptions too. If not, a topic that has any is refused as in
+        /// use.
         cascade: bool,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Creates or updates a subscription.
@@ -64,11 +65,11 @@ pub enum CatalogCommand {
         topic: Name,
         /// The subscription.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: SubscriptionConfig,
-        /// Why its plugin changes, if the change does that.
+        /// Why its plugin changes, if it does.
         cause: Cause,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a subscription.
@@ -77,27 +78,27 @@ pub enum CatalogCommand {
         topic: Name,
         /// The subscription.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Creates or updates a queue.
     PutQueue {
         /// The queue.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: QueueConfig,
         /// Where a new one is placed if `among` is empty; one that exists stays where it is.
         group: GroupId,
         /// The data groups that a new one may be placed in; empty when there is only one.
         among: Vec<GroupId>,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a queue with all its entries.
     DeleteQueue {
         /// The queue.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Adds a plugin version. The command's only payload is the component, or the last part of it.
@@ -112,35 +113,34 @@ pub enum CatalogCommand {
         /// Its version.
         version: String,
     },
-    /// Forgets news that every data group has adopted.
+    /// Drops the changes that every data group has adopted.
     Forget {
-        /// The last revision to forget.
+        /// The last revision to drop.
         upto: Revision,
     },
-    /// Raises the format version of the cluster: every member, learners too, supports it and has
-    /// written that down. A revision of the catalog, so that no plan from before counts after it.
-    /// Never lowers.
+    /// Raises the cluster's format version, once every member, including learners, supports and has
+    /// persisted it. It takes a catalog revision, which invalidates earlier plans. It never lowers
+    /// the version.
     RaiseVersion {
-        /// From now on.
+        /// The new version.
         to: FormatVersion,
     },
-    /// Begins to move a queue to another data group, with all that dead letters tie to it. Only
-    /// confirms if the queue is there or on its way there. A move back to a group that the queue
-    /// has not left yet cancels the move.
+    /// Starts to move a queue to another data group, with the queues that dead letters link to it.
+    /// Only confirms if the queue is already there or moving there. A move back to a group that the
+    /// queue has not left yet cancels the move.
     MoveQueue {
         /// The queue.
         name: Name,
         /// The group.
         to: GroupId,
     },
-    /// Queues leave, since their new group is ready. A move that is further or unknown changes
-    /// nothing.
+    /// Lets the queues leave, since their new group is ready. Ignored if the move is past this
+    /// stage or unknown.
     Leave {
         /// The revision that began the move.
         revision: Revision,
     },
-    /// Queues have moved: their new group has everything. A move that is over or unknown changes
-    /// nothing.
+    /// Ends a move: the new group has all data. Ignored if the move is finished or unknown.
     EndMove {
         /// The revision that began the move.
         revision: Revision,
@@ -149,62 +149,62 @@ pub enum CatalogCommand {
     PutSchedule {
         /// The schedule.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: ScheduleConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a schedule.
     DeleteSchedule {
         /// The schedule.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Creates or updates an alarm.
     PutAlarm {
         /// The alarm.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: AlarmConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes an alarm.
     DeleteAlarm {
         /// The alarm.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
-    /// Notes what an alarm says: from then on notifiers are told.
+    /// Records an alarm's evaluation, which triggers its notifications.
     NoteAlarm(AlarmEvaluation),
-    /// Notes that a notifier was told of a record, or is told no more.
+    /// Records that a notification was sent or abandoned.
     EndTelling {
         /// The number of the record.
         record: u64,
         /// The notifier.
         notifier: Name,
-        /// Why it was given up.
+        /// Why it was abandoned.
         failure: Option<String>,
     },
     /// Creates or updates a notifier.
     PutNotifier {
         /// The notifier.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: NotifierConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a notifier that no alarm names.
     DeleteNotifier {
         /// The notifier.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
-    /// Has a notifier told that somebody tries it.
+    /// Sends a test notification.
     TestNotifier {
         /// The notifier.
         name: Name,
@@ -213,89 +213,89 @@ pub enum CatalogCommand {
     PutSilence {
         /// The silence.
         name: Name,
-        /// Its configuration from now on.
+        /// Its new configuration.
         config: SilenceConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a silence.
     DeleteSilence {
         /// The silence.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Creates or updates a user.
     PutUser {
         /// The user.
         name: Name,
-        /// The configuration from now on.
+        /// The new configuration.
         config: UserConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a user with all keys.
     DeleteUser {
         /// The user.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Creates or updates a team.
     PutTeam {
         /// The team.
         name: Name,
-        /// The configuration from now on.
+        /// The new configuration.
         config: TeamConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a team without users.
     DeleteTeam {
         /// The team.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Creates or updates a policy.
     PutPolicy {
         /// The policy.
         name: Name,
-        /// The configuration from now on.
+        /// The new configuration.
         config: PolicyConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a policy that no user has.
     DeletePolicy {
         /// The policy.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Sets the policy of a queue or topic.
     PutResourcePolicy {
-        /// What has the policy.
+        /// The queue or topic.
         of: PolicyOwner,
-        /// The policy from now on.
+        /// The new policy.
         config: ResourcePolicyConfig,
-        /// What must be so of the policy before.
+        /// The precondition on the policy.
         expect: Expect,
     },
-    /// Takes away the policy of a queue or topic.
+    /// Deletes the policy of a queue or topic.
     DeleteResourcePolicy {
-        /// What has the policy.
+        /// The queue or topic.
         of: PolicyOwner,
-        /// What must be so of the policy before.
+        /// The precondition on the policy.
         expect: Expect,
     },
-    /// Makes a key.
+    /// Creates a key.
     AddKey {
         /// The user.
         user: Name,
         /// The digest of the token.
         digest: Digest,
-        /// When the key ends, and what it is good for.
+        /// The key's expiry and restrictions.
         config: KeyConfig,
     },
     /// Deletes a key.
@@ -305,56 +305,56 @@ pub enum CatalogCommand {
         /// The key.
         key: KeyId,
     },
-    /// Does what somebody asked for, and records it if it changes something.
+    /// Runs a command for an actor, and audits it if it changes something.
     By {
-        /// Who asked.
+        /// The caller.
         actor: Actor,
-        /// What.
+        /// The command.
         command: Box<CatalogCommand>,
     },
-    /// Records what somebody does in another group.
+    /// Adds an action in another group to the audit log.
     Note {
-        /// Who.
+        /// The caller.
         actor: Actor,
         /// The action, as in `queue:purge`.
         action: String,
-        /// The thing, as in `queue/orders`.
+        /// The resource, as in `queue/orders`.
         resource: String,
     },
     /// Creates or updates an account.
     PutAccount {
         /// Its number.
         name: Name,
-        /// The configuration from now on.
+        /// The new configuration.
         config: AccountConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes an account with its users, teams and policies.
     DeleteAccount {
         /// Its number.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
-    /// Says what a user of another account may do in an account.
+    /// Sets the permissions that a user of another account has in an account.
     PutCollaborator {
         /// The user, as [`crate::catalog::Collaborator`] has it.
         name: Name,
-        /// The configuration from now on.
+        /// The new configuration.
         config: CollaboratorConfig,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
     /// Deletes a collaborator.
     DeleteCollaborator {
         /// The user.
         name: Name,
-        /// What must be so before.
+        /// The precondition.
         expect: Expect,
     },
-    /// Brings a part of a component that is too large for one entry of the log: the command's only
-    /// payload. [`CatalogCommand::PutPlugin`] brings the last part.
+    /// Stores a part of a component that is too large for one log entry. The part is the command's
+    /// only payload. [`CatalogCommand::PutPlugin`] carries the last part.
     PutPart {
         /// The digest of the whole component.
         digest: String,
@@ -367,7 +367,7 @@ pub enum CatalogCommand {
         /// The version of the cluster.
         to: FormatVersion,
     },
-    /// Runs a deletion that rests on a [`Close`](super::Close), unless that may have ended.
+    /// Runs a deletion that depends on a [`Close`](super::Close), unless that may have expired.
     Before {
         /// The outcome of the [`Close`](super::Close).
         deadline: crate::Timestamp,
@@ -392,7 +392,7 @@ pub enum CatalogCommand {
         /// The groups that may get them.
         among: Vec<GroupId>,
     },
-    /// Notes that a queue's old partitions have handed over their keys.
+    /// Records that a queue's old partitions have handed over their keys.
     EndRaise {
         /// The queue.
         queue: crate::QueueId,

@@ -22,6 +22,6 @@ pub struct Close {
 pub enum CloseIf {
     /// The queue has no entry. It then accepts none.
     Empty,
-    /// Nobody has received for this many milliseconds. Then nobody can.
+    /// The queue had no receive for this many milliseconds. It then allows none.
     IdleFor(u64),
 }

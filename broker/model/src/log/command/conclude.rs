@@ -13,14 +13,13 @@ pub struct Conclude {
     pub queue: QueueId,
     /// The sequence of the transaction in it.
     pub sequence: u64,
-    /// Remembers how the transaction ended. The `request` of its key tells a commit from a
-    /// rollback.
+    /// Stores how the transaction ended. The key's `request` distinguishes commit from rollback.
     pub once: EventDeduplication,
     /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
-    /// The last revision that changed what the plans follow.
+    /// The last revision that affects the plans.
     pub since: Revision,
-    /// What the plans name of other groups.
+    /// The plans' destinations in other groups.
     pub elsewhere: Elsewhere,
     /// The events, in order; none when the transaction is rolled back.
     #[serde(with = "encoding::list")]

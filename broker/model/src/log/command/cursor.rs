@@ -1,4 +1,4 @@
-//! Commands about subscriptions that run over the events which their topic keeps.
+//! Commands for subscriptions that process their topic's retained events.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,44 +8,43 @@ use crate::base::id::{Revision, SubscriptionId};
 use crate::jobs::cursor::Obstacle;
 use crate::messaging::state::Write;
 
-/// Advances a subscription: the deliveries of the next events and the new position of the cursor
-/// are one atomic change. The changed forms are the proposal's payloads, those of one event after
-/// those of the one before.
+/// Advances a subscription: delivers the next events and moves the cursor atomically. The
+/// proposal's payloads are the changed forms, in event order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advance {
     /// The subscription.
     pub subscription: SubscriptionId,
     /// The step of the cursor that the plans were made for.
     pub step: u64,
-    /// The last event that is done then.
+    /// The last event that this step completes.
     pub upto: u64,
     /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
-    /// The last revision that changed what the plans follow.
+    /// The last revision that affects the plans.
     pub since: Revision,
-    /// What the plans name of other groups.
+    /// The plans' destinations in other groups.
     pub elsewhere: Elsewhere,
-    /// The events that go anywhere, by their sequence in the topic.
+    /// The events that have a destination, by their sequence in the topic.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,
-    /// Why the event behind them is not done yet, if it was tried.
+    /// Why the next event is blocked, if it was tried.
     pub obstacle: Option<Obstacle>,
 }
 
-/// Has a subscription go through a part of the past again, or pass over events.
+/// Makes a subscription reprocess a range of past events, or skip events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
     /// The subscription.
     pub subscription: SubscriptionId,
-    /// The event to go on with.
+    /// The event to continue with.
     pub from: u64,
-    /// The last event of the past; all that the subscription had done when `None`.
+    /// The last event to replay; `None` for all that the subscription had processed.
     pub to: Option<u64>,
     /// Whether the deliveries of the replay get new event ids.
     pub has_new_ids: bool,
 }
 
-/// Adds to the state that the next plugin of a subscription makes of the present one.
+/// Adds to the state that a subscription's next plugin builds from the current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migrate {
     /// The subscription.
@@ -54,17 +53,17 @@ pub struct Migrate {
     pub step: u64,
     /// The last key that was handed over; `None` when there are no more.
     pub upto: Option<String>,
-    /// What the plugin made of the keys up to there.
+    /// The writes that the plugin produced for the keys up to `upto`.
     pub writes: Vec<Write>,
 }
 
-/// Changes what the plugin of a subscription remembers.
+/// Changes the plugin state of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetState {
     /// The subscription.
     pub subscription: SubscriptionId,
-    /// Whether it forgets everything first.
+    /// Whether to clear the state first.
     pub clears: bool,
-    /// What changes.
+    /// The changes.
     pub writes: Vec<Write>,
 }

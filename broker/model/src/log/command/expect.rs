@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::Revision;
 
-/// What a change expects of the thing it changes (`If-Match`, `If-None-Match: *`).
+/// A precondition on the changed resource (`If-Match`, `If-None-Match: *`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expect {
     /// Nothing.
@@ -16,7 +16,7 @@ pub enum Expect {
     Present,
     /// It has this version.
     Version(Revision),
-    /// It does not exist, and no queue whose name differs in the case of letters alone. For other
-    /// things than queues the same as [`Expect::Absent`].
+    /// Neither it nor a queue whose name differs only in case exists. For resources other than
+    /// queues, the same as [`Expect::Absent`].
     Unlike,
 }

@@ -57,7 +57,7 @@ pub struct CopiedMessage {
     pub leased_until: Option<Timestamp>,
     /// Its lane and expiry time.
     pub marks: Marks,
-    /// Where it died, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     pub letter: Option<Box<DeadLetterOrigin>>,
 }
 

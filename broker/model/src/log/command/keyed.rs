@@ -6,26 +6,26 @@ use super::{Command, EventDeduplication};
 use crate::base::id::KeyScope;
 use crate::log::outcome::Outcome;
 
-/// Runs a command, unless its key is remembered.
+/// Runs a command, unless a result is stored for its key.
 ///
-/// The first run has the outcome of the command. The group then remembers a *record*: `context`,
+/// The first run has the outcome of the command. The group then stores a *record*: `context`,
 /// followed by the [`Keyed::summary`] of that outcome. A repeat changes nothing, and has the
 /// outcome [`Outcome::Accepted`] with one number of the record in each `sequence`. That is the form
-/// in which the results of sends are remembered, expire, and move with their queue.
+/// in which the results of sends are stored, expire, and move with their queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keyed {
-    /// The topic or queue that remembers the key.
+    /// The topic or queue that stores the key.
     pub scope: KeyScope,
     /// The key and its window.
     pub once: EventDeduplication,
     /// Numbers of the response that the outcome does not have.
     pub context: Vec<u64>,
-    /// Without a command only `context` is remembered, and the first outcome is that of a repeat.
+    /// Without a command only `context` is stored, and the first outcome is that of a repeat.
     pub command: Option<Box<Command>>,
 }
 
 impl Keyed {
-    /// The numbers that a repeat needs of an outcome; `None` for one that is not remembered.
+    /// The numbers of an outcome that a repeat needs; `None` for an outcome that is not stored.
     #[must_use]
     pub fn summary(outcome: &Outcome) -> Option<Vec<u64>> {
         Some(match outcome {

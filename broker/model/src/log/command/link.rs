@@ -62,7 +62,7 @@ pub struct Pull {
     pub events: Transferred,
 }
 
-/// What a message keeps from its source.
+/// The metadata that a message keeps from its source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PullOrigin {
     /// When the source accepted it, if its age counts here.

@@ -1,4 +1,4 @@
-//! What a queue is handed over with when it moves to another group.
+//! The data that is handed over when a queue moves to another group.
 //!
 //! The old group no longer serves the queue, so its data does not change: a part that is handed
 //! over twice is the same both times.
@@ -22,43 +22,42 @@ pub struct TakeOver {
     pub source: GroupId,
     /// The revision that began the move.
     pub revision: Revision,
-    /// What is taken over.
+    /// The content of this part.
     pub part: Part,
 }
 
-/// What is taken over at once. Variants are only ever added at the end.
+/// The data of one step of a move. Variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// All queues of the move begin to live here, at once: dead letters go from one to another.
+    /// Starts all queues of the move here, atomically, since dead letters pass between them.
     Begin(#[serde(with = "encoding::list")] Vec<QueueDeparture>),
     /// Entries of one queue, in order.
     Entries {
         /// The queue.
         queue: QueueId,
-        /// All that it has from this sequence …
+        /// The start of the sequence range that this part covers, inclusive.
         from: u64,
-        /// … to before this one.
+        /// The end of the range, exclusive.
         until: u64,
         /// The entries.
         #[serde(with = "encoding::list")]
         entries: Vec<Moved>,
     },
-    /// Remembered requests of one queue, in order of their keys.
+    /// Stored results of one queue, in key order.
     Keys {
         /// The queue.
         queue: QueueId,
-        /// All behind this key; from the first on without one.
+        /// The part starts after this key; `None` for the first part.
         after: Option<[u8; 16]>,
-        /// The requests.
+        /// The results.
         #[serde(with = "encoding::list")]
         keys: Vec<StoredResult>,
         /// Whether these are the last.
         is_last: bool,
     },
-    /// Takes over nothing: asks whether all these queues could begin here, before any of them
-    /// leaves.
+    /// Checks that all these queues could start here, before any of them leaves. Transfers nothing.
     Ask(Vec<QueueId>),
-    /// Acked entries of one queue that a rewind can bring back, in order.
+    /// Acked entries of one queue that a rewind can restore, in order.
     Acked {
         /// The queue.
         queue: QueueId,
@@ -74,9 +73,9 @@ pub enum Part {
     Urgent {
         /// The queue.
         queue: QueueId,
-        /// All such entries from this sequence …
+        /// The start of the sequence range that this part covers, inclusive.
         from: u64,
-        /// … to before this one.
+        /// The end of the range, exclusive.
         until: u64,
         /// The entries.
         #[serde(with = "encoding::list")]
@@ -84,7 +83,7 @@ pub enum Part {
     },
 }
 
-/// A queue as it stood when it began to leave.
+/// The state of a queue when it began to leave.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueDeparture {
     /// The queue.
@@ -95,19 +94,19 @@ pub struct QueueDeparture {
     pub fresh: u64,
     /// The sequence of the next entry.
     pub tail: u64,
-    /// How many entries are ready.
+    /// The number of ready entries.
     pub ready: u64,
-    /// How many are leased.
+    /// The number of leased entries.
     pub leased: u64,
-    /// How many are delayed.
+    /// The number of delayed entries.
     pub delayed: u64,
     /// The sum of their sizes, in bytes.
     pub bytes: u64,
-    /// When the latest entry came.
+    /// When the latest entry arrived.
     pub latest: Timestamp,
-    /// What has happened to the queue.
+    /// Its totals.
     pub totals: QueueTotals,
-    /// Deduplication ids of the entries before this one are forgotten.
+    /// The deduplication ids of entries before this sequence are no longer valid.
     pub purged_to: u64,
     /// Set from [`Feature::CompleteMoves`](crate::Feature::CompleteMoves) on.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,20 +131,20 @@ pub struct QueueHistory {
 pub struct MovedAcked {
     /// Its sequence.
     pub sequence: u64,
-    /// When it came into the queue.
+    /// When it was enqueued.
     pub enqueued_at: Timestamp,
     /// Its lane and stamp.
     pub marks: Marks,
 }
 
-/// One entry, as it stood.
+/// The state of one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
     /// Its sequence, which it keeps.
     pub sequence: u64,
-    /// When it came into the queue.
+    /// When it was enqueued.
     pub enqueued_at: Timestamp,
-    /// How often it was received.
+    /// Its receive count.
     pub receive_count: u32,
     /// When it was received first.
     pub first_received_at: Option<Timestamp>,
@@ -153,22 +152,22 @@ pub struct Moved {
     pub due: Option<Timestamp>,
     /// Nonce and end of its lease, if it is leased: receipts stay valid.
     pub lease: Option<(u64, Timestamp)>,
-    /// Where it comes from, if it is a dead letter.
+    /// Its origin, if it is a dead letter.
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// Whether it was accepted long before entries that are in front of it.
     pub is_late: bool,
-    /// What the queue knows of it.
+    /// Its marks.
     pub marks: Marks,
 }
 
-/// One remembered request.
+/// The stored result of one request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredResult {
     /// The digest of its key.
     pub key: [u8; 16],
     /// The digest of the request.
     pub request: u64,
-    /// When it is forgotten.
+    /// When it expires.
     pub expires: Timestamp,
     /// The result of the request.
     #[serde(with = "encoding::list")]

@@ -18,7 +18,7 @@ use crate::rollout::redo::RedoTask;
 
 /// A command that has outcomes of one type, unless it is refused.
 pub trait Paired: Into<Command> {
-    /// What comes of it.
+    /// The type of its result.
     type Outcome;
 
     /// Extracts the result from an outcome; `None` for the outcome of another command.

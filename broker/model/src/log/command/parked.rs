@@ -8,22 +8,22 @@ use crate::base::id::{Revision, SubscriptionId};
 use crate::messaging::decision::Decision;
 use crate::messaging::state::Write;
 
-/// Delivers parked events of one subscription by a new plan, atomically. The changed forms are the
-/// proposal's payloads, those of one event after those of the one before.
+/// Delivers parked events of one subscription by a new plan, atomically. The proposal's payloads
+/// are the changed forms, in event order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveParked {
     /// The subscription.
     pub subscription: SubscriptionId,
     /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
-    /// The last revision that changed what the plans follow.
+    /// The last revision that affects the plans.
     pub since: Revision,
-    /// What the plans name of other groups.
+    /// The plans' destinations in other groups.
     pub elsewhere: Elsewhere,
     /// The events, by their sequence in the parked list.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,
-    /// The step of the subscription's cursor that the plans were made for, if its plugin remembers.
+    /// The cursor step that the plans were made for, if the subscription's plugin is stateful.
     pub step: Option<u64>,
 }
 
@@ -42,13 +42,13 @@ pub struct Replanned {
     /// with the new reason.
     #[serde(with = "encoding::list")]
     pub parked: Vec<Park>,
-    /// What subscriptions decide about it now, for its topic to keep.
+    /// The new decisions of subscriptions, which its topic stores.
     pub decisions: Vec<Decision>,
-    /// What its subscription remembers of it.
+    /// Its changes to the subscription's plugin state.
     pub writes: Vec<Write>,
 }
 
-/// Drops parked events of one subscription for good.
+/// Permanently drops parked events of one subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discard {
     /// The subscription.

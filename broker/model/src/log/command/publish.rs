@@ -1,4 +1,4 @@
-//! Commands that accept events, each with where it goes.
+//! Commands that accept events, each with its destinations.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +18,9 @@ pub struct Publish {
     pub topic: TopicId,
     /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
-    /// The last revision that changed what the plans follow. So they are right for each revision
-    /// from this one to `revision`.
+    /// The last revision that affects the plans. They are valid from it up to `revision`.
     pub since: Revision,
-    /// What the plans name of other groups.
+    /// The plans' destinations in other groups.
     pub elsewhere: Elsewhere,
     /// `Idempotency-Key`, if one was sent.
     pub deduplication: Option<Deduplication>,
@@ -30,8 +29,8 @@ pub struct Publish {
     pub events: Vec<Routed>,
 }
 
-/// One event with its plan. Its payloads are `payloads` consecutive ones of the proposal, following
-/// those of the event before; the first is the event as published.
+/// One event with its plan. It owns the next `payloads` payloads of the proposal; the first is the
+/// event as published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Routed {
     /// How many payloads of the proposal are this event's: 1, and one more for each changed form.
@@ -42,22 +41,22 @@ pub struct Routed {
     /// Where it is parked.
     #[serde(with = "encoding::list")]
     pub parked: Vec<Park>,
-    /// What its publisher asked for it.
+    /// The publisher's options.
     pub options: EventOptions,
-    /// The CRC-32C of its `id`: the topic finds the event by it.
+    /// The CRC-32C of its `id`, by which the topic indexes the event.
     pub id_crc: [u8; 4],
-    /// What subscriptions decided about it, for the topic to keep.
+    /// The decisions of subscriptions, which the topic stores.
     pub decisions: Vec<Decision>,
 }
 
-/// What a publisher asks for one event.
+/// A publisher's options for one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventOptions {
     /// Delay before it is ready, in milliseconds; `None` takes that of each queue.
     pub delay_ms: Option<u64>,
-    /// Accepts it once: another event of the same key gets the result of this one.
+    /// Deduplicates it: another event with the same key gets this one's result.
     pub once: Option<EventDeduplication>,
-    /// When it is ready, in place of a delay; a time that has passed says at once.
+    /// When it is ready, instead of a delay; immediately if the time has passed.
     pub deliver_at: Option<Timestamp>,
 }
 
@@ -89,7 +88,7 @@ pub struct Delivery {
     pub payload: u32,
     /// Delay that a plugin asks for, in milliseconds; `None` takes that of the event.
     pub delay_ms: Option<u64>,
-    /// What the queue must know of it.
+    /// The metadata that the queue needs.
     pub marks: Marks,
     /// The partition that gets it, if the queue has several.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -113,7 +112,7 @@ pub struct Park {
     pub payload: u32,
     /// Stable code: `plugin_trap`, `plugin_timeout`, `rejected`, `paused`, ….
     pub code: String,
-    /// A sentence for people.
+    /// A human-readable reason.
     pub detail: String,
     /// The plugin version that failed, as `name@version`.
     pub plugin: Option<String>,
@@ -145,16 +144,15 @@ impl Park {
     }
 }
 
-/// Deduplication of one request: what it comes to is remembered whole, one result for each of its
-/// events.
+/// The deduplication of one request. Its whole result is stored: one item per event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deduplication {
     /// The digest of the key and of the request.
     pub key: DeduplicationKey,
     /// Length of the window, in milliseconds.
     pub window_ms: u64,
-    /// Events of the request that are refused already, in order: the place of each in the request,
-    /// and why. A retry must get the same refusals, even if the checks would pass by then.
+    /// The events that are already refused, in order: each one's index in the request, and the
+    /// reason. A retry must get the same refusals, even if the checks would pass by then.
     #[serde(with = "encoding::list")]
     pub declined: Vec<(u32, Declined)>,
 }
@@ -166,10 +164,10 @@ pub struct Send {
     pub queue: QueueId,
     /// `Idempotency-Key`, if one was sent.
     pub deduplication: Option<Deduplication>,
-    /// What is asked for each event, in the order of the proposal's payloads: one each.
+    /// The options of each event, in the order of the proposal's payloads.
     #[serde(with = "encoding::list")]
     pub events: Vec<EventOptions>,
-    /// What the queue must know of each event. Empty when that is nothing.
+    /// The marks of each event; empty if none has any.
     #[serde(with = "encoding::list")]
     pub marks: Vec<Marks>,
     /// The partition count that the events were routed for; `None` for an unpartitioned queue.

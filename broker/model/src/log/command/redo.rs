@@ -10,7 +10,7 @@ use crate::jobs::cursor::Obstacle;
 use crate::rollout::redo::Corrected;
 use crate::rollout::redo::RedoMode;
 
-/// Begins a redo. One of a subscription runs at a time.
+/// Starts a redo. A subscription runs one at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartRedo {
     /// The subscription.
@@ -20,7 +20,7 @@ pub struct StartRedo {
     /// The plugins that are to decide, under their full names.
     #[serde(with = "json_text")]
     pub pipeline: Pipeline,
-    /// What it does with what it finds.
+    /// The mode.
     pub mode: RedoMode,
     /// The first event.
     pub from: u64,
@@ -35,13 +35,12 @@ pub struct StopRedo {
     pub subscription: SubscriptionId,
     /// Only the redo with this number.
     pub id: Option<u64>,
-    /// Why it cannot go on; `None` when somebody cancels it.
+    /// Why it cannot continue; `None` if it is cancelled.
     pub failure: Option<Obstacle>,
 }
 
-/// Advances a redo: the new deliveries of the next events replace the old ones, atomically with the
-/// new position of the redo. The changed forms are the proposal's payloads, those of one event
-/// after those of the one before; a dry redo has none.
+/// Advances a redo: atomically replaces the deliveries of the next events and moves its position.
+/// The proposal's payloads are the changed forms, in event order; a dry redo has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redo {
     /// The subscription.
@@ -50,32 +49,31 @@ pub struct Redo {
     pub id: u64,
     /// Its next event when the plans were made.
     pub next: u64,
-    /// The last event that is done then.
+    /// The last event that this step completes.
     pub upto: u64,
     /// The revision of the catalog that the plans were made against.
     pub revision: Revision,
-    /// The last revision that changed what the plans follow.
+    /// The last revision that affects the plans.
     pub since: Revision,
-    /// What the plans name of other groups.
+    /// The plans' destinations in other groups.
     pub elsewhere: Elsewhere,
-    /// The events that may be wrong, by their sequence in the topic. One that the subscription
-    /// would park is one that the plugin fails on.
+    /// The events that may be wrong, by their sequence in the topic. An event that the subscription
+    /// would park counts as a plugin failure.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,
-    /// Those of them whose wrong messages in other groups were taken back, by their sequence. The
-    /// redo comes back to all others that have such messages: the topic has to know first that
-    /// these are wrong.
+    /// The sequences of the events whose wrong messages in other groups were retracted. The redo
+    /// revisits all other events with such messages, because the topic must first mark them wrong.
     pub settled: Vec<u64>,
     /// The results of these messages.
     pub away: Vec<(QueueId, Corrected)>,
-    /// Why the event behind them is not done yet, if it was tried.
+    /// Why the next event is blocked, if it was tried.
     pub obstacle: Option<Obstacle>,
     /// Set from [`Feature::DeliveryRecord`](crate::Feature) on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<RedoDetails>,
 }
 
-/// What the node that runs a redo adds to a step.
+/// The details that the node running a redo adds to a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedoDetails {
     /// The digest of the plugin's configuration.

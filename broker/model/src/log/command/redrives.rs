@@ -1,4 +1,4 @@
-//! Redrives: step by step, and those that go on by themselves.
+//! Redrives: stepwise, and in the background.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,17 +6,17 @@ use crate::base::id::{GroupId, QueueId, Revision};
 use crate::base::name::Name;
 use crate::jobs::redrive::RedriveCursor;
 
-/// Begins to move the dead letters back that are ready now, the oldest first. One redrive at a time
-/// runs in a queue.
+/// Starts to move back the dead letters that are ready now, oldest first. A queue runs one redrive
+/// at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartRedrive {
     /// The dead-letter queue.
     pub queue: QueueId,
-    /// Where to, instead of the sources: a queue of the same group.
+    /// The target instead of the source queues; must be in the same group.
     pub to: Option<(QueueId, Name)>,
-    /// Most messages a second; as fast as it goes when absent.
+    /// The maximum messages per second; unlimited if absent.
     pub per_second: Option<u32>,
-    /// Most messages; all when absent.
+    /// The maximum number of messages; all if absent.
     pub max: Option<u64>,
 }
 
@@ -36,14 +36,13 @@ pub struct StopRedrive {
 pub struct Redrive {
     /// The dead-letter queue.
     pub queue: QueueId,
-    /// Where to, instead of the sources.
+    /// The target instead of the source queues.
     pub to: Option<QueueId>,
     /// The group of `to`, if it is another one.
     pub group: Option<GroupId>,
-    /// The revision of the catalog that the request was made against: `group` may be another one
-    /// since.
+    /// The catalog revision that the request was made against; `group` may have changed since.
     pub revision: Revision,
-    /// Most entries.
+    /// The maximum number of entries.
     pub max: u32,
 }
 
@@ -57,7 +56,7 @@ pub struct RedriveStep {
     pub cursor: Option<RedriveCursor>,
 }
 
-/// Redrives the entries with these sequences, as far as they are ready. Needs
+/// Redrives the entries with these sequences, if they are ready. Needs
 /// [`Feature::SelectiveRedrive`](crate::Feature::SelectiveRedrive).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveSelected {

@@ -1,4 +1,4 @@
-//! What consumers do with their leases.
+//! Consumer commands: receive, settle and rewind.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::time::Timestamp;
 pub struct Receive {
     /// The queue.
     pub queue: QueueId,
-    /// Most messages.
+    /// The maximum number of messages.
     pub max: u32,
     /// Length of the leases, in milliseconds; `None` takes the queue's.
     pub visibility_ms: Option<u64>,
@@ -61,23 +61,23 @@ pub struct Settle {
     /// The leases.
     #[serde(with = "encoding::list")]
     pub items: Vec<Settlement>,
-    /// Why entries are rejected, for whoever looks at the dead letters.
+    /// Why entries are rejected; shown with the dead letters.
     pub reason: Option<String>,
     /// Whether an ack or extend counts although the lease has ended, or the entry has a newer one.
     /// Not in a FIFO queue, where another consumer may be at work on the entry.
     pub is_late: bool,
 }
 
-/// What becomes of one lease.
+/// The settlement of one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
     /// The right to settle it.
     pub receipt: Receipt,
-    /// What becomes of it.
+    /// The action.
     pub verb: SettleVerb,
 }
 
-/// What a consumer asks for one lease.
+/// A consumer's action on one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SettleVerb {
     /// The entry is done, and is deleted.
@@ -88,7 +88,7 @@ pub enum SettleVerb {
         /// ([`crate::QueueConfig::retry_seconds`]).
         delay_ms: Option<u64>,
     },
-    /// The lease gets another end.
+    /// The lease gets a new end time.
     Extend {
         /// The new length of the lease from now, in milliseconds. 0 ends the lease, and the entry
         /// can be received at once.
@@ -96,20 +96,20 @@ pub enum SettleVerb {
     },
     /// The entry becomes a dead letter, or is deleted if its queue has no dead-letter queue.
     Reject,
-    /// Nobody saw the entry: it is ready again, and the receive does not count. This and the
+    /// No consumer saw the entry: it is ready again, and the receive does not count. This and the
     /// following verbs need [`Feature::UncountedReturn`].
     Return,
     /// An endpoint accepted the entry: see [`SettleVerb::resolve`].
     Succeed,
     /// An endpoint did not accept the entry: see [`SettleVerb::resolve`].
     Fail {
-        /// How long the entry rests if it stays, in milliseconds.
+        /// The retry delay if the entry stays, in milliseconds.
         delay_ms: u64,
     },
 }
 
 impl SettleVerb {
-    /// Gives back a lease that nobody saw. At format 1 the receive counts.
+    /// The verb that returns a lease which no consumer saw. At format 1 the receive counts.
     #[must_use]
     pub fn unseen(format: FormatVersion) -> Self {
         if format.has(Feature::UncountedReturn) {
@@ -154,7 +154,7 @@ impl SettleVerb {
     }
 }
 
-/// Brings acked entries of one queue back, as far as it still has them.
+/// Restores the acked entries that a queue still retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rewind {
     /// The queue.
@@ -163,12 +163,12 @@ pub struct Rewind {
     pub since: Timestamp,
     /// Only entries from this sequence on.
     pub from: u64,
-    /// Only entries before this sequence; `None` says before those that come next.
+    /// Only entries before this sequence; `None` for the queue's next sequence.
     pub until: Option<u64>,
 }
 
 impl Settle {
-    /// The same for all receipts.
+    /// Applies one verb to all receipts.
     #[must_use]
     pub fn all(
         queue: QueueId,

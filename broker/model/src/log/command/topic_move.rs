@@ -15,7 +15,7 @@ pub struct TakeTopic {
     pub revision: Revision,
     /// The revision that the target must have adopted.
     pub needs: Revision,
-    /// What this part contains.
+    /// The stage of this part.
     pub stage: TopicStage,
     /// The stage of the next part.
     pub next: TopicStage,

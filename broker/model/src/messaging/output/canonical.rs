@@ -178,7 +178,7 @@ impl Writer {
             let mut utf8 = [0; 4];
             self.form.extend(letter.encode_utf8(&mut utf8).bytes());
         } else {
-            // Half of a surrogate pair, behind a byte that UTF-8 does not have.
+            // A lone surrogate, prefixed with a byte that never occurs in UTF-8.
             self.form.extend(b"\xfe".iter().chain(&unit.to_be_bytes()));
         }
     }
@@ -196,7 +196,7 @@ impl Writer {
             return self.form.push(b'0');
         };
         let Some(exponent) = exponent else {
-            // No arithmetic has such an exponent, so the spelling is all there is to compare.
+            // The exponent overflows, so numbers like this are compared by their spelling.
             self.form.push(b'e');
             return self.text(number);
         };

@@ -1,4 +1,4 @@
-//! People who are told of alarms by e-mail.
+//! Email recipients of alarm notifications.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub struct Email {
 }
 
 impl Email {
-    /// What is wrong with it.
+    /// Validates the number of recipients.
     pub(super) fn problem(&self) -> Option<Problem> {
         let (count, most) = (self.to.len(), limit::NOTIFIER_ADDRESSES_MAX);
         let detail = || format!("must have 1 to {most} addresses, got {count}");
@@ -29,8 +29,8 @@ impl Email {
     }
 }
 
-/// The address of a person, as in `ops@example.org`. It has nothing in it that a mail server could
-/// take for a command, or for another field of the mail.
+/// An email address, such as `ops@example.org`. It contains nothing that a mail server could
+/// interpret as a command or another header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct MailAddress(String);
@@ -70,7 +70,7 @@ impl TryFrom<String> for MailAddress {
     }
 }
 
-/// Whether a text has parts of these bytes, with dots between.
+/// Whether `text` consists of non-empty, dot-separated parts whose bytes pass `is_one`.
 fn has_parts(text: &str, is_one: impl Fn(u8) -> bool) -> bool {
     let mut parts = text.split('.');
     parts.all(|part| !part.is_empty() && part.bytes().all(&is_one))

@@ -1,4 +1,4 @@
-//! What alarms have said, and who was told.
+//! The alarm log: changes of alarm states, and their notifications.
 
 use std::collections::BTreeMap;
 
@@ -12,33 +12,31 @@ use crate::base::name::Name;
 use crate::limit;
 use crate::time::Timestamp;
 
-/// The objects for which an alarm fires, by name. At most
-/// [`crate::limit::ALARM_OBJECTS_MAX`].
+/// The objects for which an alarm fires, by name. At most [`crate::limit::ALARM_OBJECTS_MAX`].
 pub type Firing = BTreeMap<String, Fired>;
 
 /// An object for which an alarm fires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fired {
-    /// Since when.
+    /// When it started firing.
     pub since: Timestamp,
-    /// The value when the log noted it last.
+    /// The last logged value.
     pub value: Number,
-    /// When notifiers were told last; never while the alarm is silenced.
+    /// When notifiers were last notified. They are not notified while the alarm is silenced.
     pub told_at: Option<Timestamp>,
 }
 
-/// How an alarm stands.
+/// The status of an alarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmStatus {
-    /// For what it fires.
+    /// The objects for which it fires.
     pub firing: Firing,
     /// The number of its last record; 0 before the first.
     pub last: u64,
 }
 
-/// What the leader of the catalog saw of an alarm at the end of a period. A note for another
-/// version of the alarm, or for another last record, changes nothing. So each change is logged
-/// once.
+/// An alarm's evaluation by the catalog's leader at the end of a period. It is ignored unless
+/// `version` and `last` match the alarm, so each change is logged once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmEvaluation {
     /// The alarm.
@@ -49,27 +47,27 @@ pub struct AlarmEvaluation {
     pub last: u64,
     /// The end of the period.
     pub at: Timestamp,
-    /// For what it fires now.
+    /// The objects for which it fires now.
     pub firing: Firing,
-    /// What has changed: one record each.
+    /// The changes; each becomes one record.
     pub news: Vec<AlarmChanges>,
 }
 
-/// What has changed for some objects at one time.
+/// One change of an alarm's state, for a set of objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmChanges {
     /// The kind of change.
     pub kind: Kind,
-    /// Whether nobody is told: the alarm is silenced, or ended before anybody was told of it.
+    /// Whether no notification is sent: the alarm is silenced, or cleared before any was sent.
     pub silenced: bool,
-    /// The first [`crate::limit::ALARM_OBJECTS_TOLD`] of them.
+    /// The first [`crate::limit::ALARM_OBJECTS_TOLD`] objects.
     pub objects: Vec<ObjectValue>,
-    /// How many others there are.
+    /// The number of further objects.
     pub more: u64,
 }
 
 impl AlarmChanges {
-    /// News of `objects`. Those past the limit are only counted.
+    /// A change of `objects`. Those beyond the limit are only counted.
     #[must_use]
     pub fn new(kind: Kind, silenced: bool, mut objects: Vec<ObjectValue>) -> Self {
         let more = objects.len().saturating_sub(limit::ALARM_OBJECTS_TOLD);
@@ -99,7 +97,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The word for it.
+    /// Its name.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -111,22 +109,22 @@ impl Kind {
     }
 }
 
-/// An object as an alarm saw it.
+/// An object with the value that an alarm measured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectValue {
     /// Its name.
     pub name: String,
     /// The value of the period.
     pub value: Number,
-    /// Since when the alarm fires, or had fired, for it.
+    /// When the alarm started firing for it.
     pub since: Timestamp,
-    /// Why a queue is as it is, if somebody asked.
+    /// The diagnosis of a queue, if one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diagnosis: Option<String>,
 }
 
 impl ObjectValue {
-    /// An object for which an alarm fires, with the value that is known.
+    /// A firing object with its last known value.
     #[must_use]
     pub fn new(name: &str, fired: &Fired) -> Self {
         Self {
@@ -138,7 +136,7 @@ impl ObjectValue {
     }
 }
 
-/// A record of the log: committed before anybody is told.
+/// A record of the alarm log. It is committed before any notification is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// Its number: larger than those before.
@@ -149,25 +147,25 @@ pub struct Record {
     pub alarm: Name,
     /// The alarm's configuration at that time.
     pub rule: AlarmConfig,
-    /// What has changed.
+    /// The change.
     pub news: AlarmChanges,
-    /// Who is told, and whether that is done.
+    /// The notifications with their status.
     pub telling: Vec<AlarmDelivery>,
 }
 
-/// A notifier that is told of a record.
+/// The delivery of a record to one notifier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmDelivery {
     /// The notifier.
     pub notifier: Name,
-    /// When it was told, or given up; it waits until then.
+    /// When it was sent or abandoned; `None` while it is pending.
     pub ended_at: Option<Timestamp>,
-    /// Why it was given up, in words.
+    /// Why it was abandoned.
     pub failure: Option<String>,
 }
 
 impl AlarmDelivery {
-    /// Whether the notifier is still to be told.
+    /// Whether the notification is pending.
     #[must_use]
     pub fn waits(&self) -> bool {
         self.ended_at.is_none()
@@ -195,17 +193,17 @@ impl Record {
     #[must_use]
     pub fn id(&self) -> String {
         if self.telling.is_empty() {
-            // Several nodes may tell the same, each at its own time.
+            // Several nodes may send the same notification, each at its own time.
             let (number, kind) = (self.number, self.news.kind.word());
             // The id becomes a part of addresses, so the colon of an account prefix is replaced.
             let alarm = self.alarm.as_str().replace(':', ".");
             return format!("alarm_{alarm}_{number}_{kind}");
         }
-        // Numbers begin anew in another cluster, which may have the same endpoints.
+        // Numbers restart in another cluster, which may have the same endpoints.
         format!("alarm_{}_{}", self.number, self.at.0)
     }
 
-    /// Whether a notifier is still to be told.
+    /// Whether any notification is pending.
     #[must_use]
     pub fn waits(&self) -> bool {
         self.telling.iter().any(AlarmDelivery::waits)

@@ -1,4 +1,4 @@
-//! Notifiers: who is told of alarms, and how.
+//! Notifiers: the destinations of alarm notifications.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ pub struct NotifierConfig {
     #[schema(nullable = false)]
     pub queue: Option<Name>,
     /// Whether each node notifies it directly after 30 seconds without reaching a majority of the
-    /// nodes, when alarms cannot fire.
+    /// replicas of group 0, when alarms cannot fire.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub emergency: bool,
@@ -81,21 +81,21 @@ pub struct Slack {
     pub url: Option<HiddenUrl>,
 }
 
-/// Where notifications go.
+/// The destination of notifications.
 #[derive(Clone, Debug)]
 pub enum Target<'c> {
     /// To an endpoint.
     Webhook(&'c Webhook),
     /// To a channel.
     Slack(&'c Slack),
-    /// To people.
+    /// To email recipients.
     Email(&'c Email),
     /// To a topic or queue.
     Inside(Destination),
 }
 
 impl NotifierConfig {
-    /// Where notifications go; nowhere if the configuration has [`NotifierConfig::problems`].
+    /// The destination; `None` if the configuration has none.
     #[must_use]
     pub fn target(&self) -> Option<Target<'_>> {
         let webhook = self.webhook.as_ref().map(Target::Webhook);
@@ -112,7 +112,7 @@ impl NotifierConfig {
         topic.or_else(|| self.queue.clone().map(Destination::Queue))
     }
 
-    /// What is wrong with the configuration.
+    /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let given = [
@@ -158,7 +158,7 @@ impl NotifierConfig {
         problems
     }
 
-    /// The same, with the secrets of `before` unless it has some itself.
+    /// Fills in omitted secrets from `before`.
     #[must_use]
     pub fn with_secrets_of(mut self, before: Option<&Self>) -> Self {
         if let Some(webhook) = &mut self.webhook {
@@ -175,7 +175,7 @@ impl NotifierConfig {
         self
     }
 
-    /// The same, as answers may show it.
+    /// Removes the secrets, for a response.
     #[must_use]
     pub fn without_secrets(mut self) -> Self {
         if let Some(webhook) = &mut self.webhook {
@@ -188,12 +188,12 @@ impl NotifierConfig {
     }
 }
 
-/// A URL that is a secret. No log and no answer shows it.
+/// A secret URL. It appears in no log or response.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct HiddenUrl(String);
 
-/// Prefix of an encrypted URL, as the broker keeps it.
+/// The prefix of a stored, encrypted URL.
 const SEALED_MARK: &str = "sealed_";
 
 impl HiddenUrl {

@@ -1,4 +1,4 @@
-//! Alarms that every account has.
+//! The built-in alarms of every account.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,9 @@ use super::AlarmConfig;
 use crate::base::name::Name;
 use crate::{Feature, FormatVersion};
 
-/// The alarms that there are from the start, in the order of their names. They have the version 0
-/// until somebody changes them, and come back when they are deleted. The default account has all,
-/// the others those without [`AlarmConfig::is_on_broker`].
+/// The built-in alarms, sorted by name. They have version 0 until they are changed, and deleting
+/// one restores it. The default account has all of them, other accounts those without
+/// [`AlarmConfig::is_on_broker`].
 ///
 /// The machine compares a put with these configurations and copies their notes into its rows, so
 /// changing one, even its note, needs a new format version.
@@ -27,7 +27,7 @@ pub fn shipped(format: FormatVersion) -> Vec<(Name, AlarmConfig)> {
     all.into_iter().collect()
 }
 
-/// Alarms on nodes and what they agree on.
+/// Alarms on nodes and groups.
 fn of_nodes() -> [(&'static str, Value); 9] {
     [
         (
@@ -90,7 +90,7 @@ fn of_nodes() -> [(&'static str, Value); 9] {
     ]
 }
 
-/// Alarms on what events pass.
+/// Alarms on subscriptions and plugins.
 fn of_events() -> [(&'static str, Value); 3] {
     [
         (
@@ -113,7 +113,7 @@ fn of_events() -> [(&'static str, Value); 3] {
     ]
 }
 
-/// Alarms on queues and who receives from them.
+/// Alarms on queues and their consumers.
 fn of_queues() -> [(&'static str, Value); 7] {
     [
         (
@@ -196,7 +196,7 @@ fn read(config: Value) -> AlarmConfig {
 }
 
 impl AlarmConfig {
-    /// The rule that a node follows by itself while it reaches no majority of the nodes.
+    /// The rule that a node applies locally while it cannot reach a majority of group 0's replicas.
     #[must_use]
     pub(super) fn no_majority() -> Self {
         read(
@@ -208,7 +208,7 @@ impl AlarmConfig {
         )
     }
 
-    /// The notification that is sent when somebody tries a notifier.
+    /// The rule of a test notification.
     #[must_use]
     pub fn example() -> Self {
         read(

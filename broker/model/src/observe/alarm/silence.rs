@@ -1,4 +1,4 @@
-//! Silences: times in which alarms are noted, and nobody is told.
+//! Silences: periods in which alarms are recorded, but send no notifications.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -44,16 +44,16 @@ fn all() -> String {
 }
 
 impl SilenceConfig {
-    /// Whether nobody is told at this time that an alarm fires for an object.
+    /// Whether the silence suppresses an alarm's notifications for an object at the time `at`.
     #[must_use]
     pub fn covers(&self, alarm: &str, object: &str, at: Timestamp) -> bool {
         let is_on = self.from.is_none_or(|from| from <= at) && at < self.to;
-        // `*` alone is everything, in all accounts.
+        // A lone `*` matches the objects of all accounts.
         let is_meant = self.object == "*" || fits(&self.object, object);
         is_on && is_meant && fits(&self.alarm, alarm)
     }
 
-    /// What is wrong with the configuration.
+    /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let (name, text) = (limit::NAME_BYTES_MAX, limit::ALARM_NOTE_BYTES_MAX);

@@ -7,20 +7,19 @@ use super::{Metric, counted};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
-    /// What the leader of a group knows of it.
+    /// The stats of a group, as its leader reports them.
     GroupFigures {
         /// 1 while some node leads the group.
         has_leader,
-        /// Log entries that the member furthest behind does not have yet.
+        /// The log entries that the slowest member lacks.
         lag_entries,
         /// Commands that wait for a place in a batch.
         waiting,
-        /// Deliveries that wait to be carried to other groups.
+        /// Deliveries that wait to be relayed to other groups.
         outbox,
-        /// How long it took lately on average to commit a batch of commands, in microseconds; 0
-        /// when there was none.
+        /// The recent mean time to commit a batch, in microseconds; 0 if there was none.
         commit_micros,
-        /// How much alarms look at of what they may, in millionths; of the catalog's group alone.
+        /// The share of the alarm evaluation limit in use, in millionths. Group 0 only.
         alarm_fill,
     }
 }

@@ -7,26 +7,25 @@ use super::{Metric, counted};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
-    /// What a node tells of itself.
+    /// The stats of a node.
     NodeFigures {
-        /// 1 while it answers.
+        /// 1 while it responds.
         up,
         /// 1 while it is ready to serve.
         ready,
-        /// How full the disk of its log is, in millionths.
+        /// The used share of the disk that holds its log, in millionths.
         disk_used,
-        /// How far its clock is from that of whoever asked, in microseconds.
+        /// The offset of its clock from that of the requesting node, in microseconds.
         clock_offset,
-        /// When the first of its certificates ends, in seconds since 1970; 0 without one.
+        /// When its first certificate expires, in seconds since 1970; 0 without one.
         certificate_ends,
-        /// How many cores its process kept busy lately, in millionths.
+        /// The recent CPU usage of its process, in millionths of a core.
         cpu,
-        /// Memory of the process that is in RAM, in bytes.
+        /// The resident memory of the process, in bytes.
         memory,
-        /// How many files and connections of those that may be open are, in millionths.
+        /// Open files and connections as a share of the limit, in millionths.
         files,
-        /// How long a sync of the log took lately on average, in microseconds; 0 when there was
-        /// none.
+        /// The recent mean duration of a log sync, in microseconds; 0 if there was none.
         sync_micros,
     }
 }

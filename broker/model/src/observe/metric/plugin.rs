@@ -7,26 +7,26 @@ use super::{Metric, counted};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
-    /// What all nodes know of a plugin version.
+    /// The stats of a plugin version, over all nodes.
     PluginFigures {
         /// Events that it was called with.
         events,
         /// Events that it failed on.
         failures,
-        /// Events that it was called with again.
+        /// Events that were retried.
         retries,
         /// Time in its calls, in microseconds.
         run_micros,
-        /// Instructions that it took.
+        /// Instructions that it executed.
         fuel,
-        /// Its calls, each counted once for each [`crate::limit::PLUGIN_CALL_FUEL_MAX`] instructions
-        /// that it was granted. The sum of the instructions would overflow within weeks.
+        /// Its calls, each counted once per [`crate::limit::PLUGIN_CALL_FUEL_MAX`] instructions
+        /// granted. The sum of the instructions would overflow within weeks.
         calls,
         /// Lines that it wrote to its log.
         log_lines,
-        /// On what share of the last events it failed, in millionths.
+        /// The share of recent events on which it failed, in millionths.
         failure_ratio,
-        /// How much of the granted instructions the last calls took, in millionths.
+        /// The share of the granted instructions that recent calls used, in millionths.
         fuel_ratio,
     }
 }

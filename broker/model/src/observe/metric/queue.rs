@@ -7,39 +7,39 @@ use super::{Figures, Metric, ReceiverFigures};
 use crate::messaging::totals::{QueueTotals, numbers, sums};
 
 numbers! {
-    /// How a queue stands.
+    /// The gauges of a queue.
     QueueState {
         /// Entries that are neither leased nor delayed.
         ready,
         /// Entries under a lease.
         leased,
-        /// Entries whose time has not come.
+        /// Delayed entries.
         delayed,
-        /// Acked entries that can come back.
+        /// Acked entries that a rewind can restore.
         rewindable,
         /// Bytes of all entries.
         bytes,
-        /// How full the queue is, by its entries or its bytes, in millionths; 0 without a limit.
+        /// The share of the entry or byte limit in use, in millionths; 0 without a limit.
         fill,
         /// When the first ready entry was accepted, in seconds since 1970; 0 without one.
         oldest,
     }
 }
 
-/// What is known of a queue.
+/// All stats of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueFigures {
-    /// How it stands: every replica knows.
+    /// The gauges. Part of the replicated state.
     pub state: QueueState,
-    /// Totals since the queue was created: every replica knows them.
+    /// Totals since the queue was created. Part of the replicated state.
     pub totals: QueueTotals,
-    /// Who receives from it. Nodes tell each other; replicas know nothing of that.
+    /// The stats of its consumers. Not replicated: the nodes exchange them in reports.
     pub receivers: ReceiverFigures,
 }
 
 impl QueueFigures {
-    /// Since when messages are ready and nobody receives, in seconds since 1970; 0 while somebody
-    /// does, or when none is ready.
+    /// Since when messages have been ready without a receive, in seconds since 1970; 0 if any is
+    /// leased or none is ready.
     fn unattended(&self) -> u64 {
         match self.state.ready == 0 || self.state.leased > 0 {
             true => 0,

@@ -1,35 +1,34 @@
-//! What is known of those who receive from a queue.
+//! The stats of a queue's consumers.
 
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
-    /// What nodes know of those who receive from a queue. Each counts in memory what it answers,
-    /// and adds up what all of them tell: so no log entry is written for a receive that gets
-    /// nothing.
+    /// The stats of a queue's consumers. Each node counts the receives that it serves in memory,
+    /// and adds the counts that all nodes report. So an empty receive needs no log entry.
     ReceiverFigures {
-        /// Requests for messages.
+        /// Receive requests.
         receives,
-        /// Those of them that wanted several.
+        /// Receive requests for several messages.
         batch_receives,
-        /// Requests that got nothing.
+        /// Receive requests that returned no message.
         empty_receives,
-        /// Those of them that wanted several.
+        /// Receive requests for several messages that returned none.
         batch_empty_receives,
         /// Requests that wait for a message.
         waiting,
-        /// 1 while somebody waits beside messages that could be received.
+        /// 1 while a consumer waits although messages are available to it.
         stuck,
-        /// 1 while the endpoint of the queue takes nothing.
+        /// 1 while all pushes to the queue's endpoint fail.
         push_fails,
-        /// Which part of the last received messages had been received before, in millionths.
+        /// The share of redeliveries among recently received messages, in millionths.
         again,
-        /// When somebody got a message last, in seconds since 1970.
+        /// When a message was last received, in seconds since 1970.
         received_at,
     }
 }
 
 impl ReceiverFigures {
-    /// The figures of two queues, or of one queue at two nodes.
+    /// Combines the stats of two queues, or of one queue at two nodes.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         Self {
@@ -41,7 +40,7 @@ impl ReceiverFigures {
         }
     }
 
-    /// The counts, without the figures of the present state.
+    /// The counters, with the gauges set to zero.
     #[must_use]
     pub fn past(self) -> Self {
         Self {

@@ -7,7 +7,7 @@ use super::{Figures, Metric};
 use crate::messaging::totals::{TopicTotals, numbers, sums};
 
 numbers! {
-    /// How many events a topic has accepted, and how much it retains.
+    /// The accepted and retained events of a topic.
     TopicState {
         /// Events that the topic accepted since it was created.
         published,
@@ -24,20 +24,20 @@ numbers! {
     ArrivalFigures {
         /// Events for which publishers got an error.
         refused,
-        /// Events that no subscription took.
+        /// Events that matched no subscription.
         unmatched,
     }
 }
 
 impl ArrivalFigures {
-    /// Adds the figures of two topics, or of one topic at two nodes.
+    /// Adds the stats of two topics, or of one topic at two nodes.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         sums(self.values(), other.values()).into()
     }
 }
 
-/// All figures of a topic.
+/// All stats of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicFigures {
     /// Accepted and retained events. Part of the replicated state.

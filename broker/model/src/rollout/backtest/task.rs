@@ -11,20 +11,20 @@ use crate::jobs::cursor::Obstacle;
 use crate::jobs::job::{JobState, long_job};
 use crate::time::Timestamp;
 
-/// A backtest that goes on, or went on, by itself.
+/// A running or finished background backtest.
 ///
 /// Invariants: `processed <= total`; it runs exactly while `ended_at` is `None`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BacktestTask {
-    /// Its number: no other backtest of the cluster has it.
+    /// Its id, unique in the cluster.
     pub id: u64,
     /// The subscription whose plugin is compared with another one.
     pub subscription: SubscriptionId,
-    /// How it stands.
+    /// Its status.
     pub state: JobState,
-    /// Sequences that it has passed.
+    /// The number of sequences processed.
     pub processed: u64,
-    /// Sequences of its range.
+    /// The number of sequences in its range.
     pub total: u64,
     /// When it began.
     pub started_at: Timestamp,
@@ -38,14 +38,14 @@ pub struct BacktestTask {
 
 long_job!(BacktestTask);
 
-/// What one node asks another about its backtests.
+/// A query for a node's backtests.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct BacktestsWanted {
     /// Only backtests of this subscription.
     pub subscription: SubscriptionId,
     /// Only this one.
     pub id: Option<u64>,
-    /// Whether they are to end, and when that is.
+    /// If set, cancels them as of this time.
     pub cancelled_at: Option<Timestamp>,
 }
 
