@@ -1,4 +1,4 @@
-//! Admission: a plugin changes or refuses events before their topic takes them in.
+//! Admission: a plugin changes or refuses events before their topic accepts them.
 
 use std::iter;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::plan::ready_admission::bind;
 use crate::plan::ready_route::Routes;
 use crate::rollout::backtest::costs;
 
-/// Has each event decided by the topic's plugin, or by the version on trial.
+/// Runs the topic's admission plugin, or the version on trial, on each event.
 ///
 /// # Errors
-/// [`PlanError`] when there is no instance or no component now: no event is admitted then.
+/// [`PlanError`] when no instance or component is available. No event is admitted then.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     routes: &Routes,
@@ -75,7 +75,7 @@ pub(crate) async fn run(
     Ok(merged.flatten().collect())
 }
 
-/// Runs two versions on retained events, in instances of their own.
+/// Runs two versions on retained events, in separate instances.
 ///
 /// # Errors
 /// As [`run`].
@@ -112,7 +112,8 @@ pub(crate) async fn backtest(
     Ok(all)
 }
 
-/// Whether two results differ. One that did not fit into memory does: it is run again.
+/// Whether two results differ. A result over the memory budget counts as different: it is run
+/// again.
 fn differ(event: &Event, results: &[Admitted; 2]) -> bool {
     match results {
         [Ok(one), Ok(other)] => !is_same_form(event, one.as_ref(), other.as_ref()),
@@ -121,7 +122,7 @@ fn differ(event: &Event, results: &[Admitted; 2]) -> bool {
     }
 }
 
-/// A result in the form of a subscription's plan, with the topic as the destination.
+/// Converts a result to a subscription's plan, with the topic as the destination.
 fn plan(topic: &Name, admitted: Admitted) -> Plan {
     let changed = match admitted {
         Ok(changed) => changed,

@@ -1,4 +1,4 @@
-//! [`Host`]: the sandbox as the rest of the broker sees it.
+//! [`Host`]: the entry point of this crate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,13 +47,12 @@ pub struct Host {
 }
 
 impl Host {
-    /// A host with these limits, which gets components that it has not compiled yet from
-    /// `components`, and compiles them as `compilation` says. What plugins write goes to `log`, and
-    /// how the versions of deployments do to `scores`.
+    /// Creates a host. It fetches uncompiled components from `components`, and compiles them as set
+    /// in `compilation`. Plugin logs go to `log`, and deployment scores to `scores`.
     ///
     /// # Errors
-    /// A [`Fault`] when this machine cannot run WebAssembly: no memory can be mapped, or no thread
-    /// started; or when the folder of compiled components cannot be used.
+    /// A [`Fault`] when this machine cannot map memory or start a thread for WebAssembly, or when
+    /// the folder of compiled components is unusable.
     pub fn new(
         limits: Limits,
         components: Arc<dyn Components>,
@@ -74,16 +73,16 @@ impl Host {
         })
     }
 
-    /// Makes the metrics of plugins known to `registry`, which reads them at each scrape.
+    /// Registers the plugin metrics, which `registry` reads at each scrape.
     pub fn register_metrics(&self, registry: &mut prometheus_client::registry::Registry) {
         registry.register_collector(Box::new(Arc::clone(&self.shared.stats)));
         registry.register_collector(Box::new(Instances(Arc::clone(&self.shared))));
         self.shared.compiler.stats.register(registry);
     }
 
-    /// Compiles and loads what the catalog holds, so that nobody waits for it later: first all that
-    /// is bound to subscriptions, then one more version. Forgets what was deleted; when the catalog
-    /// `is_whole`, so that what is not in it does not exist, also whatever else was left on disk.
+    /// Compiles and loads the catalog's plugins ahead of use: all bound versions, then one unbound
+    /// version. If the catalog `is_whole` (complete), also removes the compiled components that it
+    /// does not list.
     ///
     /// Returns whether there is more to do. If so, call this again.
     pub fn prepare<'h>(&'h self, catalog: &'h Catalog, is_whole: bool) -> BoxFuture<'h, bool> {
@@ -91,8 +90,8 @@ impl Host {
         Box::pin(self.prepared.prepare(compiler, catalog, is_whole))
     }
 
-    /// Drops the instances that have been idle too long, and ends the background work of the
-    /// deployments and subscriptions that `catalog` does not have. Call this periodically.
+    /// Drops the instances that have been idle too long, and stops the background work of
+    /// deployments and subscriptions that are not in `catalog`. Call this periodically.
     pub fn clean_up<'h>(&'h self, catalog: &'h Arc<Catalog>) -> BoxFuture<'h, ()> {
         Box::pin(async move {
             let (shared, revision) = (&self.shared, catalog.revision.0);
@@ -124,9 +123,9 @@ impl Host {
         })
     }
 
-    /// Hands a configuration to a plugin version as it would be when routing, for a subscription
-    /// that declares `destinations`. An empty list means that they are not known: a plugin then
-    /// checks nothing against them. Gives what the plugin reads of each event.
+    /// Configures a plugin version as routing would, for a subscription that declares
+    /// `destinations`. An empty list means that they are unknown, so the plugin checks nothing
+    /// against them. Returns the parts of each event that the plugin reads.
     ///
     /// # Errors
     /// [`ConfigureError`]: the plugin's objections, with JSON Pointers into the configuration.

@@ -1,10 +1,11 @@
-//! [`Limits`]: how much a plugin may take.
+//! [`Limits`]: the resource limits of plugins.
 
 use std::time::Duration;
 
 use millrace_model::limit;
 
-/// What one plugin, and all of them together, may take of the node. Every field has a safe default.
+/// Resource limits for each plugin, and for all plugins of the node. Every field has a safe
+/// default.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Largest component, in bytes.
@@ -17,17 +18,17 @@ pub struct Limits {
     pub memory_wait_max: Duration,
     /// Elements of one table. Components made from JavaScript need some 7,700.
     pub table_elements_max: usize,
-    /// Core instances within one component instance. Components made from Python have some 110 of
-    /// 38 modules.
+    /// Core instances within one component instance. Components made from Python have about 110,
+    /// from 38 modules.
     pub core_instances_max: usize,
     /// Linear memories within one component instance.
     pub memories_max: usize,
     /// Tables within one component instance.
     pub tables_max: usize,
-    /// Time that one call may run, not counting the time in which others run. Checked about once a
-    /// millisecond. This limit and `fuel_max` grow with [`limit::plugin_call_units`].
+    /// Running time of one call, excluding waits. Checked about once a millisecond. This limit and
+    /// `fuel_max` grow with [`limit::plugin_call_units`].
     pub run_time_max: Duration,
-    /// Time that instantiating, describing and configuring may run, each. Interpreters start
+    /// Running time for each of instantiating, describing and configuring. Interpreters start
     /// slowly.
     pub start_time_max: Duration,
     /// Instructions of one call, as wasmtime counts them. Unlike a limit of time, it stops a call
@@ -37,17 +38,16 @@ pub struct Limits {
     pub output_bytes_max: usize,
     /// Events of one call.
     pub batch_events_max: usize,
-    /// Bytes of data in one call. A larger event travels alone.
+    /// Bytes of data in one call. A larger event gets a call of its own.
     pub batch_bytes_max: usize,
-    /// Calls of one binding (subscription) at the same time.
+    /// Concurrent calls of one binding (subscription).
     pub binding_runs_max: usize,
-    /// Requests that may wait for their turn at one binding; past it a publish is refused as
-    /// overloaded.
+    /// Requests that may wait at one binding. Further publishes are refused as overloaded.
     pub binding_waiting_max: usize,
     /// How long a request waits for its turn before it is refused as overloaded.
     pub binding_wait_max: Duration,
-    /// Running time that one run of a binding may spend on finding the bad events of a failed
-    /// batch, and as much again on second tries.
+    /// Running time that one run of a binding may spend on isolating the bad events of a failed
+    /// batch. Retries get the same time again.
     pub isolation_time_max: Duration,
     /// Component instances at the same time, over all bindings. Together they have at most 16 times
     /// as many core instances, of which a component made from Python takes 110. 0 makes each
@@ -57,35 +57,32 @@ pub struct Limits {
     pub idle_instances_max: usize,
     /// How long an instance is kept without a batch.
     pub idle_time_max: Duration,
-    /// Batches after which an instance is made anew, so that a leak in a guest stays small.
+    /// Batches after which an instance is replaced, so that a leak in a guest stays small.
     pub instance_batches_max: u32,
     /// Memory of an instance above which it is not kept, in bytes.
     pub idle_memory_bytes_max: usize,
-    /// Compiled components that are kept in memory, beside those that subscriptions use.
+    /// Compiled components kept in memory, in addition to those that subscriptions use.
     pub compiled_max: usize,
-    /// Uploads that may wait for the compiler; past it an upload is refused as overloaded. Stored
-    /// versions always wait.
+    /// Uploads that may wait for the compiler. Further uploads are refused as overloaded, but
+    /// stored versions always wait.
     pub compile_waiting_max: usize,
-    /// Processor time of a compilation. It outlives the request that asked for it.
+    /// Processor time of a compilation, which outlives the request that started it.
     pub compile_time_max: Duration,
-    /// What plans in the making may hold in memory, over all requests, in bytes. A request counts
-    /// only above 64 KiB.
+    /// Memory of unfinished plans over all requests, in bytes. A request counts only above 64 KiB.
     pub node_plans_bytes_max: usize,
     /// Largest component that counts as small, in bytes: small ones have a compiler of their own.
     pub small_component_bytes_max: usize,
-    /// Processor time after which the compilation of a small component is stopped, and started anew
-    /// among the large ones.
+    /// Processor time after which the compilation of a small component is restarted as a large one.
     pub small_compile_time_max: Duration,
     /// Memory that a compilation may take, in bytes. Components made from JavaScript and Python
     /// take 320 MB.
     pub compile_memory_bytes_max: u64,
-    /// Locals of one function, its parameters included, times its branches: compiling it takes
-    /// memory in proportion.
+    /// Locals of one function, including parameters, times its branches. The compiler's memory
+    /// grows with this product.
     pub function_flow_max: u64,
     /// Largest compiled component, in bytes. Those made from JavaScript and Python have 40 MB.
     pub artifact_bytes_max: u64,
-    /// Bytes of compiled components on disk. Above it, those that are in no use and were made
-    /// longest ago go first.
+    /// Bytes of compiled components on disk. Above it, the oldest unused ones are deleted first.
     pub cache_bytes_max: u64,
     /// How long events wait for a plugin that is being compiled before they are refused.
     pub load_wait_max: Duration,
@@ -97,7 +94,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Bytes of log after which the rest of what one call writes is not even decoded.
+    /// Bytes of log after which the further lines of a call are not even decoded.
     pub(crate) fn log_bytes_max(&self) -> usize {
         usize::try_from(self.log_lines_max)
             .unwrap_or(usize::MAX)

@@ -2,10 +2,10 @@
 
 use millrace_model::{Event, Name};
 
-/// The id of one of several outputs of an event. It follows from the event, the subscription and
-/// the place of the output alone, so it is the same whenever the event is planned again; and since
-/// no name has a slash, no other subscription, of this topic or of one that follows, makes the
-/// same. A consumer that deduplicates by `source` and `id` would drop an event with a repeated id.
+/// The id of one of several outputs of an event. It depends only on the event, the subscription and
+/// the output's position, so it is the same whenever the event is planned again. It is also unique
+/// across subscriptions and hops, since names contain no slash. A consumer that deduplicates by
+/// `source` and `id` would drop an event with a repeated id.
 pub(crate) fn piece_id(
     event: &Event,
     (topic, subscription): (&Name, &Name),

@@ -1,8 +1,8 @@
-//! Audits: check whether a plugin's answer for an event depends on earlier events, or on other
+//! Audits: check whether a plugin's result for an event depends on earlier events, or on other
 //! events of the same call.
 //!
-//! Instances are reused, since a new one costs more than an event. A plugin that keeps state would
-//! then give answers that depend on how events happen to be batched. So another instance repeats
+//! Instances are reused, since a new one costs more than an event. The results of a plugin that
+//! keeps state would then depend on how events happen to be batched. So another instance repeats
 //! some runs in the background, event by event.
 
 use std::sync::{Arc, Weak};
@@ -13,7 +13,7 @@ use millrace_model::{Event, Timestamp};
 use crate::call::binding::{Binding, Verdict};
 use crate::runtime::instance::Decision;
 
-/// This many first runs of a binding are all audited.
+/// The number of initial runs of a binding that are all audited.
 const FIRST_RUNS: u64 = 8;
 /// After the first runs, one in this many is audited: a new instance takes up to 40 times as long
 /// as an event.
@@ -25,7 +25,7 @@ const EVENTS_MAX: usize = 64;
 /// After this long an audit repeats no further event, once it has repeated two.
 const TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Whether the run with this number, from 0 on, is audited.
+/// Whether the run with this zero-based number is audited.
 fn is_due(run: u64) -> bool {
     run < FIRST_RUNS || run.is_multiple_of(THEN_EVERY)
 }
@@ -39,8 +39,8 @@ struct Audit {
 }
 
 impl Binding {
-    /// Repeats a run of this binding in the background, if an audit is due. While another one is at
-    /// work for its account, it stays due.
+    /// Repeats a run of this binding in the background, if an audit is due. The audit stays due
+    /// while another one runs for the same account.
     pub(crate) fn audit(
         self: &Arc<Self>,
         events: &[&Event],
@@ -80,7 +80,7 @@ impl Binding {
 }
 
 impl Audit {
-    /// The `id` of an event that gets another answer from `other` when it is alone. It ends
+    /// The `id` of an event for which `other` returns a different result when it is alone. Ends
     /// early when the audited binding is dropped.
     async fn differing(self, audited: &Weak<Binding>, other: &Binding) -> Option<String> {
         let (budget, began) = (other.shared.plan_budget(), Instant::now());
@@ -88,7 +88,7 @@ impl Audit {
             if audited.strong_count() == 0 || (done >= 2 && began.elapsed() > TIME_MAX) {
                 break;
             }
-            // A failure has been judged by a new instance already.
+            // A new instance has already confirmed each failure.
             let Some(said) = said else { continue };
             let mut verdicts = other.run(&[event], self.accepted_at, &budget).await.ok()?;
             let alone = verdicts.pop().and_then(|verdict| verdict.said.ok());

@@ -1,4 +1,4 @@
-//! [`Batching`]: how many events each call of a plugin gets.
+//! [`Batching`]: chooses the number of events in each call of a plugin.
 //!
 //! The limits of time, fuel, memory and output apply to a call, so a call can fail although each of
 //! its events would pass alone. A failed call is therefore repeated with fewer events, and an event
@@ -21,7 +21,7 @@ pub(crate) struct Batching<'b> {
     /// The size with which the next run of the binding begins.
     proven: &'b AtomicUsize,
     size: usize,
-    /// How many of the next events were in a call that failed.
+    /// The number of upcoming events that were in a failed call.
     suspects: usize,
     /// Spent by events that fail alone, and renewed by each call that succeeds. It bounds the cost
     /// of a plugin that fails on everything.
@@ -40,7 +40,7 @@ impl<'b> Batching<'b> {
         }
     }
 
-    /// How many of the remaining events go into the next call: at least one.
+    /// The number of remaining events that go into the next call: at least one.
     pub(crate) fn count(&self, events: &[&Event], wants_body: bool) -> usize {
         let most = if !self.isolation.goes_on() {
             self.limits.batch_events_max
@@ -59,7 +59,7 @@ impl<'b> Batching<'b> {
         fitting.count().max(1)
     }
 
-    /// A call of `count` events succeeded, with this much time and fuel.
+    /// Records a successful call of `count` events, with its time and fuel.
     pub(crate) fn succeeded(&mut self, count: usize, time: Duration, fuel: u64) {
         let limits = self.limits;
         let is_heavy =
@@ -80,8 +80,8 @@ impl<'b> Batching<'b> {
         self.isolation = Isolation::new(limits.isolation_time_max);
     }
 
-    /// A call of `count` events failed after `time`. Returns whether its events run again, in
-    /// smaller calls.
+    /// Records a call of `count` events that failed after `time`. Returns whether its events run
+    /// again in smaller calls.
     pub(crate) fn splits(&mut self, count: usize, time: Duration) -> bool {
         self.size = count.div_ceil(2);
         let splits = count > 1 && self.isolation.goes_on();

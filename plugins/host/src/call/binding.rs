@@ -35,9 +35,9 @@ use crate::runtime::instance::Decision;
 pub(crate) struct Verdict {
     /// A decision, or why the plugin failed on it.
     pub(crate) said: Result<Decision, Failure>,
-    /// Instructions that the plugin used for it: its part of a call for several events.
+    /// Its share of the instructions that the call used.
     pub(crate) fuel: u64,
-    /// Its part of the time that the call took, waiting included; zero for a failed one.
+    /// Its share of the call's time, including waits; zero for a failed call.
     pub(crate) time: Duration,
     /// The same without waiting.
     pub(crate) ran: Duration,
@@ -59,8 +59,8 @@ impl Verdict {
     }
 }
 
-/// One binding. It bounds how many of its calls run and wait at a time: a plugin that never returns
-/// uses up its own turns and nobody else's.
+/// A configured plugin. It limits its running and waiting calls, so a plugin that never returns
+/// blocks no other binding.
 pub(crate) struct Binding {
     pub(crate) shared: Arc<Shared>,
     number: u64,
@@ -75,21 +75,21 @@ pub(crate) struct Binding {
     /// Calls that may run or wait.
     places: Semaphore,
     stats: Arc<Stats>,
-    /// Whether the answer for an event was seen to depend on other events: the plugin draws random
-    /// numbers while it decides, or remembers something. Each event is alone then.
+    /// Whether a result was seen to depend on other events, because the plugin draws random numbers
+    /// or keeps state. Each event then gets its own call.
     is_impure: AtomicBool,
     /// Whether the plugin is impure because it keeps state between events. Each event gets a new
     /// instance then.
     remembers: AtomicBool,
-    /// Events in a call with which a run begins.
+    /// The batch size with which a run begins.
     batch_events: AtomicUsize,
     /// Runs so far.
     runs: AtomicU64,
     /// The fuel account of the subscription.
     account: Arc<FuelAccount>,
-    /// Whose share of the slow lane and of the memory budget it uses.
+    /// The tenant whose share of the slow lane and of the memory budget it uses.
     pub(crate) tenant: Tenant,
-    /// The memory that a new instance reserves, in bytes: what earlier ones needed.
+    /// The bytes of memory that a new instance reserves, based on what earlier ones needed.
     memory_bytes: AtomicUsize,
     /// Whether a run waits for fuel. Only the first stage of a pipeline does: a later one that gave
     /// up would waste the work of those before it, on every attempt.
@@ -153,12 +153,12 @@ impl Binding {
         }
     }
 
-    /// Runs the plugin on all events, in calls of bounded size: one verdict for each event. When a
-    /// call fails as a whole, it is run again in parts, so that one bad event fails alone. A
-    /// verdict that does not fit into `room` becomes [`Decision::NoRoom`].
+    /// Runs the plugin on all events in calls of bounded size, and returns one verdict for each. A
+    /// call that fails as a whole is repeated in parts, so that a bad event fails alone. A verdict
+    /// that does not fit into `budget` becomes [`Decision::NoRoom`].
     ///
     /// # Errors
-    /// [`PlanError`] when there is no turn, no instance or no component now.
+    /// [`PlanError`] when no turn, instance or component is available.
     pub(crate) async fn run(
         &self,
         events: &[&Event],
@@ -251,9 +251,9 @@ impl Binding {
         Ok(())
     }
 
-    /// Retries once each event for which the plugin asked for a retry: alone, in a new instance.
-    /// The second answer is final. A third time, or a pause, would change nothing, since a plugin
-    /// has no clock and `accepted_at` stays.
+    /// Retries each event for which the plugin asked for a retry: once, alone, in a new instance.
+    /// The second result is final. A third attempt or a pause would change nothing, since the
+    /// plugin's clock always shows `accepted_at`.
     async fn try_again(
         &self,
         events: &[&Event],
@@ -277,7 +277,7 @@ impl Binding {
             match again {
                 Ok(Ok(mut results)) => *verdict = kept(budget, results.swap_remove(0))?,
                 Ok(Err(failure)) => verdict.said = Err(failure),
-                // If the plugin cannot be started, what it said the first time holds.
+                // If the plugin cannot be started, its first result stands.
                 Err(not_ready) => return self.failure(not_ready).map(drop),
             }
         }
@@ -319,7 +319,7 @@ impl Binding {
         }
     }
 
-    /// One call. After the inner error, which is the plugin's failure, the instance is spent.
+    /// Makes one call. The inner error is the plugin's failure, which leaves the instance unusable.
     async fn call(
         &self,
         instance: &mut Configured,
@@ -354,7 +354,7 @@ impl Binding {
         }
     }
 
-    /// Waits until the subscription has used no more instructions than it may.
+    /// Waits until the subscription is within its fuel limit.
     async fn settle(&self) -> Result<(), PlanError> {
         let waits = self.waits_for_fuel && !self.account.has_cursor;
         let most = self.shared.sandbox.limits.binding_wait_max;
@@ -369,7 +369,7 @@ impl Binding {
         &self.stats
     }
 
-    /// Whether the plugin was seen to remember something between events.
+    /// Whether the plugin was seen to keep state between events.
     pub(crate) fn remembers(&self) -> bool {
         self.remembers.load(Ordering::Relaxed)
     }
@@ -379,7 +379,7 @@ impl Binding {
         self.is_impure.load(Ordering::Relaxed)
     }
 
-    /// The number of the next run, from 0 on.
+    /// The zero-based number of the next run.
     pub(crate) fn next_run(&self) -> u64 {
         self.runs.fetch_add(1, Ordering::Relaxed)
     }
@@ -389,8 +389,7 @@ impl Binding {
         self.runs.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// The same version with the same configuration, which counts in no metric, writes no log, and
-    /// has instances of its own.
+    /// A copy of the binding with separate instances, no metrics and no log.
     pub(crate) fn for_audit(&self) -> Self {
         let (version, config) = (Arc::clone(&self.version), self.config.clone());
         let destinations = self.destinations.clone();
@@ -402,7 +401,7 @@ impl Binding {
         other
     }
 
-    /// Decides each event alone from now on: one of them got another answer without the others.
+    /// Gives each event a new instance from now on, because `event` had a different result alone.
     pub(crate) fn note_impurity(&self, event: &str) {
         self.is_impure.store(true, Ordering::Relaxed);
         self.remembers.store(true, Ordering::Relaxed);
@@ -445,13 +444,13 @@ impl Binding {
         }
     }
 
-    /// Writes a line of the broker's own to the log of the plugin.
+    /// Writes a message from the broker to the plugin's log.
     fn tell(&self, level: Level, line: String) {
         self.log.write(vec![(level, line)], 0, &[]);
     }
 }
 
-/// The verdict, if there is room for it.
+/// Charges the verdict to `budget`, or makes it [`Decision::NoRoom`] if it does not fit.
 pub(crate) fn kept(budget: &PlanBudget<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
     let said = verdict.said.as_ref();
     let bytes = said.map_or_else(Failure::bytes, Decision::bytes);

@@ -1,4 +1,4 @@
-//! What a component says of itself, checked before anybody sees it.
+//! Gets and validates a component's description of itself.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ const SUMMARY_BYTES_MAX: usize = 1024;
 /// Why a component did not describe itself.
 #[derive(Debug)]
 pub(crate) enum InspectError {
-    /// What is wrong with it.
+    /// The component is invalid, for the given reason.
     Invalid(String),
     /// No instance is free.
     Busy,
 }
 
-/// Runs `describe` in an instance of its own and checks the answer.
+/// Runs `describe` in a separate instance, and validates the result.
 pub(crate) async fn inspect(
     shared: &Shared,
     shape: Shape,

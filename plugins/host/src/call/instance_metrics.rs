@@ -1,4 +1,4 @@
-//! [`Instances`]: how many instances there are and how much memory they hold, for the metrics.
+//! [`Instances`]: metrics for the number and memory of instances.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! [`Isolation`]: bounds what is run again to tell bad events from good ones.
+//! [`Isolation`]: limits the calls that are repeated to separate bad events from good ones.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(crate) struct Isolation {
 }
 
 impl Isolation {
-    /// An allowance of so much running time.
+    /// A budget with this running time.
     pub(crate) fn new(time_left: Duration) -> Self {
         Self {
             time_left,
@@ -21,7 +21,7 @@ impl Isolation {
         }
     }
 
-    /// A call failed after running for `time`.
+    /// Charges a call that ran for `time`.
     pub(crate) fn spend(&mut self, time: Duration) {
         self.time_left = self.time_left.saturating_sub(time);
         self.calls_left = self.calls_left.saturating_sub(1);

@@ -1,6 +1,10 @@
 //! Calls one configured plugin on batches of events: instance reuse, concurrency limits, and the
 //! isolation of bad events.
 //!
+//! Each binding has a bounded number of running and waiting calls, of at most 64 events by default.
+//! After a failed call its instance is dropped, and the events run again in smaller calls until
+//! they pass or the bad event is alone (`batching`).
+//!
 //! It may use `compile`, `runtime` and `observe`.
 
 pub(crate) mod audit;

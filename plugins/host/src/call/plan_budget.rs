@@ -1,22 +1,22 @@
-//! [`PlanBudget`]: how many bytes the plans of one request may hold while they are made.
+//! [`PlanBudget`]: the memory budget for planning one request.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use millrace_model::router::PlanError;
 
-/// A request reserves room from the node in units of this many bytes. Most requests stay below one
-/// unit, and reserve nothing.
+/// A request reserves memory from the node in units of this many bytes. Most requests stay below
+/// one unit, and reserve nothing.
 const PART_BYTES: usize = 64 * 1024;
 
-/// What the plans of all requests of the node may hold.
+/// The memory budget for the plans of all requests on the node.
 #[derive(Debug)]
 pub(crate) struct NodePlanBudget {
     bytes_max: usize,
     taken: AtomicUsize,
 }
 
-/// What the plans of one request may hold. The plugins of a stop run at the same time but on one
-/// task, so that nothing happens between a look at a counter and its change.
+/// The memory budget for the plans of one request. The plugins of a topic run concurrently but in
+/// one task, so reading and then updating a counter is not a race.
 #[derive(Debug)]
 pub(crate) struct PlanBudget<'n> {
     node: &'n NodePlanBudget,
@@ -27,7 +27,7 @@ pub(crate) struct PlanBudget<'n> {
 }
 
 impl NodePlanBudget {
-    /// Room for `bytes_max` bytes.
+    /// A budget of `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -46,7 +46,7 @@ impl NodePlanBudget {
 }
 
 impl<'n> PlanBudget<'n> {
-    /// Room for a request: `bytes_max` bytes, as long as the node has them.
+    /// A budget of `bytes_max` bytes for a request, drawn from the node's budget.
     pub(crate) fn new(node: &'n NodePlanBudget, bytes_max: usize) -> Self {
         Self {
             node,
@@ -56,10 +56,10 @@ impl<'n> PlanBudget<'n> {
         }
     }
 
-    /// Takes room; `false` when the request has none left.
+    /// Reserves `bytes`. Returns `false` if they exceed the request's budget.
     ///
     /// # Errors
-    /// [`PlanError::Overloaded`] when the node has none left.
+    /// [`PlanError::Overloaded`] when they exceed the node's budget.
     pub(crate) fn take(&self, bytes: usize) -> Result<bool, PlanError> {
         let taken = self.taken().saturating_add(bytes);
         if taken > self.bytes_max {
@@ -75,14 +75,14 @@ impl<'n> PlanBudget<'n> {
         Ok(true)
     }
 
-    /// Gives room back that was taken. The node counts it until the request is planned.
+    /// Releases reserved bytes. The node counts them until the request is planned.
     pub(crate) fn give_back(&self, bytes: usize) {
         let taken = self.taken().checked_sub(bytes);
         self.taken
             .store(taken.expect("it was taken before"), Relaxed);
     }
 
-    /// How much is taken.
+    /// The reserved bytes.
     pub(crate) fn taken(&self) -> usize {
         self.taken.load(Relaxed)
     }

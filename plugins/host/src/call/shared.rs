@@ -19,10 +19,10 @@ use crate::runtime::instance::Instance;
 use crate::runtime::memory_budget::{Claim, MemoryBudget};
 use crate::runtime::sandbox::Sandbox;
 
-/// Audits that run at a time. An account has one of them at most.
+/// Most concurrent audits. Each account runs at most one.
 const AUDITS_MAX: usize = 4;
 
-/// Sandbox, compiler, idle instances, counters and room for plans.
+/// The sandbox, compiler, idle instances, counters and memory budgets.
 pub(crate) struct Shared {
     pub(crate) sandbox: Arc<Sandbox>,
     pub(crate) idle: Arc<Idle>,
@@ -55,7 +55,7 @@ impl Shared {
         }
     }
 
-    /// Room for the plans of one request, or for what plugins answer at one stop.
+    /// A budget for the plans of one request, or for the results of the plugins at one topic.
     pub(crate) fn plan_budget(&self) -> PlanBudget<'_> {
         PlanBudget::new(&self.plan_budget, limit::REQUEST_PLANS_BYTES_MAX)
     }
@@ -65,11 +65,11 @@ impl Shared {
         self.bindings.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A fresh instance with `bytes` of memory reserved. Idle ones make room when the budget or the
-    /// pool is used up. `None` if there is no memory in time.
+    /// Starts an instance with `bytes` of memory reserved, and evicts idle ones if the budget or
+    /// the pool is used up. Returns `None` if the wait for memory times out.
     ///
     /// # Errors
-    /// [`CallError`] when it fails in its start, or every instance is at work.
+    /// [`CallError`] when it fails to start, or all instances are busy.
     pub(crate) async fn instance(
         &self,
         compiled: &Compiled,

@@ -1,4 +1,4 @@
-//! [`SideLane`]: where events wait to be run by the other version of a deployment.
+//! [`SideLane`]: queues events for the other version of a deployment.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,10 +15,10 @@ const EVENT_BYTES_MIN: usize = 4 << 10;
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
 const NODE_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes that may wait for a deployment however much the others hold; one event in any case.
+/// Bytes that may wait for a deployment, whatever the others hold. One event may always wait.
 const RESERVED_BYTES: usize = 256 << 10;
 
-/// What the comparisons of a node share.
+/// The background lane and byte count that all comparisons of a node share.
 #[derive(Default)]
 pub(crate) struct SideLane {
     background: Background,
@@ -37,7 +37,7 @@ pub(crate) struct Backlog {
 
 /// The memory of waiting events, which is released on drop.
 pub(crate) struct Reservation {
-    /// How many events it covers.
+    /// The number of events that it covers.
     pub(crate) events: usize,
     bytes: usize,
     counters: [Arc<AtomicUsize>; 2],

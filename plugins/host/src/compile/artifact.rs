@@ -1,22 +1,20 @@
-//! [`Seal`]: loads compiled components, and only those that this node made and that nothing has
-//! changed since.
+//! [`Seal`]: loads only compiled components that this node made and that are unmodified.
 //!
 //! The one module of the workspace that may use `unsafe`. wasmtime checks only the version, machine
 //! and settings of a compiled component, and runs its code unchecked: a flipped byte would run as
 //! well. So what is loaded here must be, byte for byte, what the compiler wrote. Three things
 //! together ensure this.
-//! - The folder and its files belong to the user that the broker runs as and to nobody else
-//!   (`cache`), as the log and the tables do.
+//! - The folder and its files are private to the broker's user (`cache`), like the log and tables.
 //! - Each file ends with a BLAKE3 tag over its name and its bytes, keyed by a secret that this node
 //!   made and keeps in that folder. The name holds the component's digest and that of the engine
-//!   with its settings, so a file neither takes the place of another one nor outlives an engine; a
-//!   file of another node, a cut one and a changed one have no right tag.
+//!   with its settings, so a file can neither replace another nor outlive an engine. A file of
+//!   another node, a truncated one and a modified one all fail the check.
 //! - The tag is checked on the very bytes in memory that are then loaded: nothing is mapped from
 //!   the file, so nothing that happens to it later, on disk or in the page cache, reaches the code.
 //!
-//! The tag is not in the replicated tables: compiled components differ by node and engine, and the
-//! tables lie in the same data directory under the same permissions, so whoever can change one can
-//! change the other.
+//! The tag is not in the replicated tables, because compiled components differ by node and engine.
+//! It would be no safer there: the tables are in the same data directory, with the same
+//! permissions.
 #![allow(unsafe_code)]
 
 use wasmtime::Engine;
@@ -36,13 +34,13 @@ impl Seal {
         Self { secret }
     }
 
-    /// The tag of what the compiler wrote to a file that is to be called `name`.
+    /// The tag of the compiler's output for the file `name`.
     pub(crate) fn tag(&self, name: &str, artifact: &[u8]) -> [u8; TAG_BYTES] {
         *self.hash(name, artifact).as_bytes()
     }
 
-    /// The component in the bytes of the file `name`: `None` when they are not those that the
-    /// compiler wrote, an error when the limits of `engine` do not allow it.
+    /// Loads the component from the bytes of the file `name`. Returns `None` if the tag is wrong,
+    /// and an error if the component exceeds the limits of `engine`.
     pub(crate) fn load(
         &self,
         engine: &Engine,
@@ -51,18 +49,18 @@ impl Seal {
     ) -> Option<wasmtime::Result<Component>> {
         let (artifact, tag) = file.split_at(file.len().checked_sub(TAG_BYTES)?);
         let tag: [u8; TAG_BYTES] = tag.try_into().ok()?;
-        // The comparison takes as long for a wrong tag as for a right one.
+        // This comparison runs in constant time.
         if self.hash(name, artifact) != blake3::Hash::from_bytes(tag) {
             return None;
         }
-        // SAFETY: the tag says that these bytes are what this node's compiler wrote for this
-        // engine; see above.
+        // SAFETY: the tag proves that this node's compiler wrote these bytes for this engine; see
+        // the module documentation.
         Some(unsafe { Component::deserialize(engine, artifact) })
     }
 
     fn hash(&self, name: &str, artifact: &[u8]) -> blake3::Hash {
         let mut hasher = blake3::Hasher::new_keyed(&self.secret);
-        // A name holds no zero byte, so no other name and artifact are the same bytes.
+        // A name contains no zero byte, so the hashed input is unambiguous.
         hasher.update(name.as_bytes()).update(&[0]).update(artifact);
         hasher.finalize()
     }

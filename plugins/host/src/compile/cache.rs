@@ -1,4 +1,4 @@
-//! [`Cache`]: compiled components on disk, so that each is compiled once a node.
+//! [`Cache`]: compiled components on disk, so that each is compiled once per node.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -24,7 +24,7 @@ const SECRET: &str = "secret";
 /// Extension of files that are being written.
 const PART: &str = "part";
 
-/// How files with compiled components end.
+/// Extension of files with compiled components.
 const COMPILED: &str = "cwasm";
 
 /// The folder of compiled components, bounded in bytes.
@@ -63,8 +63,8 @@ struct Entry {
 }
 
 impl Cache {
-    /// Opens the folder, or makes it. What an interrupted compilation or another engine left in it
-    /// is deleted.
+    /// Opens or creates the folder. Deletes the files of interrupted compilations and of other
+    /// engines.
     ///
     /// # Errors
     /// When the folder cannot be made or read.
@@ -86,14 +86,13 @@ impl Cache {
         Ok(cache)
     }
 
-    /// Whether there is a file for the component with this digest. Only [`Cache::load`] tells
-    /// whether the file is good.
+    /// Whether there is a file for the component with this digest. Only [`Cache::load`] verifies
+    /// it.
     pub(crate) fn has(&self, digest: &str) -> bool {
         self.path(digest).exists()
     }
 
-    /// The compiled component with this digest. Reads and checks the whole file: milliseconds of
-    /// disk and processor.
+    /// Loads the component with this digest. Reading and checking the file blocks for milliseconds.
     pub(crate) fn load(&self, engine: &Engine, digest: &str) -> CacheLookup {
         let path = self.path(digest);
         let file = match read(&path, self.artifact_bytes_max + TAG_BYTES as u64) {
@@ -118,13 +117,13 @@ impl Cache {
         CacheLookup::Damaged
     }
 
-    /// Where the compiler may write a component.
+    /// A new temporary path for the compiler's output.
     pub(crate) fn part(&self) -> PathBuf {
         let number = self.parts.fetch_add(1, Ordering::Relaxed);
         self.folder.join(format!("{number}.{PART}"))
     }
 
-    /// Takes what the compiler wrote as the compiled form of the component with this digest.
+    /// Seals the compiler's output, and stores it as the component with this digest.
     ///
     /// # Errors
     /// When the file cannot be read, written or made durable; it is deleted then.
@@ -164,7 +163,7 @@ impl Cache {
             .clone_from(digests);
     }
 
-    /// Deletes files, those that were made longest ago first, until the rest fits.
+    /// Deletes files until the rest fit: unbound ones first, and of those the oldest.
     fn make_room(&self) -> io::Result<()> {
         let mut entries = self.entries()?;
         let mut bytes: u64 = entries.iter().map(|entry| entry.bytes).sum();
@@ -204,8 +203,8 @@ impl Cache {
         Ok(entries)
     }
 
-    /// The names of components that this engine compiled. All other files are deleted, but for the
-    /// secret.
+    /// Returns the names of the components that this engine compiled, and deletes all other files
+    /// except the secret.
     fn inherit(&self) -> io::Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -234,8 +233,8 @@ impl Cache {
     }
 }
 
-/// Makes `folder` one that belongs to this user alone. A folder of another user is not trusted, and
-/// is deleted with its contents.
+/// Makes `folder` private to this user. A folder of another user is not trusted, and is deleted
+/// with its contents.
 fn make_private(folder: &Path) -> io::Result<()> {
     match fs::symlink_metadata(folder) {
         Ok(found) if found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() => {
@@ -251,8 +250,7 @@ fn make_private(folder: &Path) -> io::Result<()> {
         .create(folder)
 }
 
-/// The secret in `path`, which is made when there is none. A new secret only means that all
-/// components are compiled again.
+/// Reads the secret in `path`, or creates it. A new secret only causes recompilation.
 fn secret(path: &Path) -> io::Result<[u8; blake3::KEY_LEN]> {
     let known = read(path, blake3::KEY_LEN as u64).ok();
     if let Some(secret) = known.and_then(|bytes| bytes.try_into().ok()) {

@@ -1,4 +1,4 @@
-//! The memory that the cgroup of this process has left, such as that of a container.
+//! The memory that is still available in this process's cgroup, such as that of a container.
 
 use std::fs;
 use std::path::{Path, PathBuf};

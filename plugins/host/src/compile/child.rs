@@ -1,8 +1,8 @@
 //! The process that compiles one component: [`compile_plugin`].
 //!
-//! Compiling is the one thing that a stranger's bytes can make expensive without being run: some
-//! take gigabytes. In a process of its own it has a limit of memory that the kernel keeps, and can
-//! be killed, and nothing of it stays in the broker.
+//! An untrusted component can make compilation take gigabytes without ever being run. A separate
+//! process has a memory limit that the kernel enforces, can be killed, and leaves nothing behind in
+//! the broker.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write as _};
@@ -18,9 +18,9 @@ use crate::runtime::engine;
 /// would get a seventieth, while requests wait for it.
 const NICENESS: i32 = 5;
 
-/// Compiles the component on standard input as the preceding order says, and returns the exit code
-/// of the process. The host starts `millrace compile-plugin` for it (see [`crate::Compilation`]);
-/// nobody else can use it for anything.
+/// Reads a compile request and a component from standard input, compiles the component, and returns
+/// the exit code. It is internal: only the host starts `millrace compile-plugin` (see
+/// [`crate::Compilation`]).
 #[must_use]
 pub fn compile_plugin() -> u8 {
     match work() {
@@ -121,11 +121,11 @@ fn restrain(order: &CompileRequest) -> io::Result<()> {
     limit(Resource::Data, data_bytes()? + order.memory_bytes_max)?;
     nice(NICENESS)?;
     // When the machine has no memory left, the kernel kills this process before the broker. A
-    // container may be killed as a whole, so the order also respects the limit of the cgroup.
+    // container may be killed as a whole, so the request also respects the limit of the cgroup.
     std::fs::write("/proc/self/oom_score_adj", "1000")
 }
 
-/// Writable memory of its own that this process has already.
+/// The private writable memory that this process already has, in bytes.
 fn data_bytes() -> io::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));

@@ -1,5 +1,5 @@
-//! [`Compiler`]: compiles components, each once a node, in tasks that outlive the requests that
-//! wait for them.
+//! [`Compiler`]: compiles each component once per node, in a task that outlives the requests that
+//! wait for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) enum Source {
         bytes: Bytes,
         _place: Arc<OwnedSemaphorePermit>,
     },
-    /// In the store of components; so many bytes.
+    /// In the component store, with this size in bytes.
     Stored(u64),
 }
 
@@ -40,9 +40,9 @@ pub(crate) struct Compiler {
     cache: Arc<Cache>,
     loaded: Loaded,
     jobs: Jobs,
-    /// One upload at a time is read before it is compiled.
+    /// Limits the shape check to one upload at a time.
     reading: Semaphore,
-    /// Places of uploads that are compiled or wait for it.
+    /// Permits for uploads that are being compiled or are waiting.
     uploads: Arc<Semaphore>,
     small: CompileQueue,
     large: CompileQueue,
@@ -80,7 +80,7 @@ impl Compiler {
     /// exports or limits is refused before it queues for a compiler.
     ///
     /// # Errors
-    /// [`CompileError`] when it is no plugin, or too many uploads wait.
+    /// [`CompileError`] when it is not a valid plugin, or too many uploads are waiting.
     pub(crate) async fn upload(
         self: &Arc<Self>,
         digest: &str,
@@ -133,8 +133,7 @@ impl Compiler {
         self.sandbox.limits.compile_time_max * 2
     }
 
-    /// Compiles a stored version. If it is `bound`, loads it into memory, and compiles it only if
-    /// need be.
+    /// Compiles a stored version unless it is compiled already. If it is `bound`, also loads it.
     ///
     /// # Errors
     /// [`CompileError`].
@@ -161,13 +160,13 @@ impl Compiler {
         self.loaded.has(digest)
     }
 
-    /// Says which components are bound: they stay in memory and on disk before all others.
+    /// Sets the bound components, which are evicted last from memory and disk.
     pub(crate) fn bind(&self, digests: BTreeSet<String>) {
         self.cache.bind(&digests);
         self.loaded.bind(digests);
     }
 
-    /// Forgets all components but these.
+    /// Removes all components except these.
     pub(crate) async fn retain(&self, digests: BTreeSet<String>) {
         self.loaded.retain(&digests);
         let cache = Arc::clone(&self.cache);
@@ -175,7 +174,7 @@ impl Compiler {
         let _ = tokio::task::spawn_blocking(move || cache.retain(&digests)).await;
     }
 
-    /// Forgets a component that turned out to be no plugin.
+    /// Removes a component from memory and disk.
     pub(crate) fn forget(&self, digest: &str) {
         self.loaded.remove(digest);
         self.cache.remove(digest);
@@ -196,7 +195,7 @@ impl Compiler {
         source: &Source,
         patience: Duration,
     ) -> Result<Arc<Compiled>, CompileError> {
-        // Twice, since what the folder has may turn out to be damaged.
+        // Twice, since the file on disk may be corrupt.
         for _ in 0..2 {
             if let Some(compiled) = self.loaded.get(digest, || self.read(digest)).await? {
                 return Ok(compiled);
@@ -211,7 +210,7 @@ impl Compiler {
         }
     }
 
-    /// The component from the folder, if it is there and good.
+    /// Reads the component from disk, if it is there and intact.
     async fn read(&self, digest: &str) -> Result<Option<Compiled>, CompileError> {
         let (sandbox, cache) = (Arc::clone(&self.sandbox), Arc::clone(&self.cache));
         let wanted = digest.to_owned();
@@ -294,7 +293,7 @@ impl Compiler {
         let component = self.component(digest, source).await?;
         let part = self.cache.part();
         if let Err(error) = self.process.compile(&component, &part, time).await {
-            // It may have written some of it.
+            // The process may have left a partial file.
             let _ = tokio::fs::remove_file(&part).await;
             return Ok(Err(error));
         }

@@ -1,13 +1,13 @@
-//! [`Components`]: where the host gets the bytes of a plugin version that it has not compiled yet.
+//! [`Components`]: the source of the plugin versions that the host has not compiled yet.
 
 use bytes::Bytes;
 use millrace_model::BoxFuture;
 
-/// A store of components. The server answers from the ledger.
+/// A store of components. The server reads them from the catalog or its shipped plugins.
 pub trait Components: Send + Sync + 'static {
-    /// The component with this digest (`sha256:…`). The host checks that the bytes have it.
+    /// The component with this digest (`sha256:…`). The host verifies the digest.
     ///
     /// # Errors
-    /// A sentence that says why it cannot be had right now.
+    /// A message that says why it is unavailable.
     fn component(&self, digest: &str) -> BoxFuture<'_, Result<Bytes, String>>;
 }

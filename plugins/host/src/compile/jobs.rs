@@ -1,4 +1,4 @@
-//! [`Jobs`]: the compilations that are under way, by what they compile.
+//! [`Jobs`]: the running compilations, by digest.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -10,25 +10,25 @@ use tokio::sync::watch;
 /// Why there is no compiled component.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CompileError {
-    /// It is no plugin; the sentence says why.
+    /// It is not a valid plugin, for the given reason.
     #[error("{0}")]
     Invalid(String),
     /// Too many uploads wait already.
     #[error("too many uploads are waiting to be compiled")]
     Overloaded,
-    /// Not now: its bytes cannot be had, or it is still being compiled.
+    /// Its bytes are unavailable, or it is still being compiled.
     #[error("{0}")]
     Unavailable(String),
 }
 
-/// How a compilation ended.
+/// The result of a compilation.
 pub(crate) type Outcome = Result<(), CompileError>;
 
-/// How long a component that cannot be compiled is remembered: trying it costs a core for as long
-/// as a compilation may take.
+/// The time for which a failed compilation is cached. Each attempt can occupy a core for the whole
+/// time limit.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// Most failed components that are remembered.
+/// Most failed compilations that are cached.
 const REMEMBERED_MAX: usize = 1_000;
 
 /// One task for each component, shared by all callers that wait for it.
@@ -36,15 +36,15 @@ const REMEMBERED_MAX: usize = 1_000;
 pub(crate) struct Jobs(Arc<Mutex<HashMap<String, Job>>>);
 
 struct Job {
-    /// Nothing while the task works.
+    /// `None` while the task runs.
     outcome: watch::Receiver<Option<Outcome>>,
-    /// When it failed for good.
+    /// When it failed permanently.
     failed: Option<Instant>,
 }
 
 impl Jobs {
-    /// Waits for the work on `digest`, which begins unless it is under way. The work goes on if the
-    /// caller stops waiting.
+    /// Waits for the work on `digest`, and starts it unless it is running. The work continues if
+    /// the caller stops waiting.
     pub(crate) async fn join<W>(&self, digest: &str, work: impl FnOnce() -> W) -> Outcome
     where
         W: Future<Output = Outcome> + Send + 'static,
@@ -82,7 +82,7 @@ impl Jobs {
     }
 }
 
-/// Remembers an invalid component for a while. After any other failure the next caller may retry.
+/// Caches the failure of an invalid component. After any other failure the next caller may retry.
 fn end(jobs: &Mutex<HashMap<String, Job>>, digest: &str, outcome: &Outcome) {
     let mut jobs = jobs.lock().unwrap_or_else(PoisonError::into_inner);
     let remembers = jobs.len() <= REMEMBERED_MAX;

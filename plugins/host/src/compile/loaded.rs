@@ -25,7 +25,7 @@ struct Places {
 }
 
 impl Loaded {
-    /// Room for `max` components that are not bound.
+    /// A cache for up to `max` unbound components.
     pub(crate) fn new(max: usize) -> Self {
         Self {
             max,
@@ -40,7 +40,7 @@ impl Loaded {
     /// load.
     ///
     /// # Errors
-    /// What `load` gives.
+    /// The error of `load`.
     pub(crate) async fn get<F>(
         &self,
         digest: &str,
@@ -62,13 +62,13 @@ impl Loaded {
         }
     }
 
-    /// Whether the component is here.
+    /// Whether the component is loaded.
     pub(crate) fn has(&self, digest: &str) -> bool {
         let places = self.lock();
         places.of.peek(digest).is_some_and(|it| it.initialized())
     }
 
-    /// Says which components stay.
+    /// Sets the components that are never evicted.
     pub(crate) fn bind(&self, digests: BTreeSet<String>) {
         self.lock().bound = digests;
     }

@@ -1,5 +1,6 @@
-//! Turns the bytes of a component into compiled code: checks, the compiler process, and the caches
-//! on disk and in memory.
+//! Turns the bytes of a component into compiled code. The `Compiler` checks its `Shape`, and has it
+//! compiled by a child process with its own limits. The result is sealed on disk and loaded from
+//! there, so each component is compiled once per node. Stored versions are compiled ahead of use.
 //!
 //! It may use `runtime` and `observe`.
 

@@ -10,19 +10,19 @@ use millrace_model::config::plugin::PluginVersion;
 use crate::compile::compiler::Compiler;
 use crate::compile::jobs::CompileError;
 
-/// What is known of the versions of the catalog.
+/// The compilation status of the catalog's versions.
 #[derive(Default)]
 pub(crate) struct Prepared {
     known: Mutex<Known>,
-    /// Everything that was bound has been loaded once: from then on the node counts as ready.
+    /// Whether all bound versions were loaded at some point. From then on the node counts as ready.
     was_ready: AtomicBool,
 }
 
 #[derive(Default)]
 struct Known {
-    /// Digests of the catalog when it was last seen whole.
+    /// The digests in the last complete catalog.
     stored: Option<BTreeSet<String>>,
-    /// Digests of stored versions that cannot be compiled here: nobody waits for them.
+    /// Digests of stored versions that cannot be compiled here. Readiness does not wait for them.
     failed: BTreeSet<String>,
     /// Digests of unbound versions that were compiled ahead, or found on disk. If the folder evicts
     /// such a version, it is compiled on demand: compiling ahead again would evict the next one.
@@ -94,7 +94,7 @@ impl Prepared {
         compiler: &Arc<Compiler>,
         versions: impl Iterator<Item = &Arc<PluginVersion>>,
     ) -> bool {
-        // All versions are looked at first, because the compilation may evict some of them.
+        // All versions are checked first, because the compilation may evict some of them.
         let mut first = None;
         for version in versions {
             if self.is_missing(compiler, &version.digest) {

@@ -1,16 +1,16 @@
-//! [`CompileQueue`]: whose turn it is to be compiled.
+//! [`CompileQueue`]: the order in which components are compiled.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// One compilation at a time, in the order of arrival. Only one upload is in the queue at a time,
-/// so a stored version waits for one upload at most. Compiling a large component takes a core for
-/// half a minute; there are two lanes, so that it holds up no small one.
+/// so a stored version waits for one upload at most. A large component takes a core for half a
+/// minute, so small components have a separate queue.
 pub(crate) struct CompileQueue {
     turn: Semaphore,
     upload: Semaphore,
 }
 
-/// The right to compile; it ends when it is dropped.
+/// A permit to compile, which is released on drop.
 pub(crate) struct Turn<'l> {
     _turn: SemaphorePermit<'l>,
     _upload: Option<SemaphorePermit<'l>>,

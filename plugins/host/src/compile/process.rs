@@ -1,4 +1,4 @@
-//! [`CompilerProcess`]: starts a process for each compilation, and ends it.
+//! [`CompilerProcess`]: runs each compilation in a child process.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::compile::request::{CompileRequest, code};
 use crate::limits::Limits;
 use crate::runtime::engine::Form;
 
-/// Longest sentence that is taken from the process, in bytes.
+/// Longest error message that is read from the process, in bytes.
 const SENTENCE_BYTES_MAX: u64 = 4096;
 
 /// Memory of the cgroup that no compiler gets, in bytes: the broker keeps serving meanwhile.
@@ -23,37 +23,36 @@ const CGROUP_RESERVE_BYTES: u64 = 128 << 20;
 /// The least memory with which a compiler is started, in bytes.
 const COMPILER_BYTES_MIN: u64 = 16 << 20;
 
-/// Elapsed time after which a compiler is killed that has not used up its processor time.
+/// Wall-clock time after which a compiler is killed, even if it has processor time left.
 const ELAPSED_MAX: Duration = Duration::from_secs(3600);
 
 /// Shortest interval between two readings of a compiler's processor time.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How components are compiled on this node.
+/// The compiler settings of this node.
 #[derive(Clone, Debug)]
 pub struct Compilation {
-    /// A program that calls [`crate::compile_plugin`] and ends with what that gives. On Linux
-    /// `/proc/self/exe` is the very program that runs, also after its file was replaced.
+    /// A program that calls [`crate::compile_plugin`] and exits with the returned code. On Linux,
+    /// `/proc/self/exe` is the running program, even after its file was replaced.
     pub program: PathBuf,
-    /// The arguments with which the program does so.
+    /// The arguments that make the program do so.
     pub arguments: Vec<String>,
-    /// Where compiled components are kept. The folder is made, and all that is in it belongs to the
-    /// host.
+    /// The folder for compiled components. The host creates it, and owns all of its contents.
     pub folder: PathBuf,
 }
 
 /// Why nothing was compiled.
 #[derive(Debug)]
 pub(crate) enum ProcessError {
-    /// The component is not good, or takes too much memory; a sentence.
+    /// The component is invalid or takes too much memory.
     Invalid(String),
     /// Its processor time is used up.
     TimedOut,
-    /// The process could not do its work; a sentence.
+    /// The process failed, through no fault of the component.
     Failed(String),
 }
 
-/// The way to compile: program, engine and limits.
+/// The program, engine settings and limits of compiler processes.
 pub(crate) struct CompilerProcess {
     program: PathBuf,
     arguments: Vec<String>,
@@ -66,7 +65,7 @@ pub(crate) struct CompilerProcess {
 }
 
 impl CompilerProcess {
-    /// Processes of `compilation` that compile for the engine of this form.
+    /// Sets up processes that compile for an engine of this form.
     pub(crate) fn new(compilation: &Compilation, form: Form, limits: &Limits) -> Self {
         Self {
             program: compilation.program.clone(),
@@ -109,11 +108,11 @@ impl CompilerProcess {
         ))
     }
 
-    /// Compiles `component` into the file `output` within `time` of processor time, so that a busy
-    /// machine does not fail a good component. The process ends when this does.
+    /// Compiles `component` into the file `output`. The limit `time` is processor time, so that a
+    /// busy machine does not fail a valid component. The process does not outlive this call.
     ///
     /// # Errors
-    /// [`ProcessError`]; the file may be there in part.
+    /// [`ProcessError`]; a partial file may remain.
     pub(crate) async fn compile(
         &self,
         component: &[u8],
@@ -144,7 +143,7 @@ impl CompilerProcess {
             Ok(Ok((status, sentence))) => self.judge(status, sentence, budget),
             Ok(Err(error)) => Err(ProcessError::Failed(format!("compiler error: {error}"))),
             Err(error) => {
-                // It is killed when it is dropped, too; this waits until its memory is free.
+                // Dropping would kill it too, but this waits until its memory is free.
                 let _ = child.kill().await;
                 Err(error)
             }
@@ -155,8 +154,8 @@ impl CompilerProcess {
         Command::new(&self.program)
             .args(&self.arguments)
             .env_clear()
-            // mimalloc would take a gigabyte at its start, which the limit of memory counts whether
-            // used or not.
+            // mimalloc would commit a gigabyte at startup, which counts towards the memory limit
+            // even if it is unused.
             .env("MIMALLOC_ARENA_EAGER_COMMIT", "0")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -215,7 +214,7 @@ fn processor_time(id: u32) -> Option<Duration> {
     Some(Duration::from_millis(ms))
 }
 
-/// Hands over the order and waits for the end: how it ended, and what it said.
+/// Sends the request, and waits for the process. Returns its exit status and error output.
 async fn run(
     child: &mut Child,
     order: &CompileRequest,
@@ -233,7 +232,7 @@ async fn run(
     let (_, said) = tokio::join!(hand_over(&mut input, order, component), said);
     said?;
     let status = child.wait().await?;
-    // Until here the open input tells the process that somebody waits for it.
+    // Closed only now, since the process exits at the end of its input.
     drop(input);
     Ok((status, String::from_utf8_lossy(&sentence).into_owned()))
 }

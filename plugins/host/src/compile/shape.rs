@@ -1,5 +1,4 @@
-//! [`Shape`]: what a component is, read from its bytes in milliseconds, before anything is
-//! compiled.
+//! [`Shape`]: the world and imports of a component, read in milliseconds before it is compiled.
 
 use millrace_model::config::plugin::World;
 use wasmparser::{
@@ -11,7 +10,7 @@ use crate::limits::Limits;
 use crate::runtime::contract::{self, IMPORTS, MIGRATE, is_for};
 use crate::runtime::wasi;
 
-/// First bytes of a component; a core module has other ones behind `\0asm`.
+/// The headers of a component and of a core module.
 const COMPONENT: &[u8] = b"\0asm\x0d\x00\x01\x00";
 const CORE_MODULE: &[u8] = b"\0asm\x01\x00\x00\x00";
 
@@ -21,7 +20,7 @@ const NAMED_MAX: usize = 20;
 /// Bytes of a page of linear memory.
 const PAGE_BYTES: u64 = 64 << 10;
 
-/// What the outermost parts of a component say.
+/// The top-level properties of a component.
 #[derive(Debug)]
 pub(crate) struct Shape {
     /// The kind of plugin.
@@ -32,11 +31,11 @@ pub(crate) struct Shape {
     pub(crate) migrates: bool,
 }
 
-/// Why a component has no shape that is taken.
+/// Why the shape of a component is refused.
 enum ShapeError {
     /// The bytes are not a valid component.
     Malformed(BinaryReaderError),
-    /// A limit; the sentence names it.
+    /// It exceeds the limit that the message names.
     Over(String),
 }
 
@@ -47,12 +46,10 @@ impl From<BinaryReaderError> for ShapeError {
 }
 
 impl Shape {
-    /// Reads `bytes` once, in time and memory that grow with their number alone. It does not say
-    /// that they are valid: the compiler does.
+    /// Reads `bytes` once, in linear time and memory. Full validation is left to the compiler.
     ///
     /// # Errors
-    /// A sentence that says why it is no plugin, with the imports that are not allowed and what to
-    /// do about them.
+    /// A message that says why it is not a valid plugin, with any forbidden imports and a remedy.
     pub(crate) fn read(bytes: &[u8], limits: &Limits) -> Result<Self, String> {
         check_header(bytes)?;
         let mut reader = Reader::new(limits);
@@ -197,7 +194,7 @@ impl<'l> Reader<'l> {
         Ok(())
     }
 
-    /// What core modules hold.
+    /// Checks the sections of core modules.
     fn core(&mut self, payload: Payload<'_>) -> Result<(), ShapeError> {
         let Some(open) = self.open.last_mut() else {
             return Ok(());

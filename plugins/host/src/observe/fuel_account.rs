@@ -1,4 +1,4 @@
-//! [`FuelAccount`]: how many instructions the plugins of a subscription use, and how it is throttled.
+//! [`FuelAccount`]: counts and throttles the instructions that a subscription's plugins use.
 //!
 //! A plugin that uses many instructions runs in the slow lane, however short its calls are, so it
 //! does not slow down light plugins. A subscription may also have a limit of its own.
@@ -21,7 +21,7 @@ pub(crate) struct FuelAccount {
 #[derive(Debug)]
 struct Balances {
     light: Allowance,
-    /// What [`millrace_model::SubscriptionConfig::fuel_per_second`] grants.
+    /// The allowance from [`millrace_model::SubscriptionConfig::fuel_per_second`].
     limited: Option<Allowance>,
 }
 
@@ -35,7 +35,7 @@ struct Allowance {
 }
 
 impl FuelAccount {
-    /// The account of a subscription that may use so many instructions a second.
+    /// An account with an optional limit in instructions per second.
     pub(crate) fn new(per_second: Option<u64>) -> Self {
         let now = Instant::now();
         let books = Mutex::new(Balances {
@@ -57,12 +57,12 @@ impl FuelAccount {
         }
     }
 
-    /// Whether the next call belongs into the slow lane.
+    /// Whether the next call starts in the slow lane.
     pub(crate) fn is_heavy(&self) -> bool {
         !self.books().light.debt(Instant::now()).is_zero()
     }
 
-    /// Waits up to `wait_max` until the subscription owes nothing, and returns whether it does not.
+    /// Waits up to `wait_max` for the debt to be paid off. Returns whether it is.
     pub(crate) async fn settle(&self, wait_max: Duration) -> bool {
         let debt = self.debt();
         if debt.is_zero() || wait_max.is_zero() {
@@ -72,7 +72,7 @@ impl FuelAccount {
         self.debt().is_zero()
     }
 
-    /// How long the next call has to wait until the subscription owes nothing.
+    /// The time until the subscription's debt is paid off.
     fn debt(&self) -> Duration {
         let mut books = self.books();
         let limited = books.limited.as_mut();

@@ -12,17 +12,17 @@ use millrace_model::observe::plugin_log::{Level, LogLine, LogQuery, NodeLog, Plu
 
 use crate::piece_id::origin_id;
 
-/// Bytes of all lines that are kept. What was written longest ago goes first.
+/// Bytes of all lines that are kept. The oldest lines are dropped first.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Bytes of lines that are kept of one source, so that a plugin that writes much does not push out
-/// what others wrote.
+/// Bytes of lines that are kept for one source, so that a verbose plugin does not push out the
+/// lines of others.
 const SOURCE_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of lines that are read at once.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Who writes.
+/// The origin of a log line.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Source {
     /// `name@version`.
@@ -101,7 +101,7 @@ struct Line {
 }
 
 impl Line {
-    /// About how many bytes it takes. What lines share counts for each of them.
+    /// Approximate size in bytes. Data that lines share counts for each of them.
     fn bytes(&self) -> usize {
         let only = self.called.only.as_ref().map_or(0, String::len);
         let ids = size_of_val(&*self.called.ids) + size_of_val(&*self.called.origins);
@@ -131,7 +131,7 @@ struct SourceLines {
 }
 
 impl LogRing {
-    /// Adds a line; old ones go where there is no room.
+    /// Adds a line, and drops the oldest ones beyond the limits.
     pub(crate) fn add(
         &self,
         source: &Arc<Source>,

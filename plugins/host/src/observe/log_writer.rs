@@ -1,5 +1,4 @@
-//! [`LogWriter`]: takes the lines that a plugin writes for one subscription, and no more than there
-//! is room for.
+//! [`LogWriter`]: writes and rate-limits the log lines of a plugin for one subscription.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -13,20 +12,20 @@ use crate::observe::stats::Stats;
 /// Lines a second that a plugin may write for one subscription.
 const LINES_PER_SECOND: f64 = 100.0;
 
-/// Lines that it may write at once after a while of silence.
+/// Lines that it may write in one burst.
 const BURST_LINES: f64 = 1_000.0;
 
-/// Where the lines of one source go: to the ring of the node, and to the log of the broker.
+/// Writes the lines of one source to the node's ring and to the broker's log.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
-    /// None when nobody is to read the lines.
+    /// `None` if the writer is muted.
     ring: Option<Arc<LogRing>>,
     source: Arc<Source>,
     stats: Arc<Stats>,
     allowance: Mutex<Allowance>,
 }
 
-/// How much may be written now.
+/// A token bucket of log lines.
 #[derive(Debug)]
 struct Allowance {
     lines: f64,
@@ -49,7 +48,7 @@ impl LogWriter {
         }
     }
 
-    /// Keeps nothing from now on.
+    /// Discards all further lines.
     pub(crate) fn mute(&mut self) {
         self.ring = None;
     }
@@ -100,8 +99,8 @@ impl LogWriter {
 }
 
 impl Allowance {
-    /// Takes room for up to `wanted` lines, of a call that lost `lost` already. Gives how many may
-    /// be written, how many were lost before them, and whether a loss begins behind them.
+    /// Takes up to `wanted` lines for a call that has already lost `lost`. Returns how many may be
+    /// written, how many were lost before them, and whether a new loss begins after them.
     fn take(&mut self, now: Instant, wanted: usize, lost: u64) -> (usize, u64, bool) {
         let passed = now.saturating_duration_since(self.at).as_secs_f64();
         self.at = now;

@@ -1,5 +1,5 @@
-//! [`ScoreBoard`]: what plugins and subscriptions do on this node, and how the versions of each
-//! deployment compare.
+//! [`ScoreBoard`]: the counters of plugins and subscriptions on this node, and the scores that
+//! compare the versions of each deployment.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -69,7 +69,7 @@ impl SharedScore {
 }
 
 impl Pending {
-    /// Counts the events as `run` says.
+    /// Adds the score of the finished comparison.
     pub(crate) fn end(mut self, run: &Score) {
         self.settle(run);
     }
@@ -93,8 +93,8 @@ impl Drop for Pending {
 
 impl Counter {
     /// The score. It includes the waiting events if the new version's failures on them break the
-    /// guard, so that a rollback does not depend on the speed of the previous version. That one is
-    /// presumed to share as large a part of these failures as of the compared ones.
+    /// guard, so that a rollback does not depend on the speed of the previous version. The previous
+    /// version is presumed to fail on the same fraction of these as of the compared failures.
     fn report(&self, now: Instant) -> Score {
         let (score, own) = (&self.score, self.score.to.failed);
         let is_due = own > 0 || self.first_failure.is_some_and(|at| now >= at + GRACE);
@@ -117,8 +117,8 @@ impl Counter {
     }
 }
 
-/// The scores of the deployments that run, and the counters of plugins and subscriptions. A score
-/// goes with its deployment.
+/// The scores of running deployments, and the counters of plugins and subscriptions. A score is
+/// dropped with its deployment.
 #[derive(Debug, Default)]
 pub struct ScoreBoard {
     scores: Mutex<HashMap<DeploymentId, Weak<Mutex<Counter>>>>,
@@ -127,7 +127,7 @@ pub struct ScoreBoard {
 }
 
 impl ScoreBoard {
-    /// The score of a deployment, which is shared with its present users, if there are any.
+    /// The score of a deployment, shared with any current users.
     pub(crate) fn of(&self, deployment: DeploymentId, guard: &Guard) -> SharedScore {
         let mut all = self.scores.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, score| score.strong_count() > 0);
@@ -179,8 +179,8 @@ mod tests {
         assert_eq!(board.score(deployment), Score::default());
     }
 
-    /// The events and new failures that are reported, when 100 failures wait for the previous
-    /// version, and so many failures of both versions were compared.
+    /// The reported events and new failures, when 100 failures wait for the previous version, and
+    /// `from` and `to` failures of the two versions were compared.
     fn reported((from, to): (u64, u64), waited: Duration) -> (u64, u64) {
         let counted = SharedScore(Arc::default());
         let _pending = counted.pending(100, 100);

@@ -1,4 +1,4 @@
-//! [`Stats`]: what plugins did, counted by version and subscription.
+//! [`Stats`]: plugin counters by version and subscription.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,14 +16,13 @@ use prometheus_client::registry::Registry;
 
 use crate::observe::owner::Owner;
 
-/// Different codes of failure that are told apart for one plugin version; what comes later counts
-/// as `other`.
+/// Most distinct failure codes for one plugin version. Further codes count as `other`.
 const CODES_MAX: usize = 32;
 
-/// Plugin versions and subscriptions that are told apart; what comes later counts as `other`.
+/// Most distinct label sets. Further ones count as `other`.
 const SETS_MAX: usize = 1_000;
 
-/// The label of plugins and subscriptions that are not told apart.
+/// The label value for everything beyond these limits.
 const OTHER: &str = "other";
 
 /// The labels of a set of counters: plugin version, topic and subscription.
@@ -38,7 +37,7 @@ pub(crate) struct Stats {
     events: AtomicU64,
     run_ns: AtomicU64,
     fuel: AtomicU64,
-    /// What became of the events, by [`Verdict`].
+    /// Events by [`Verdict`].
     outcomes: [AtomicU64; OUTCOMES.len()],
     retries: AtomicU64,
     impure: AtomicU64,
@@ -56,7 +55,7 @@ const OUTCOMES: [Verdict; 4] = [
 ];
 
 impl Stats {
-    /// A call is over, however it ended. The call took `fuel` instructions.
+    /// Counts a call, successful or not, that used `fuel` instructions.
     pub(crate) fn ran(&self, events: usize, units: u32, time: Duration, fuel: u64) {
         self.units.fetch_add(units.into(), Ordering::Relaxed);
         self.fuel.fetch_add(fuel, Ordering::Relaxed);
@@ -75,23 +74,23 @@ impl Stats {
         }
     }
 
-    /// An event was given to the plugin once more.
+    /// Counts the retry of an event.
     pub(crate) fn tried_again(&self) {
         self.retries.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The plugin was found to remember something between events.
+    /// Counts that the plugin was found to keep state between events.
     pub(crate) fn found_impure(&self) {
         self.impure.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The plugin wrote lines to its log, and others that were lost.
+    /// Counts written and lost log lines.
     pub(crate) fn logged(&self, lines: u64, lost: u64) {
         self.lines.fetch_add(lines, Ordering::Relaxed);
         self.lines_lost.fetch_add(lost, Ordering::Relaxed);
     }
 
-    /// An event failed.
+    /// Counts a failed event.
     pub(crate) fn failed(&self, code: &str) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let known = failures.contains_key(code) || failures.len() < CODES_MAX;
@@ -113,7 +112,7 @@ pub(crate) struct CompilerStats {
 }
 
 impl CompilerStats {
-    /// Makes the counters known to `registry`, each from 0 on.
+    /// Registers the counters, each starting at 0.
     pub(crate) fn register(&self, registry: &mut Registry) {
         for result in ["compiled", "failed"] {
             drop(self.compilations.get_or_create(&[("result", result)]));
@@ -139,19 +138,19 @@ impl CompilerStats {
         );
     }
 
-    /// A compilation is over.
+    /// Counts a finished compilation.
     pub(crate) fn compiled(&self, is_good: bool, time: Duration) {
         self.compile_seconds.inc_by(time.as_secs_f64());
         let result = if is_good { "compiled" } else { "failed" };
         self.compilations.get_or_create(&[("result", result)]).inc();
     }
 
-    /// A compiled component was loaded from disk.
+    /// Counts a component that was loaded from disk.
     pub(crate) fn loaded(&self) {
         self.loads.get_or_create(&[("result", "loaded")]).inc();
     }
 
-    /// A compiled component on disk was not what had been written there.
+    /// Counts a corrupt component on disk.
     pub(crate) fn damaged(&self) {
         self.loads.get_or_create(&[("result", "damaged")]).inc();
     }
@@ -178,8 +177,7 @@ impl AllStats {
         Arc::clone(all.entry(labels).or_default())
     }
 
-    /// What each plugin version did for all subscriptions. Those that are not told apart are left
-    /// out.
+    /// The stats of each plugin version over all subscriptions, except those counted as `other`.
     pub(crate) fn figures(&self) -> BTreeMap<String, PluginFigures> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut sums = BTreeMap::<_, PluginFigures>::new();
@@ -191,7 +189,7 @@ impl AllStats {
     }
 }
 
-/// A family with one counter for each set of labels, or several that differ in one more label.
+/// A metric family with one counter for each label set, or several that differ in one more label.
 type Family<'f> = (&'f str, &'f str, Option<&'f str>);
 
 impl Collector for AllStats {

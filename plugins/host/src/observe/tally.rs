@@ -1,5 +1,5 @@
-//! [`Tallies`]: what subscriptions did with published events, and how many events topics refused or
-//! left unmatched.
+//! [`Tallies`]: counts the decisions of subscriptions, and the refused and unmatched events of
+//! topics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,10 +10,10 @@ use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::metric::{ArrivalFigures, SubscriptionFigures};
 use millrace_model::{SubscriptionId, TopicId};
 
-/// How many events came to a topic.
+/// The number of events that arrived at a topic.
 pub(crate) type EventCount = Arc<AtomicU64>;
 
-/// What a subscription did since somebody first published to its topic. The filtered events are
+/// A subscription's decisions since the first publish to its topic. The filtered events are
 /// computed as the remainder, so an event that the index skips needs no counting.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
@@ -22,7 +22,7 @@ pub(crate) struct Tally {
     parked: AtomicU64,
     rejected: AtomicU64,
     seen: EventCount,
-    /// How many events had come to the topic before.
+    /// The value of `seen` when the tally was created.
     before: u64,
 }
 
@@ -55,7 +55,7 @@ impl Tally {
     }
 }
 
-/// Counts of the events that came to a topic.
+/// Counts of the events that arrived at a topic.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
     refused: AtomicU64,
@@ -63,12 +63,12 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Publishers got an error for so many events.
+    /// Counts events for which publishers got an error.
     pub(crate) fn refused(&self, events: u64) {
         self.refused.fetch_add(events, Ordering::Relaxed);
     }
 
-    /// No subscription took so many events.
+    /// Counts events that no subscription took.
     pub(crate) fn unmatched(&self, events: u64) {
         if events > 0 {
             self.unmatched.fetch_add(events, Ordering::Relaxed);
@@ -118,12 +118,13 @@ pub(crate) struct Tallies {
     seen: Mutex<BTreeMap<TopicId, Weak<AtomicU64>>>,
     arrivals: Counters<TopicId, Arrivals>,
     subscriptions: Counters<SubscriptionId, Tally>,
-    /// The tallies of subscriptions that run over the events of their topic on this node.
+    /// The tallies of followers: subscriptions that read their topic's retained events on this
+    /// node.
     followers: Counters<SubscriptionId, Tally>,
 }
 
 impl Tallies {
-    /// How many events came to a topic: the existing counter, if it is still in use.
+    /// The event counter of a topic: the existing one, if it is still in use.
     pub(crate) fn seen(&self, id: TopicId) -> EventCount {
         let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(seen) = all.get(&id).and_then(Weak::upgrade) {
@@ -135,7 +136,7 @@ impl Tallies {
         seen
     }
 
-    /// What became of the events of a topic.
+    /// The counters of a topic's refused and unmatched events.
     pub(crate) fn arrivals(&self, id: TopicId) -> Arc<Arrivals> {
         self.arrivals.of(id, Arrivals::default)
     }
@@ -149,27 +150,26 @@ impl Tallies {
         })
     }
 
-    /// The tally of a subscription that runs over events, with the count of the events that it has
-    /// read.
+    /// The tally of a follower, with the count of the events that it has read.
     pub(crate) fn follower(&self, id: SubscriptionId) -> (EventCount, Arc<Tally>) {
         let tally = self.followers.of(id, Tally::default);
         (Arc::clone(&tally.seen), tally)
     }
 
-    /// A subscription no longer runs while events are published.
+    /// Removes the tally of a subscription that no longer runs during publishes.
     pub(crate) fn forget(&self, id: SubscriptionId) {
         let all = self.subscriptions.0.lock();
         all.unwrap_or_else(PoisonError::into_inner).remove(&id);
     }
 
-    /// What all subscriptions did.
+    /// The stats of all subscriptions.
     pub(crate) fn figures(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
         let mut figures = self.subscriptions.figures(Tally::figures);
         figures.extend(self.followers.figures(Tally::figures));
         figures
     }
 
-    /// What became of the events of all topics.
+    /// The stats of all topics.
     pub(crate) fn of_topics(&self) -> BTreeMap<TopicId, ArrivalFigures> {
         self.arrivals.figures(Arrivals::figures)
     }

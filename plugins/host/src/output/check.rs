@@ -1,4 +1,4 @@
-//! Checks the outputs of a plugin, and makes events of them.
+//! Validates the outputs of a plugin, and turns them into events.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::runtime::instance::Decision;
 /// The code of a delay that outlasts the retention of a queue.
 pub(crate) const TOO_LATE: &str = "out_of_range";
 
-/// An output that is known to be good.
+/// A validated output.
 pub(crate) struct Prepared<'r> {
     pub(crate) targets: Vec<&'r Target>,
     pub(crate) changed: Option<(Event, Bytes)>,
@@ -36,7 +36,7 @@ pub(crate) struct Prepared<'r> {
     pub(crate) byte_hash: u64,
 }
 
-/// Which hashes of an output are needed.
+/// The hashes of an output that are needed.
 #[derive(Clone, Copy)]
 pub(crate) struct Hashes {
     pub(crate) content: bool,
@@ -44,9 +44,8 @@ pub(crate) struct Hashes {
 }
 
 impl<'r> Prepared<'r> {
-    /// Prepares the output at `place`, from 1 on. `id` is its own id if the event has several
-    /// outputs. If the first output leaves the event unchanged, it *is* the event, and keeps the
-    /// event's id.
+    /// Prepares an output. If the first output leaves the event unchanged, it *is* the event, and
+    /// keeps the event's id.
     pub(crate) fn new(
         targets: &'r Targets,
         event: &Event,
@@ -115,14 +114,14 @@ impl<'r> Prepared<'r> {
         Ok(self)
     }
 
-    /// Bytes of the changed form; 0 for the event as it came.
+    /// Bytes of the changed form; 0 for an unchanged event.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.changed.as_ref().map_or(0, |(_, stored)| stored.len())
     }
 }
 
-/// Checks all of an output that does not depend on a subscription. Returns the event and its stored
-/// form, unless the output is the event as it came. `place` and `id` are as for [`Prepared::new`].
+/// Makes the checks of an output that do not depend on a subscription. Returns the changed event
+/// and its stored form, or `None` if the output is the original event (see [`Prepared::new`]).
 pub(crate) fn changed(
     event: &Event,
     output: Output,
@@ -209,7 +208,7 @@ pub(crate) fn check_delay(delay_ms: Option<u64>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Finds out what a subscription would send for a decision, without planning it. Guards and
+/// Computes what a subscription would send for a decision, without planning it. Guards and
 /// backtests need this for both versions.
 pub(crate) struct OutputCheck {
     pub(crate) catalog: Arc<Catalog>,

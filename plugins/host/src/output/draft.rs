@@ -1,4 +1,4 @@
-//! [`Draft`]: the plan of one event in the making.
+//! [`Draft`]: the unfinished plan of one event.
 
 use std::sync::Arc;
 
@@ -21,14 +21,14 @@ use crate::runtime::instance::writes_bytes;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Due(pub(crate) Option<Timestamp>);
 
-/// An event on its way: as published, or as a plugin changed it.
+/// An event that is being routed: as published, or as a plugin changed it.
 #[derive(Clone, Debug)]
 pub(crate) struct RoutedEvent {
-    /// Which event of the request.
+    /// Its index in the request.
     pub(crate) index: usize,
     /// The changed form, if it was changed.
     pub(crate) changed: Option<Arc<Event>>,
-    /// Which payload of the plan it is.
+    /// The number of its payload in the plan.
     pub(crate) payload: u32,
     /// Delay of its deliveries, in milliseconds.
     pub(crate) delay_ms: Option<u64>,
@@ -58,20 +58,20 @@ impl RoutedEvent {
         (self.payload, self.delay_ms)
     }
 
-    /// About how much memory it takes while it goes on to a topic.
+    /// Approximate bytes that it holds while it is forwarded to a topic.
     pub(crate) fn bytes(&self) -> usize {
         let changed = self.changed.as_ref();
         size_of::<Self>() + changed.map_or(0, |event| size_of::<Event>() + event.data.bytes().len())
     }
 }
 
-/// The plan of one event in the making.
+/// The unfinished plan of one event.
 ///
 /// Invariant: its memory is charged to the `PlanBudget` of its request.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
     plan: Plan,
-    /// Deliveries, parks, and times that it goes on to a topic.
+    /// The number of its deliveries, parks and hops.
     steps: usize,
     /// Decisions of subscriptions about it.
     decisions: usize,
@@ -79,20 +79,20 @@ pub(crate) struct Draft {
     pub(crate) filter_steps: u64,
     /// Bytes of its changed forms.
     forms_bytes: usize,
-    /// Bytes that it holds of the request's room.
+    /// Bytes that it holds of the request's budget.
     bytes: usize,
-    /// It passed a limit: nothing more is planned for it.
+    /// Whether it exceeded a limit, so that nothing more is planned for it.
     is_over: bool,
 }
 
 impl Draft {
-    /// Whether the event passed a limit, so that nothing more is planned for it.
+    /// Whether the event exceeded a limit, so that nothing more is planned for it.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Counts the subscriptions of a topic that the event comes to: each of them decides about it.
-    /// `false` when the event has passed a limit.
+    /// Counts one decision for each subscription of a topic at which the event arrives. Returns
+    /// `false` if the event has exceeded a limit.
     pub(crate) fn is_decided(&mut self, budget: &PlanBudget<'_>, subscriptions: usize) -> bool {
         self.decisions += subscriptions;
         if self.decisions > EVENT_DECISIONS_MAX {
@@ -101,11 +101,11 @@ impl Draft {
         !self.is_over
     }
 
-    /// Whether there is room for one more delivery, park or hop of `bytes` bytes. If not, the event
-    /// is refused.
+    /// Reserves one more delivery, park or hop of `bytes` bytes. At a limit, refuses the event and
+    /// returns `false`.
     ///
     /// # Errors
-    /// [`PlanError`] when the node has no room.
+    /// [`PlanError`] when the node's budget is used up.
     pub(crate) fn steps(
         &mut self,
         budget: &PlanBudget<'_>,
@@ -122,10 +122,11 @@ impl Draft {
         self.hold(budget, bytes)
     }
 
-    /// Whether the request has room for `bytes` more of this event. If not, the event is refused.
+    /// Reserves `bytes` more for this event. If the request's budget is used up, refuses the event
+    /// and returns `false`.
     ///
     /// # Errors
-    /// [`PlanError`] when the node has no room.
+    /// [`PlanError`] when the node's budget is used up.
     pub(crate) fn hold(
         &mut self,
         budget: &PlanBudget<'_>,
@@ -163,7 +164,7 @@ impl Draft {
         self.plan.writes.clear();
     }
 
-    /// Rejects the event, and frees the plan's room for other events.
+    /// Rejects the event, and releases its memory for other events.
     pub(crate) fn end(&mut self, budget: &PlanBudget<'_>, rejection: Rejection) {
         if self.is_over {
             return;
@@ -176,7 +177,7 @@ impl Draft {
         };
     }
 
-    /// Whether `bytes` more of changed forms are within the limit of one event; they count if so.
+    /// Counts `bytes` more of changed forms if they fit the event's limit. Returns whether they do.
     pub(crate) fn takes_form(&mut self, bytes: usize) -> bool {
         let sum = self.forms_bytes.saturating_add(bytes);
         let fits = sum <= EVENT_FORMS_BYTES_MAX;
@@ -186,13 +187,13 @@ impl Draft {
         fits
     }
 
-    /// Adds a changed form of the event; the result is its number.
+    /// Adds a changed form of the event, and returns its number.
     pub(crate) fn body(&mut self, stored: Bytes) -> u32 {
         self.plan.bodies.push(stored);
         u32::try_from(self.plan.bodies.len()).expect("the forms of an event are bounded in bytes")
     }
 
-    /// Adds a delivery, for which [`Draft::steps`] found room.
+    /// Adds a delivery that was reserved with [`Draft::steps`].
     pub(crate) fn deliver(&mut self, delivery: Delivery) {
         self.plan.deliveries.push(delivery);
     }
@@ -203,17 +204,17 @@ impl Draft {
         self.plan.rescheduled.push((last, due.0));
     }
 
-    /// Parks the event, for which [`Draft::steps`] found room.
+    /// Adds a park that was reserved with [`Draft::steps`].
     pub(crate) fn park(&mut self, park: Park) {
         self.plan.parked.push(park);
     }
 
-    /// Refuses the event as a whole; the first refusal is the one that is told.
+    /// Refuses the event as a whole. Only the first refusal is reported.
     pub(crate) fn reject(&mut self, rejection: Rejection) {
         self.plan.rejection.get_or_insert(rejection);
     }
 
-    /// The event comes to a topic whose subscriptions were last changed at `since`.
+    /// Notes that the event arrives at a topic whose subscriptions last changed at `since`.
     pub(crate) fn comes_to(&mut self, since: Revision) {
         self.plan.since = self.plan.since.max(since);
     }
@@ -223,7 +224,7 @@ impl Draft {
         self.plan.decisions.len() < DECISIONS_KEPT_MAX
     }
 
-    /// Adds a decision for the topic to keep, for which [`Draft::hold`] found room.
+    /// Adds a decision for the topic to keep, reserved with [`Draft::hold`].
     pub(crate) fn decide(&mut self, decision: Decision) {
         self.plan.decisions.push(decision);
     }
@@ -239,7 +240,7 @@ impl Draft {
         byte_hashes.resize(made.len() + deliveries, byte_hash);
     }
 
-    /// Notes what a subscription did, for which [`Draft::hold`] found room.
+    /// Adds the explanation of one subscription, reserved with [`Draft::hold`].
     pub(crate) fn explain(&mut self, explained: Explained) {
         self.plan.explained.push(explained);
     }
@@ -268,7 +269,7 @@ impl Draft {
     }
 }
 
-/// Bodies made for a topic whose subscriptions then took nothing are not stored.
+/// Drops the bodies made for a topic whose subscriptions then took nothing, and renumbers the rest.
 fn drop_unused(plan: &mut Plan) {
     let mut used = vec![false; plan.bodies.len() + 1];
     let numbers = plan

@@ -1,4 +1,4 @@
-//! Makes a new event of an event and a transform's output.
+//! Applies a transform's output to an event.
 
 use bytes::Bytes;
 use millrace_model::depth;
@@ -15,10 +15,10 @@ pub(crate) fn is_untouched(output: &Output) -> bool {
     output.attributes.is_empty() && matches!(output.payload, Payload::Same)
 }
 
-/// The event that `output` makes of `event`, under another id if there is one.
+/// Returns `event` with `output` applied, and with the new `id` if there is one.
 ///
 /// # Errors
-/// A [`Failure`] when the result is no CloudEvent, or is too large.
+/// A [`Failure`] when the result is not a valid CloudEvent, or is too large.
 pub(crate) fn edited(event: &Event, output: Output, id: Option<String>) -> Result<Event, Failure> {
     let mut edited = Event {
         text: None,
@@ -83,8 +83,8 @@ fn set_extension(event: &mut Event, name: String, value: Option<String>) -> Resu
     Ok(())
 }
 
-/// The form of new data follows the media type; without one, JSON is tried first, as the JSON event
-/// format has it.
+/// Chooses the form of new data by its media type. Without one, JSON is tried first, as in the JSON
+/// event format.
 fn data_of(event: &Event, data: Bytes) -> Result<Data, Failure> {
     if data.len() > EVENT_BYTES_MAX {
         return Err(too_large(data.len()));
@@ -135,7 +135,7 @@ pub(crate) fn stored(event: &Event) -> Result<Bytes, Failure> {
     }
 }
 
-/// The failure of outputs that are good, but too large together.
+/// The failure of valid outputs that are too large together.
 pub(crate) fn forms_too_large() -> Failure {
     let detail = format!(
         "the plugin outputs and notifications for the event exceed {EVENT_FORMS_BYTES_MAX} bytes \

@@ -8,26 +8,26 @@ use millrace_model::{QueueKind, SubscriptionConfig, limit};
 
 use crate::runtime::failure::{Failure, QUEUE_GONE};
 
-/// Where a delivery goes.
+/// The destination of a delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// Into a queue.
+    /// A queue.
     Queue {
         /// Its id.
         id: QueueId,
         /// Its name.
         name: Name,
-        /// Its kind, which says what lane an event has there.
+        /// Its kind, which determines the lane of an event there.
         kind: QueueKind,
     },
-    /// On to a topic.
+    /// Another topic.
     Topic(TopicId, Name),
     /// A destination whose policy refuses the topic, or a missing queue of another account.
     Closed(Name),
-    /// A queue that the subscription does not keep, and that is not there.
+    /// An optional queue that does not exist.
     Gone(Name),
-    /// Nowhere: the catalog has no such queue or topic. It refuses to delete one that is in use, so
-    /// this is not expected.
+    /// A queue or topic that is not in the catalog. This is not expected, since one that is in use
+    /// cannot be deleted.
     Missing(Name),
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct BothTargets {
 }
 
 impl BothTargets {
-    /// Those of one version. `is_canary` is called only if the versions differ.
+    /// The destinations of one version. `is_canary` is called only if the versions differ.
     pub(crate) fn of(&self, is_canary: impl FnOnce() -> bool) -> &Targets {
         self.canary
             .as_ref()
@@ -124,7 +124,7 @@ impl Targets {
 
     fn named(&self, names: &[String]) -> Result<Vec<&Target>, Failure> {
         let mut found: Vec<&Target> = Vec::new();
-        // A plugin may name one destination as often as its output has room for.
+        // A plugin may repeat one name up to the size limit of its output.
         let mut is_found = vec![false; self.0.len()];
         for name in names {
             let at = self.0.binary_search_by(|(known, _)| known.cmp(name));

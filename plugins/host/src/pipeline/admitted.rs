@@ -1,4 +1,4 @@
-//! The result of an admission plugin for one event, and how those of two versions compare.
+//! Applies the result of an admission plugin to an event, and compares those of two versions.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::output::edit;
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 
-/// Applies the plugin's answer to an event. Everything but a clear yes refuses the event.
+/// Applies the plugin's result to an event. Anything but an explicit acceptance refuses the event.
 pub(crate) fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted {
     let changed = match said {
         Ok(Decision::Keep(true)) => return Ok(None),
@@ -36,7 +36,7 @@ pub(crate) fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted
     })
 }
 
-/// Finds out what a topic would do with the decision of an admission plugin.
+/// Computes what a topic would do with the decision of an admission plugin.
 #[derive(Clone)]
 pub(crate) struct AdmissionCheck {
     pub(crate) rules: Arc<dyn TopicRules>,
@@ -63,7 +63,7 @@ impl AdmissionCheck {
         event: &Event,
         (present, new): (&Verdict, &Verdict),
     ) {
-        // An answer that did not fit into memory says nothing about its version.
+        // A result that did not fit into memory says nothing about its version.
         if [present, new]
             .iter()
             .any(|it| matches!(it.said, Ok(Decision::NoRoom)))
@@ -93,7 +93,7 @@ impl AdmissionCheck {
     }
 }
 
-/// Whether two versions accept an event in the same form. `None` is the event as it came.
+/// Whether two versions accept an event in the same form. `None` is the unchanged event.
 pub(crate) fn is_same_form(event: &Event, one: Option<&Event>, other: Option<&Event>) -> bool {
     (one.is_none() && other.is_none())
         || content(one.unwrap_or(event)) == content(other.unwrap_or(event))

@@ -1,4 +1,4 @@
-//! [`Chain`]: the plugins of one version, bound. It runs like a single plugin, with one verdict for
+//! [`Chain`]: the bound plugins of one version. It runs like a single plugin, with one verdict for
 //! each event.
 
 mod cost;
@@ -23,16 +23,16 @@ use crate::observe::owner::Owner;
 use crate::runtime::failure::{Failure, QUEUE_GONE};
 use crate::runtime::instance::Decision;
 
-/// Zero or more stages. Without stages, every event goes on unchanged.
+/// Zero or more stages. Without stages, every event passes unchanged.
 pub(crate) struct Chain {
     pub(crate) shared: Arc<Shared>,
     stages: Vec<Arc<Binding>>,
-    /// The version in words ([`label`]).
+    /// The display name of the version ([`label`]).
     pub(crate) label: String,
     site: Site,
 }
 
-/// How the stages are run.
+/// The parameters of one run of the stages.
 #[derive(Clone, Copy)]
 pub(crate) struct Run<'r> {
     pub(crate) accepted_at: Timestamp,
@@ -89,7 +89,7 @@ impl Chain {
         self.decide(events, run, budget).await
     }
 
-    /// Runs any version. One with a stateful stage answers as [`Binding::handle`] does.
+    /// Runs any version. One with a stateful stage behaves like [`Binding::handle`].
     ///
     /// # Errors
     /// As [`Binding::handle`].
@@ -172,12 +172,12 @@ impl Chain {
         self.stages.get(index).map(|stage| &**stage)
     }
 
-    /// Whether a stage was seen to remember something between events.
+    /// Whether a stage was seen to keep state between events.
     pub(crate) fn remembers(&self) -> bool {
         self.stages.iter().any(|stage| stage.remembers())
     }
 
-    /// The same version, which counts in no metric, writes no log, and has instances of its own.
+    /// A copy of the version with separate instances, no metrics and no log.
     pub(crate) fn for_audit(&self) -> Self {
         let stages = self.stages.iter().map(|stage| Arc::new(stage.for_audit()));
         Self {

@@ -20,8 +20,8 @@ use crate::pipeline::admitted::AdmissionCheck;
 use crate::pipeline::chain::Chain;
 use crate::runtime::instance::Decision;
 
-/// Most events that are compared in one step, so that the failures of a slow version show early.
-/// A multiple of the events of a call, which keeps the batches of both versions equal.
+/// Most events that are compared in one step, so that the failures of a slow version show early. A
+/// multiple of the batch size, which keeps the batches of both versions equal.
 const STEP_EVENTS: usize = 128;
 
 /// The two versions of a deployment. Dropping it ends the work in the background.
@@ -46,7 +46,7 @@ struct DecidingRun {
     check: Arc<Check>,
 }
 
-/// Finds out what would become of a decision.
+/// Computes the effect of a decision.
 pub(crate) enum Check {
     Subscription(OutputCheck),
     Admission(AdmissionCheck),
@@ -62,7 +62,7 @@ impl Check {
 }
 
 impl Comparison {
-    /// Compares `present` with `new`, which handles no events as a shadow.
+    /// Compares two versions. If `is_shadow`, the new one decides no events.
     pub(crate) fn new(
         deployment: DeploymentId,
         (present, new): (&Arc<Chain>, &Arc<Chain>),
@@ -125,7 +125,7 @@ impl Comparison {
             let failed = decided.verdicts.iter().filter(|it| it.said.is_err());
             let failures = if self.is_shadow() { 0 } else { failed.count() };
             let pending = score.pending(taken as u64, failures as u64);
-            // Whether both versions fail decides how the failures that wait are counted.
+            // The waiting failures count differently if both versions fail, so find that out first.
             let is_urgent = pending.has_first_failure;
             let run = Arc::clone(&self.judge).run(Arc::clone(decider), decided, pending);
             self.backlog.spawn(reservation, is_urgent, run);
@@ -189,8 +189,8 @@ impl Scorer {
         run
     }
 
-    /// Adds one event to a score. A decision that cannot be carried out counts as a failure, and
-    /// failures are no drift.
+    /// Adds one event to a score. A decision that cannot be applied counts as a failure, and a
+    /// failure does not count as drift.
     fn compare(
         &self,
         score: &mut Score,
@@ -219,7 +219,7 @@ fn tally(
     let decision = verdict.said.as_ref().ok();
     let outputs = decision.and_then(|decision| check.outputs(event, decision, is_new));
     tally.failed += u64::from(outputs.is_none());
-    // No plugin uses no fuel, which the smallest bucket would overstate.
+    // A version without a plugin uses no fuel, which the smallest bucket would overstate.
     if verdict.fuel > 0 {
         tally.fuel.count(verdict.fuel);
     }

@@ -1,6 +1,9 @@
 //! Runs the plugins of one version in order, and compares two versions on live events.
 //!
-//! It may use `output` and the folders that `output` may use, and `observe`.
+//! The version that does not decide runs in the background (`comparison`), unless it is stateful
+//! (see `plan::side_by_side`).
+//!
+//! It may use `output`, `call`, `runtime` and `observe`.
 
 pub(crate) mod admitted;
 pub(crate) mod chain;

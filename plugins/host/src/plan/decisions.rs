@@ -27,7 +27,7 @@ use crate::runtime::failure::{Failure, QUEUE_GONE};
 use crate::runtime::instance::Decision;
 
 impl Planner<'_> {
-    /// A subscription without a plugin, or one that is paused.
+    /// Plans an event for a subscription that has no plugin, or is paused.
     pub(crate) fn forward(
         &mut self,
         here: EventAtSubscription<'_>,
@@ -43,7 +43,7 @@ impl Planner<'_> {
         }
     }
 
-    /// A subscription whose filter does not take the event.
+    /// Explains that a subscription's filter does not take the event.
     pub(crate) fn filtered(
         &mut self,
         here: EventAtSubscription<'_>,
@@ -58,7 +58,7 @@ impl Planner<'_> {
         )
     }
 
-    /// A subscription whose plugin ran.
+    /// Applies the verdict of a subscription's plugin.
     pub(crate) fn follow(
         &mut self,
         here: EventAtSubscription<'_>,
@@ -126,7 +126,7 @@ impl Planner<'_> {
         )
     }
 
-    /// All outputs of one event, or none of them.
+    /// Delivers all outputs of one event, or none of them.
     fn send_outputs(
         &mut self,
         here: EventAtSubscription<'_>,
@@ -191,7 +191,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Checks and prepares the outputs of one event. Returns no outputs when the event passed a
+    /// Checks and prepares the outputs of one event. Returns no outputs when the event exceeded a
     /// limit. The limit on a plugin's output does not bound the result, since each output may copy
     /// the event's data.
     fn prepare<'h>(
@@ -251,8 +251,7 @@ impl Planner<'_> {
         routed
     }
 
-    /// Delivers to a queue, or lets the event go on to a topic; nothing of it when the event is
-    /// past its limits.
+    /// Delivers the event to a queue, or forwards it to a topic, unless it has exceeded its limits.
     fn hand_over(
         &mut self,
         routed: &RoutedEvent,
@@ -290,8 +289,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Handles a decision that cannot be carried out. If a plugin made it, it is a failure of that
-    /// plugin, which its binding has not seen.
+    /// Handles a decision that cannot be applied. If a plugin made it, this counts a failure of
+    /// that plugin, which its binding has not seen.
     fn fail_output(
         &mut self,
         here: EventAtSubscription<'_>,
@@ -299,7 +298,7 @@ impl Planner<'_> {
     ) -> Result<(), PlanError> {
         let is_delayed = here.routed.delay_ms.is_some() || here.routed.due.is_some();
         if is_delayed && failure.code == TOO_LATE {
-            // An earlier plugin is at fault, so this `on_failure` must not drop or refuse the event.
+            // An earlier plugin is at fault, so this `on_failure` must not drop or refuse it.
             return self.park(here, failure);
         }
         let counts = failure.code != QUEUE_GONE && !self.is_repeat();
@@ -309,7 +308,7 @@ impl Planner<'_> {
         self.fail(here, failure)
     }
 
-    /// Handles an event that a plugin failed on, as the subscription wants it.
+    /// Handles a plugin's failure on an event according to the subscription's `on_failure`.
     fn fail(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
         let failure = match here.chain(&self.request.events) {
             Some(chain) => chain.blame(here.stage, failure),
@@ -444,7 +443,7 @@ impl<'h> EventAtSubscription<'h> {
         self.chain(events)?.stage(self.stage)
     }
 
-    /// Counts what became of an event that a plugin decided.
+    /// Counts the outcome of an event that a plugin decided.
     fn count(self, events: &[Event], outcome: Word) {
         if outcome == Word::Filtered || !self.ready.runs_plugin() {
             return;

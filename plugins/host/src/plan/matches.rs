@@ -1,4 +1,4 @@
-//! [`Matches`]: which subscriptions of a topic take an event, found within a budget.
+//! [`Matches`]: the subscriptions of a topic that take an event, found within a budget.
 
 use std::cell::OnceCell;
 use std::sync::{Arc, LazyLock};
@@ -31,7 +31,7 @@ pub(crate) struct Matches {
     unread: Option<&'static str>,
 }
 
-/// An event as the filter of one subscription sees it.
+/// The result of one subscription's filter for an event.
 pub(crate) struct FilterInput<'m> {
     matches: &'m Matches,
     passes: bool,
@@ -130,7 +130,7 @@ impl Matches {
         }
     }
 
-    /// The index of the first subscription from `from` on whose filter lets the event through.
+    /// The index of the first matching subscription at or after `from`.
     pub(crate) fn next(&self, mut from: usize) -> Option<usize> {
         loop {
             let bits = self.word(from / 64)? >> (from % 64);

@@ -1,4 +1,4 @@
-//! [`Planner`]: the plans of one request in the making.
+//! [`Planner`]: builds the plans of one request.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -28,8 +28,8 @@ use millrace_model::{Name, Timestamp};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span, info_span};
 
-/// Plans all events of a request, topic by topic: those that go on to another topic are planned
-/// there with the next hop.
+/// Plans all events of a request, topic by topic. Events that are forwarded to another topic are
+/// planned there in the next hop.
 pub(crate) struct Planner<'p> {
     shared: &'p Arc<Shared>,
     routes: &'p Routes,
@@ -38,12 +38,12 @@ pub(crate) struct Planner<'p> {
     pub(crate) drafts: Vec<Draft>,
     /// The memory budget of the drafts.
     pub(crate) budget: PlanBudget<'p>,
-    /// The events that go on to each topic with the next hop. Ordered, so that equal requests give
-    /// equal plans.
+    /// The events that are forwarded to each topic in the next hop. Ordered, so that equal requests
+    /// give equal plans.
     pub(crate) onward: BTreeMap<Name, Vec<RoutedEvent>>,
-    /// Whether the topic keeps events, and so what is decided about them.
+    /// Whether the topic retains events, and thus the decisions about them.
     pub(crate) keeps: bool,
-    /// Whether a subscription took the event that is decided about.
+    /// Whether a subscription took the current event.
     pub(crate) is_taken: bool,
     pace: Yielder,
     throttle: Throttle,
@@ -93,7 +93,7 @@ impl<'p> Planner<'p> {
         }
     }
 
-    /// Whether the events come for the first time, rather than again or out of a parked list.
+    /// Whether the events are planned for the first time, rather than repeated or redriven.
     pub(crate) fn counts(&self) -> bool {
         matches!(self.request.scope, Scope::Topic | Scope::Follow(_)) && !self.request.is_repeat
     }
@@ -106,7 +106,7 @@ impl<'p> Planner<'p> {
     /// Plans all events.
     ///
     /// # Errors
-    /// [`PlanError`] when no plan can be made for one of them now.
+    /// [`PlanError`] when one of them cannot be planned now.
     pub(crate) async fn plan(mut self) -> Result<Vec<Plan>, PlanError> {
         let published = (0..self.request.events.len()).map(RoutedEvent::published);
         self.first_stop(published.collect()).await?;
@@ -122,8 +122,8 @@ impl<'p> Planner<'p> {
         Ok(self.drafts.into_iter().map(Draft::finish).collect())
     }
 
-    /// What the only subscription of `route` would do with an event, given this verdict. An event
-    /// that goes on to a topic is planned no further.
+    /// Plans an event for the only subscription of `route`, given this verdict. An event that is
+    /// forwarded to a topic is planned no further.
     ///
     /// # Errors
     /// As [`Planner::plan`].
@@ -187,8 +187,8 @@ impl<'p> Planner<'p> {
         self.stop(&route, routed_events).await
     }
 
-    /// All events that are at one topic: first the filters, then the plugins, at the same time,
-    /// then the decisions in order.
+    /// Plans all events at one topic: runs the filters, then the plugins concurrently, and then
+    /// applies the decisions in order.
     async fn stop(
         &mut self,
         route: &Arc<ReadyRoute>,
@@ -201,7 +201,7 @@ impl<'p> Planner<'p> {
             // Boxed: events that meet no plugin pay nothing for it.
             verdicts = Box::pin(self.run_all(route, routed_events, &matches, &answers)).await?;
         }
-        // Only now, since events whose plugins could not run come again.
+        // Counted only now, since events whose plugins could not run are sent again.
         if self.counts() {
             let came = routed_events.len() as u64;
             route.seen.fetch_add(came, Ordering::Relaxed);
@@ -253,7 +253,7 @@ impl<'p> Planner<'p> {
         Ok(())
     }
 
-    /// Runs the filters of a topic on each event. An event that passes a limit is refused, and
+    /// Runs the filters of a topic on each event. An event that exceeds a limit is refused, and
     /// matches nothing.
     async fn filter(
         &mut self,
@@ -281,8 +281,7 @@ impl<'p> Planner<'p> {
         Ok(all)
     }
 
-    /// Runs the plugins of all subscriptions that have one, at the same time. `answers` is room for
-    /// what they say.
+    /// Runs the plugins of all subscriptions concurrently. Their results are charged to `budget`.
     async fn run_all(
         &mut self,
         route: &ReadyRoute,
@@ -343,8 +342,8 @@ impl<'p> Planner<'p> {
         Ok(try_join_all(runs).await?.into_iter().collect())
     }
 
-    /// Which events, by place, the filter of each subscription with a plugin takes. Subscriptions
-    /// that take none are left out.
+    /// The positions of the events that each subscription with a plugin takes. Subscriptions that
+    /// take none are left out.
     async fn taken_by_plugins(
         &mut self,
         route: &ReadyRoute,
@@ -398,7 +397,7 @@ pub(crate) async fn decide(
     Ok(verdicts)
 }
 
-/// What the decisions of a subscription's plugins are checked against for its score.
+/// The check that scores the decisions of a subscription's plugins.
 pub(crate) fn output_check(
     request: &PlanRequest,
     route: &ReadyRoute,
@@ -452,12 +451,12 @@ fn end(span: &Span, verdicts: &[Verdict]) {
     }
 }
 
-/// The verdict for the event at `place`; nothing when the filter did not take it.
+/// The verdict for the event at `place`; `None` if the filter did not take it.
 fn verdict_at(
     said: &mut Peekable<vec::IntoIter<(usize, Verdict)>>,
     place: usize,
 ) -> Option<Verdict> {
-    // Skips the verdicts of events that passed a limit meanwhile.
+    // Skips the verdicts of events that have exceeded a limit meanwhile.
     while said.next_if(|(at, _)| *at < place).is_some() {}
     said.next_if(|(at, _)| *at == place)
         .map(|(_, verdict)| verdict)

@@ -1,4 +1,4 @@
-//! [`ReadyAdmission`]: the admission plugin of a topic and the version on trial, bound.
+//! [`ReadyAdmission`]: the bound admission plugin of a topic, and the version on trial.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::observe::owner::Owner;
 use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
 
-/// Stands for the subscription in metrics and logs of a plugin that admits events to a topic. No
-/// subscription can have this name.
+/// The subscription name of an admission plugin in metrics and logs. No real subscription can have
+/// this name.
 const ADMISSION: &str = "(admission)";
 
 /// The versions that admit events to a topic.
@@ -29,8 +29,8 @@ pub(crate) struct ReadyAdmission {
 }
 
 impl ReadyAdmission {
-    /// The admission of a topic, if it has one. That is `before` unless it has changed, so other
-    /// changes of the topic keep the instances and the score.
+    /// Binds the admission of a topic, if it has one. Reuses `before` if the admission is
+    /// unchanged, so that other changes of the topic keep the instances and the score.
     ///
     /// # Errors
     /// [`PlanError::Unavailable`] when a plugin is not in the catalog.

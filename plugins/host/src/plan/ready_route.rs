@@ -1,4 +1,4 @@
-//! [`ReadyRoute`]: a topic's subscriptions, made ready for events.
+//! [`ReadyRoute`]: a topic's subscriptions, prepared for routing.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -20,7 +20,7 @@ use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
 use crate::plan::ready_admission::ReadyAdmission;
 
-/// A topic with more subscriptions is made ready in [`LANE`]: all of its filters are indexed again.
+/// A topic with more subscriptions is prepared in [`LANE`], since all its filters are reindexed.
 const INLINE_SUBSCRIPTIONS_MAX: usize = 16;
 
 static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
@@ -50,7 +50,7 @@ pub(crate) struct ReadyRoute {
     revision: Revision,
     /// The subscriptions that run while an event is published.
     pub(crate) subscriptions: Vec<Ready>,
-    /// The subscriptions that run over the events that the topic keeps.
+    /// The subscriptions that read the topic's retained events.
     pub(crate) followers: Vec<Ready>,
     /// Indexes of all subscriptions, in order.
     pub(crate) all: Vec<usize>,
@@ -60,24 +60,23 @@ pub(crate) struct ReadyRoute {
     pub(crate) index: Index,
     /// The plugin that admits events to the topic.
     pub(crate) admission: Option<Arc<ReadyAdmission>>,
-    /// Whether a plugin decides for any of them.
+    /// Whether any of `subscriptions` runs a plugin.
     pub(crate) has_plugins: bool,
-    /// How many events were published.
+    /// The number of published events.
     pub(crate) seen: EventCount,
     /// Counts of the refused and unmatched events.
     pub(crate) arrivals: Arc<Arrivals>,
 }
 
-/// The routes in use. One for each topic: the newest that was asked for.
+/// The routes in use: for each topic, the newest one that was requested.
 #[derive(Clone, Default)]
 pub(crate) struct Routes(Arc<Mutex<HashMap<TopicId, Arc<ReadyRoute>>>>);
 
 impl Routes {
-    /// The route of a topic of `catalog`. It is made once for each change of the topic or its
-    /// subscriptions, and not for other changes of the catalog. That is safe: a destination either
-    /// cannot be deleted while it is in use, or its change counts as a change of the topic.
-    /// Subscriptions that did not change are used again: a change of one must not restart the
-    /// plugins of the others.
+    /// The route of a topic of `catalog`. It is rebuilt only when the topic or its subscriptions
+    /// change. That is safe, because a destination either cannot be deleted while it is in use, or
+    /// its change counts as a change of the topic. Unchanged subscriptions are reused, so that a
+    /// change of one does not restart the plugins of the others.
     ///
     /// # Errors
     /// [`PlanError::Unavailable`] when a bound plugin is not in the catalog.
@@ -98,7 +97,7 @@ impl Routes {
         let (own, shared) = (self.clone(), Arc::clone(shared));
         let (route, catalog) = (Arc::clone(route), Arc::clone(catalog));
         let job = move || own.get_or_make(&shared, &route, &catalog);
-        // Boxed: the first event after a change pays for it, and not every one.
+        // Boxed, so that only the first event after a change pays for it.
         let made = Box::pin(LANE.run(account.unwrap_or_default(), job)).await;
         made.map_err(|_| PlanError::Unavailable("the subscriptions are not ready".to_owned()))?
     }
@@ -160,7 +159,7 @@ impl Routes {
 
     fn keep(&self, topic: TopicId, fresh: &Arc<ReadyRoute>, catalog: &Catalog) {
         let mut routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Topics that are gone leave once they are the larger part.
+        // Removes deleted topics once they are the majority.
         if routes.len() > 2 * catalog.topics.len() + 16 {
             let live: std::collections::BTreeSet<TopicId> = catalog
                 .topics
@@ -238,8 +237,7 @@ impl ReadyRoute {
         &self.route.topic.name
     }
 
-    /// The route with `subscription` alone. If it changed since the caller looked, it is as the
-    /// caller knows it.
+    /// The route with only `subscription`, in the caller's version even if it has changed since.
     ///
     /// # Errors
     /// As [`Ready::new`].
@@ -255,8 +253,7 @@ impl ReadyRoute {
         Ok(Self::of(&self.route, catalog.revision, vec![ready]))
     }
 
-    /// As `with_only`, for a subscription that runs over the stored events. Its decisions are
-    /// counted.
+    /// As `with_only`, for a subscription that reads retained events. Its decisions are counted.
     ///
     /// # Errors
     /// As [`Ready::new`].
@@ -273,8 +270,8 @@ impl ReadyRoute {
         Ok(route)
     }
 
-    /// The route with a subscription of a backtest alone. Its plugin runs in instances of its own:
-    /// the events of the topic neither wait for them nor find them in the log.
+    /// The route with only a backtest's subscription. Its plugin runs in separate instances, so it
+    /// neither delays the topic's events nor writes to the subscription's log.
     ///
     /// # Errors
     /// As [`Ready::new`].
@@ -306,12 +303,11 @@ impl ReadyRoute {
 }
 
 impl Ready {
-    /// Makes a subscription ready. With `route`, the plugin's log and metrics name the
-    /// subscription. `before` is its ready form at an older revision, if its configuration did not
-    /// change.
+    /// Prepares a subscription. With `route`, the plugin's log and metrics name the subscription.
+    /// `before` is its ready form at an older revision, if its configuration did not change.
     ///
     /// # Errors
-    /// [`PlanError::Unavailable`] when its plugin is not in the catalog, or its filter is not good.
+    /// [`PlanError::Unavailable`] when its plugin is not in the catalog, or its filter is invalid.
     fn new(
         (shared, topic): (&Arc<Shared>, &Name),
         route: Option<&TopicRoute>,
@@ -393,12 +389,12 @@ impl Ready {
         self.subscription.settings.config.notification.as_deref()
     }
 
-    /// Whether the consumer has still to confirm that it wants the events.
+    /// Whether the consumer has yet to confirm the subscription.
     pub(crate) fn is_pending(&self) -> bool {
         self.subscription.settings.config.is_pending()
     }
 
-    /// Whether the subscription takes only what no other one does.
+    /// Whether the subscription takes only events that no other one takes.
     pub(crate) fn is_for_unmatched(&self) -> bool {
         self.subscription.settings.config.unmatched
     }
@@ -413,7 +409,7 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
     let Some(config) = &subscription.settings.config.filter else {
         return Ok(None);
     };
-    // The gateway compiled it before it was stored.
+    // The filter was validated before it was stored.
     let bad = |_| {
         PlanError::Unavailable(format!(
             "the filter of subscription {} is invalid",
@@ -425,7 +421,7 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
         .map_err(bad)
 }
 
-/// The plugin of a subscription beside its canary, for the deployment that is open.
+/// The comparison of a subscription's plugin with its canary, for the open deployment.
 fn comparison(
     subscription: &Subscription,
     chain: Option<&Arc<Chain>>,

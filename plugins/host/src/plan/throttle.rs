@@ -10,13 +10,13 @@ use millrace_model::router::{PlanError, Scope};
 
 use crate::plan::ready_route::Ready;
 
-/// The limited subscriptions that a plan has passed.
+/// The fuel-limited subscriptions that a plan has already checked.
 #[derive(Default)]
 pub(crate) struct Throttle(Vec<SubscriptionId>);
 
 impl Throttle {
     /// Checks that a subscription owes no fuel. A redrive waits up to `wait_max` for that.
-    /// Publishes wait in their turn at the plugin, and pass here.
+    /// Publishes always pass, since they wait at the plugin instead.
     ///
     /// # Errors
     /// [`PlanError::FuelSpent`].

@@ -1,4 +1,4 @@
-//! [`Yielder`]: gives the thread to others while a large request is planned.
+//! [`Yielder`]: yields the thread regularly while a large request is planned.
 
 /// Decisions after which planning yields: some tens of microseconds.
 const DECISIONS_MAX: u64 = 512;
@@ -16,7 +16,7 @@ impl Yielder {
         self.filtered(0).await;
     }
 
-    /// Counts one decision for which filters took so many steps.
+    /// Counts one decision for which filters took `steps` steps.
     pub(crate) async fn filtered(&mut self, steps: u64) {
         self.0 += 1 + steps / DECISION_STEPS;
         if self.0 >= DECISIONS_MAX {

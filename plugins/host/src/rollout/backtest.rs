@@ -1,5 +1,5 @@
-//! Backtests: a subscription with its own plugin and with another one, on the same events. Nothing
-//! is carried out.
+//! Backtests: runs a subscription with its own plugin and with another one on the same events.
+//! Nothing is delivered.
 //!
 //! Both versions agree on most events. Such events are neither planned nor reported: comparing two
 //! decisions costs far less than planning them.
@@ -39,7 +39,7 @@ struct Versions<'v> {
 /// Runs both versions on the events that the filter takes.
 ///
 /// # Errors
-/// [`PlanError`] when there is no instance or no component now.
+/// [`PlanError`] when no instance or component is available.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     routes: &Routes,
@@ -200,7 +200,7 @@ async fn taken(route: &Arc<ReadyRoute>, events: &[Event]) -> Result<Vec<usize>, 
     Ok(taken)
 }
 
-/// What the plugin of a subscription says of events. Without a plugin all of them go on.
+/// The verdicts of a subscription's plugin. Without a plugin, all events pass.
 async fn said(
     route: &ReadyRoute,
     events: &[&Event],
@@ -227,7 +227,7 @@ fn is_alike(
     (other, others): (&Verdict, Option<&[Output]>),
 ) -> bool {
     match (&one.said, &other.said) {
-        // An answer that was too large to keep is known only after the event is planned again in a
+        // A result that was too large to keep is known only after the event is planned again in a
         // smaller batch.
         (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
         (Ok(one), Ok(other)) if one == other && check.targets == other_check.targets => true,
@@ -238,7 +238,7 @@ fn is_alike(
     }
 }
 
-/// An event that both versions ran on, with what it cost them.
+/// The comparison of an event that both versions ran on, with only their costs filled in.
 pub(crate) fn costs(one: &Verdict, other: &Verdict) -> Compared {
     let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     Compared {

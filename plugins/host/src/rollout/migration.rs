@@ -1,4 +1,4 @@
-//! The next plugin of a subscription builds its state from the state of the present one.
+//! State migration: a subscription's next plugin builds its state from that of the current one.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use millrace_model::router::{MigrateRequest, Migrated, PlanError};
 use crate::call::shared::Shared;
 use crate::plan::ready_route::Routes;
 
-/// Hands the keys to the plugin that is to take over, in calls of bounded size. The inner error is
-/// why it failed.
+/// Passes the old entries to the next plugin, in calls of bounded size. The inner error is the
+/// plugin's failure.
 ///
 /// # Errors
-/// [`PlanError`] when there is no turn, no instance or no component now.
+/// [`PlanError`] when no turn, instance or component is available.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     routes: &Routes,

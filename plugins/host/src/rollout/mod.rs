@@ -1,6 +1,6 @@
 //! Runs a version without delivering anything: trials, backtests and state migrations.
 //!
-//! It may use every other folder.
+//! It may use all other folders.
 
 pub(crate) mod backtest;
 pub(crate) mod migration;

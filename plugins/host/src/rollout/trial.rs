@@ -1,4 +1,4 @@
-//! Trials: a plugin runs on events, and its answers are reported but not carried out.
+//! Trials: a plugin runs on events, and its results are reported but not applied.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 use crate::{output::check, output::edit};
 
-/// Runs a plugin on all events at once, and again on each alone. The second time the last event
-/// comes first: a plugin that remembers the events before would else answer the same.
+/// Runs a plugin on all events at once, and then on each alone. The second pass is in reverse
+/// order, since a plugin that keeps state between events would otherwise return the same results.
 ///
 /// # Errors
-/// [`PlanError`] when there is no instance or no component now.
+/// [`PlanError`] when no instance or component is available.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     request: &TrialRequest,

@@ -10,14 +10,14 @@ use wasmtime::Engine;
 /// Length of one epoch: how long a guest runs before it yields.
 pub(crate) const TICK: Duration = Duration::from_millis(1);
 
-/// Ticks before the first yield of a call: the first one may come at once.
+/// Ticks before the first yield of a call. The first tick may occur immediately.
 pub(crate) const FIRST_SLICE_TICKS: u32 = 2;
 
-/// Length of the first slice of a call, at most.
+/// Maximum length of a call's first slice.
 pub(crate) const FIRST_SLICE: Duration = TICK.saturating_mul(FIRST_SLICE_TICKS);
 
-/// Ticks without a run before the thread parks: waking it for every batch of a slow stream would
-/// cost more than ticking on.
+/// Idle ticks before the thread parks. Waking it for every batch of a slow stream would cost more
+/// than ticking on.
 const IDLE_TICKS_MAX: u32 = 50;
 
 /// Advances the engine's epoch while at least one [`Running`] lives. An idle broker has no timer.
@@ -57,14 +57,14 @@ impl Clock {
         Running(self)
     }
 
-    /// How many calls run.
+    /// The number of running calls.
     pub(crate) fn running(&self) -> usize {
         self.shared.running.load(Ordering::Relaxed)
     }
 
     fn wake(&self) {
-        // The flag is written before the thread looks at `running`, and read after `running` is
-        // written: one of the two sees the other, so no run goes without a clock.
+        // The thread writes `parked` and then reads `running`; callers do the reverse. At least one
+        // sees the other's write, so no call runs without a clock.
         if self.shared.parked.swap(false, Ordering::SeqCst)
             && let Some(thread) = &self.thread
         {
@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    /// How often the clock's thread slept so far. No other test of this binary has a clock.
+    /// The number of times that the clock's thread has slept. No other test here has a clock.
     fn sleeps() -> Option<u64> {
         // The threads of other tests may end at any time.
         let read =

@@ -26,10 +26,10 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
 }
 
 impl Compiled {
-    /// Fits a compiled component into the sandbox.
+    /// Determines the world of a compiled component, and links its imports.
     ///
     /// # Errors
-    /// A sentence that says why it is no plugin.
+    /// A message that says why it is not a valid plugin.
     pub(crate) fn new(sandbox: &Sandbox, component: &Component) -> Result<Self, String> {
         let kind = component.component_type();
         let exports = |name: &str| kind.get_export(&sandbox.engine, name).is_some();

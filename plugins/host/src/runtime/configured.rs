@@ -17,20 +17,20 @@ use crate::runtime::instance::{Decision, Instance};
 use crate::runtime::memory_budget::Claim;
 use crate::runtime::slow_lane::Permit;
 
-/// Attributes that an instance may ask for.
+/// Most attributes that an instance may request.
 const WISHES_MAX: usize = 64;
 
-/// An instance that said yes to its configuration, with the parts of each event that it asked for.
+/// An instance that accepted its configuration, with the parts of each event that it requested.
 pub(crate) struct Configured {
     instance: Instance,
     wishes: contract::Wishes,
 }
 
 impl Configured {
-    /// Hands over the configuration. The inner error is the plugin's "no".
+    /// Configures an instance. The inner error is the plugin's rejection.
     ///
     /// # Errors
-    /// [`CallError`] when the plugin fails, or asks for more than it may.
+    /// [`CallError`] when the plugin fails, or requests invalid or too many attributes.
     pub(crate) async fn new(
         mut instance: Instance,
         setup: contract::Setup<'_>,
@@ -50,7 +50,7 @@ impl Configured {
         Ok(Ok(Self { instance, wishes }))
     }
 
-    /// What the plugin reads of each event.
+    /// The parts of each event that the plugin reads.
     pub(crate) fn wishes(&self) -> Wishes {
         Wishes {
             attributes: self.wishes.attributes.clone(),
@@ -68,7 +68,7 @@ impl Configured {
         self.instance.is_fresh()
     }
 
-    /// How long the last call ran, waiting left out.
+    /// Running time of the last call, excluding waits.
     pub(crate) fn ran(&self) -> Duration {
         self.instance.ran()
     }
@@ -78,7 +78,7 @@ impl Configured {
         self.instance.fuel()
     }
 
-    /// How many times the last call got the limits of time and instructions.
+    /// The factor by which the last call's time and fuel limits were multiplied.
     pub(crate) fn units(&self) -> u32 {
         self.instance.units()
     }
@@ -88,7 +88,7 @@ impl Configured {
         self.instance.lend(memory);
     }
 
-    /// Lets the next call run on a place of the slow lane from the start.
+    /// Starts the next call in the slow lane.
     pub(crate) fn begin_slowly(&mut self, place: Permit) {
         self.instance.begin_slowly(place);
     }
@@ -103,7 +103,7 @@ impl Configured {
         self.instance.suspend();
     }
 
-    /// The idle instance, ready to run. It is dropped if the budget does not allow that.
+    /// Resumes an idle instance, or drops it if the memory budget does not allow that.
     pub(crate) fn resume(mut self, claim: Claim) -> Option<Self> {
         self.instance.resume(claim).then_some(self)
     }
@@ -124,7 +124,7 @@ impl Configured {
     }
 
     /// Passes the state of another version, as of `at`, to the plugin. The inner error is the
-    /// plugin's "no".
+    /// plugin's rejection.
     ///
     /// # Errors
     /// [`CallError`] when the call fails.
@@ -145,8 +145,8 @@ impl Configured {
         answer
     }
 
-    /// Runs the plugin on the parts of each event that it asked for, with three allocations a
-    /// batch. If the plugin `draws`, an event that is alone has random numbers of its own.
+    /// Runs the plugin on the requested parts of each event, with three allocations per batch. If
+    /// the plugin `draws` random numbers, a batch of one event seeds them from that event.
     ///
     /// # Errors
     /// [`CallError`] when the call fails as a whole.

@@ -1,9 +1,8 @@
 //! The types of `sdk-wit/wit/plugin.wit`, as the host lowers and lifts them.
 //!
-//! Written by hand, not by `bindgen!`: events are lowered from borrowed strings, so that a batch
-//! costs no allocation per event, and the macro cannot do that for worlds that export functions.
-//! wasmtime checks each type against the component when it is loaded, so the two cannot drift apart
-//! unseen.
+//! Written by hand, because `bindgen!` cannot lower events from borrowed strings for worlds that
+//! export functions, and would allocate for each event. wasmtime checks each type against the
+//! component when it is loaded, so the two cannot drift apart unnoticed.
 
 use millrace_model::config::plugin::World;
 use wasmtime::component::{ComponentType, Lift, Lower};
@@ -27,10 +26,10 @@ pub(crate) fn is_for(world: World, import: &str) -> bool {
     world == World::Stateful || !import.starts_with(STATE_PREFIX)
 }
 
-/// The world that a component targets, by which functions it exports.
+/// The world that a component targets, determined from its exported functions.
 ///
 /// # Errors
-/// A sentence that says what is missing.
+/// A message that says which exports are missing or in conflict.
 pub(crate) fn world(exports: impl Fn(&str) -> bool) -> Result<World, String> {
     for needed in ["describe", "configure"] {
         if !exports(needed) {
@@ -108,7 +107,7 @@ pub(crate) struct Reason {
     pub(crate) detail: String,
 }
 
-/// How an event failed.
+/// The failure of an event: final, or worth a retry.
 #[derive(Clone, Debug, ComponentType, Lift)]
 #[component(variant)]
 pub(crate) enum Failure {
@@ -148,7 +147,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// The event as it is, for the destinations `to`.
+    /// The unchanged event, for the destinations `to`.
     pub(crate) fn same(to: Vec<String>) -> Self {
         Self {
             to,
@@ -159,7 +158,7 @@ impl Output {
     }
 }
 
-/// How a topic takes in an event that an admission changes.
+/// An admission plugin's change to an event.
 #[derive(Clone, Debug, ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Change {
@@ -167,7 +166,7 @@ pub(crate) struct Change {
     pub(crate) attributes: Vec<AttributeEdit>,
 }
 
-/// Why a topic does not take in an event.
+/// An admission plugin's reason for refusing an event.
 #[derive(Clone, Debug, ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Refusal {
@@ -196,7 +195,7 @@ pub(crate) struct Description {
     pub(crate) destinations: Vec<Destination>,
 }
 
-/// One thing wrong with a configuration.
+/// A problem with a configuration.
 #[derive(Clone, Debug, ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Problem {
@@ -234,7 +233,7 @@ impl From<Level> for millrace_model::observe::plugin_log::Level {
     }
 }
 
-/// Why a change of the state is not taken. The order is part of the contract.
+/// Why a state write is refused. The order is part of the contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ComponentType, Lower)]
 #[component(enum)]
 #[repr(u8)]

@@ -1,4 +1,4 @@
-//! The wasmtime engine with the limits of the pool, and the linker with the one host interface.
+//! The wasmtime engine with its instance pool, and the linker with the host interfaces.
 
 use std::num::NonZeroUsize;
 
@@ -11,22 +11,22 @@ use crate::runtime::contract::{LOG, STATE};
 use crate::runtime::guest::Guest;
 use crate::runtime::state;
 
-/// Bytes of address space that each memory takes without a pool: no more than it may use, so that a
-/// host with little address space (`ulimit -v`) can still run plugins.
+/// Guard region of each memory without a pool, in bytes. It is small, so that a host with little
+/// address space (`ulimit -v`) can still run plugins.
 const GUARD_BYTES: u64 = 64 << 10;
 
 /// Most stack frames in the report of a trap.
 const FRAMES_MAX: usize = 20;
 
-/// What the code of compiled components depends on, beside the machine: engines of the same form
-/// run the same code.
+/// The engine settings that compiled code depends on. On one machine, engines of the same form run
+/// the same code.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Form {
     /// Bytes of address space for each memory, where there is not enough of it for a pool.
     reservation: Option<u64>,
 }
 
-/// An engine with a pool; without one where the address space for it cannot be had.
+/// Creates an engine with a pool, or without one if there is not enough address space.
 pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
     if limits.instances_max > 0 {
         let form = Form { reservation: None };
@@ -52,7 +52,7 @@ pub(crate) fn compiling(form: &Form) -> wasmtime::Result<Engine> {
     Engine::new(&base(form))
 }
 
-/// What a plugin can use of the host: its log, and what it remembers.
+/// Links the host interfaces of plugins: `log` and `state`.
 pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Guest>> {
     let mut linker = Linker::new(engine);
     linker.instance(LOG)?.func_wrap("write", Guest::log)?;
@@ -66,7 +66,7 @@ fn base(form: &Form) -> Config {
         .epoch_interruption(true)
         .consume_fuel(true)
         .concurrency_support(false);
-    // The same batch gives the same answer on every machine.
+    // The same batch gives the same result on every machine.
     config
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true);

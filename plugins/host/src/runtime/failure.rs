@@ -13,7 +13,7 @@ const CODE_BYTES_MAX: usize = 64;
 /// Longest detail of a failure, in bytes.
 pub(crate) const DETAIL_BYTES_MAX: usize = 1024;
 
-/// The code of a [`Failure`]: a queue that may be missing is missing.
+/// The [`Failure`] code for an optional destination queue that does not exist.
 pub(crate) const QUEUE_GONE: &str = "queue_gone";
 
 /// Why a plugin failed, with a stable code. The codes of the host begin with `plugin_`; a plugin
@@ -22,28 +22,28 @@ pub(crate) const QUEUE_GONE: &str = "queue_gone";
 pub(crate) struct Failure {
     /// Stable, in `snake_case`.
     pub(crate) code: String,
-    /// For people.
+    /// A human-readable description.
     pub(crate) detail: String,
-    /// Whether the plugin said itself that the event may succeed another time.
+    /// Whether the plugin reported that a retry may succeed.
     pub(crate) may_succeed: bool,
     /// Whether a call for several events failed, so that this event may not be at fault.
     pub(crate) is_shared: bool,
 }
 
-/// Why a call gave nothing.
+/// Why a call returned no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CallError {
     /// The plugin is at fault. Its instance cannot be used again.
     Failed(Failure),
     /// Every instance of the pool is in use, or the state of the plugin has changed meanwhile.
     Busy,
-    /// The node's budget did not let the memory grow to this many bytes. The instance is spent.
+    /// The node's budget did not let the memory grow to this many bytes. The instance is unusable.
     Starved(usize),
 }
 
 impl Failure {
-    /// A failure of the host's own codes. The detail may hold what a plugin said, which is cut: it
-    /// is stored with each event that is parked.
+    /// A failure with one of the host's codes. The detail is truncated, since it may contain plugin
+    /// output and is stored with each parked event.
     pub(crate) fn new(code: &str, detail: impl Into<String>) -> Self {
         let mut detail = detail.into();
         detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
@@ -55,7 +55,7 @@ impl Failure {
         }
     }
 
-    /// The failure of a call for several events, as each of them gets it.
+    /// The failure that each event of a failed batch gets.
     pub(crate) fn shared(&self) -> Self {
         let detail = format!(
             "not retried individually after too many consecutive failures; its batch failed: {}",
@@ -67,7 +67,7 @@ impl Failure {
         }
     }
 
-    /// How much memory it takes beside its own size.
+    /// Heap bytes that it holds.
     pub(crate) fn bytes(&self) -> usize {
         self.code.len() + self.detail.len()
     }
@@ -92,8 +92,8 @@ impl Failure {
     }
 }
 
-/// A problem in the words of a plugin, which are cut, since they go into an answer. An invalid JSON
-/// Pointer would mislead, and is left out.
+/// A problem that a plugin reported, truncated to fit into a response. An invalid JSON Pointer
+/// would mislead, and is left out.
 pub(crate) fn problem(pointer: String, own: &str, detail: &str) -> Problem {
     let is_pointer = pointer.starts_with('/') && pointer.len() <= DETAIL_BYTES_MAX;
     let pointer = if is_pointer { pointer } else { String::new() };
@@ -118,7 +118,7 @@ fn missing_function(text: &str) -> Option<&str> {
     name.split('`').next()
 }
 
-/// In which functions the error happened, the innermost first, if the plugin has their names.
+/// The backtrace of an error, innermost function first, if the plugin has function names.
 fn functions(error: &Error) -> String {
     let frames = error.downcast_ref::<WasmBacktrace>();
     let frames = frames.map(WasmBacktrace::frames).unwrap_or_default();
@@ -145,7 +145,7 @@ impl CallError {
         }
     }
 
-    /// Classifies an error of wasmtime. `memory_refused` tells an allocation that failed from other
+    /// Classifies a wasmtime error. `memory_refused` distinguishes a failed allocation from other
     /// traps.
     pub(crate) fn sort(error: &Error, memory_refused: bool) -> Self {
         if error.is::<PoolConcurrencyLimitError>() || has_moved(error) {

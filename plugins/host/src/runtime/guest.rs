@@ -1,4 +1,4 @@
-//! [`Guest`]: what the host keeps beside one instance: its limits, its time, its log.
+//! [`Guest`]: the host's state for one instance: limits, running time and log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,9 +28,9 @@ pub(crate) struct Guest {
     lane: SlowLane,
     place: Place,
     log: Arc<LogWriter>,
-    /// What the guest wrote during the call.
+    /// The log lines of the current call.
     lines: Vec<(Level, String)>,
-    /// How long the call ran so far.
+    /// Running time of the current call.
     ran: Duration,
     time_max: Duration,
     /// Processor time of host calls in the first slice.
@@ -54,7 +54,7 @@ pub(crate) struct Guest {
     memory: Option<Arc<dyn Memory>>,
 }
 
-/// The call ran longer than it may.
+/// The call exceeded its time limit.
 #[derive(Debug)]
 pub(crate) struct TimedOut;
 
@@ -67,7 +67,7 @@ impl std::fmt::Display for TimedOut {
 impl std::error::Error for TimedOut {}
 
 impl Guest {
-    /// A guest that may do nothing yet: [`Guest::begin`] comes first.
+    /// Creates a guest. It cannot run until [`Guest::begin`] is called.
     pub(crate) fn new(
         limits: Arc<Limits>,
         lane: SlowLane,
@@ -104,12 +104,12 @@ impl Guest {
         self.memory = memory;
     }
 
-    /// What the plugin remembers.
+    /// The plugin's state.
     pub(crate) fn memory(&self) -> Option<Arc<dyn Memory>> {
         self.memory.clone()
     }
 
-    /// Before a call: `time` of running, and a fresh allowance of log lines.
+    /// Starts a call with a time limit and a fresh allowance of log lines.
     pub(crate) fn begin(&mut self, time: Duration) {
         self.ran = Duration::ZERO;
         self.host_time = Duration::ZERO;
@@ -122,19 +122,19 @@ impl Guest {
         self.random.begin();
     }
 
-    /// Before a call that is to run on a place of the slow lane from the start.
+    /// Starts the next call in the slow lane.
     pub(crate) fn begin_slowly(&mut self, place: Permit) {
         self.place.take(place);
     }
 
-    /// After a call.
+    /// Ends a call.
     pub(crate) fn end(&mut self) {
         self.place.leave();
         let last = self.printed.end();
         self.keep_lines(last);
     }
 
-    /// Hands the lines of the last call, which was about these events, to the log.
+    /// Writes the lines of the last call to the log, tagged with its events.
     pub(crate) fn write_lines(&mut self, events: &[&Event]) {
         if !self.lines.is_empty() {
             let lines = std::mem::take(&mut self.lines);
@@ -142,8 +142,8 @@ impl Guest {
         }
     }
 
-    /// The time that clocks show: 1970 while the guest starts, so that its start is always the
-    /// same.
+    /// The time that clocks show. It is 1970 while the guest starts, so that starts are
+    /// reproducible.
     pub(crate) fn now(&self) -> Timestamp {
         self.now
     }
@@ -153,7 +153,7 @@ impl Guest {
         self.now = now;
     }
 
-    /// Where random numbers come from.
+    /// The source of random numbers.
     pub(crate) fn random(&mut self) -> &mut Random {
         &mut self.random
     }
@@ -193,12 +193,12 @@ impl Guest {
         self.memory_refused
     }
 
-    /// What the guest printed, and logged as an error, during the call.
+    /// The end of the text that the guest printed, or logged as an error, during the call.
     pub(crate) fn said(&self) -> Option<String> {
         self.said.text()
     }
 
-    /// The guest prints text, as its language does of an error that nobody caught.
+    /// Records text that the guest prints, such as an uncaught error.
     pub(crate) fn print(&mut self, level: Level, text: &[u8]) {
         self.said.add(text);
         let lines = self
@@ -216,7 +216,7 @@ impl Guest {
         }
     }
 
-    /// Whether one more line may be written; else it counts as lost.
+    /// Whether one more line may be written. If not, it counts as lost.
     fn takes_line(&mut self) -> bool {
         let takes = self.lines_left > 0 && self.log_bytes_left > 0;
         if takes {
@@ -227,7 +227,7 @@ impl Guest {
         takes
     }
 
-    /// A slice is over: yield, or end the call.
+    /// Handles the end of a time slice: yields, or ends the call.
     ///
     /// Only the processor time of the thread counts, not time spent waiting. To keep short calls
     /// cheap, the first slice is not measured: it counts as `FIRST_SLICE` plus the time of its host
@@ -249,9 +249,9 @@ impl Guest {
         lane.take(self.lease.tenant(), self.place.clone())
     }
 
-    /// A scan has skipped a page of expired values. The future yields the thread, and waits for a
-    /// place in the slow lane. The plugin is not charged the time, since it is the broker that has
-    /// not removed these values yet.
+    /// Records that a scan skipped a page of expired values. The future yields the thread, and
+    /// waits for the slow lane. The plugin is not charged the time, since removing these values is
+    /// the broker's job.
     ///
     /// # Errors
     /// [`TimedOut`] when the call has skipped too many pages.
@@ -278,7 +278,7 @@ impl Guest {
         let bytes_max = guest.limits.log_line_bytes_max;
         let is_first_slice = guest.ran.is_zero();
         let began = thread_time();
-        // wasmtime decodes a line as a whole, which is most of what a long one costs.
+        // wasmtime decodes the whole line, which is most of the cost of a long one.
         let text = message.to_str(&store)?;
         let (bytes, line) = (text.len(), cut(&text, bytes_max).to_owned());
         drop(text);

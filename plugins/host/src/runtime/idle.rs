@@ -15,13 +15,13 @@ pub(crate) struct Idle {
 }
 
 struct IdleLists {
-    /// In the order in which bindings last put an instance back, each with the time of that.
+    /// Instances by binding, in the order of the last return, each with the time of its return.
     of: LruCache<u64, Vec<(Configured, Instant)>>,
     count: usize,
 }
 
 impl Idle {
-    /// Room for `max` instances.
+    /// An empty list for up to `max` instances.
     pub(crate) fn new(max: usize) -> Self {
         Self {
             max,
@@ -32,13 +32,13 @@ impl Idle {
         }
     }
 
-    /// How many there are.
+    /// The number of idle instances.
     pub(crate) fn count(&self) -> usize {
         let shelves = self.shelves.lock().unwrap_or_else(PoisonError::into_inner);
         shelves.count
     }
 
-    /// The instance of `binding` that was put back last: its memory is the warmest.
+    /// Takes the most recently returned instance of `binding`, whose memory is the warmest.
     pub(crate) fn take(&self, binding: u64) -> Option<Configured> {
         let mut shelves = self.shelves.lock().unwrap_or_else(PoisonError::into_inner);
         let instance = shelves.of.peek_mut(&binding)?.pop();
@@ -46,7 +46,7 @@ impl Idle {
         instance.map(|(instance, _)| instance)
     }
 
-    /// Keeps an instance. When there is no room, one of the binding that was idle longest goes.
+    /// Keeps an instance. At the limit, drops one of the least recently used binding.
     pub(crate) fn put(&self, binding: u64, instance: Configured) {
         // Dropped after the lock is released: unmapping memory takes microseconds.
         let _evicted = {
@@ -60,7 +60,7 @@ impl Idle {
         };
     }
 
-    /// Drops all instances of a binding that is no more.
+    /// Drops all instances of a binding.
     pub(crate) fn forget(&self, binding: u64) {
         let _shelf = {
             let mut shelves = self.shelves.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,7 +83,7 @@ impl Idle {
         drop(shelves);
     }
 
-    /// Drops one idle instance, if there is one: its memory or its place in the pool is needed.
+    /// Drops one idle instance to free its memory and pool slot. Returns whether there was one.
     pub(crate) fn make_room(&self) -> bool {
         let evicted = self
             .shelves
@@ -96,7 +96,7 @@ impl Idle {
 
 impl IdleLists {
     fn put(&mut self, binding: u64, mut instance: Configured) {
-        // Under the lock, so that a waiter whom this wakes can evict the instance.
+        // Under the lock, so that a waiter that this wakes can evict the instance.
         instance.suspend();
         self.count += 1;
         let shelf = self.of.get_or_insert_mut(binding, Vec::new);

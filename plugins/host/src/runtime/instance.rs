@@ -24,16 +24,16 @@ use crate::runtime::memory_budget::{Claim, Lease};
 use crate::runtime::sandbox::Sandbox;
 use crate::runtime::slow_lane::Permit;
 
-/// What a plugin decided for one event.
+/// A plugin's decision for one event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Decision {
-    /// A filter's yes or no.
+    /// Whether a filter keeps the event.
     Keep(bool),
     /// A router's destinations.
     To(Vec<String>),
     /// A transform's outputs; one if an admission changes the event.
     Outputs(Vec<Output>),
-    /// An admission's no, with its reason.
+    /// An admission plugin's refusal, with its reason.
     Refuse(millrace_model::Problem),
     /// The outputs of a stateful plugin, with its state writes for the event.
     Handled(Vec<Output>, Vec<Write>),
@@ -42,7 +42,7 @@ pub(crate) enum Decision {
 }
 
 impl Decision {
-    /// About how much memory it takes beside its own size.
+    /// Approximate heap bytes that it holds.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Keep(_) | Self::NoRoom => 0,
@@ -55,7 +55,7 @@ impl Decision {
         }
     }
 
-    /// Converts the answer of an admission plugin. `Ok(None)` leaves the event as it is.
+    /// Converts the result of an admission plugin. `Ok(None)` leaves the event unchanged.
     fn admission(said: Result<Option<Change>, Refusal>) -> Self {
         match said {
             Ok(None) => Self::Keep(true),
@@ -69,7 +69,7 @@ impl Decision {
     }
 }
 
-/// About how much memory changes of a state take.
+/// Approximate memory of state writes, in bytes.
 pub(crate) fn writes_bytes(writes: &[Write]) -> usize {
     let bytes = writes.iter().map(|write| {
         let value = write.value.as_ref().map_or(0, |value| value.bytes.len());
@@ -78,7 +78,7 @@ pub(crate) fn writes_bytes(writes: &[Write]) -> usize {
     bytes.sum()
 }
 
-/// About how much memory an output takes.
+/// Approximate memory of an output, in bytes.
 pub(crate) fn output_bytes(output: &Output) -> usize {
     let edits = output.attributes.iter();
     let edits = edits.map(|edit| edit.name.len() + edit.value.as_ref().map_or(0, String::len));
@@ -102,7 +102,7 @@ pub(crate) struct Instance {
     world: World,
     run: Func,
     batches: u32,
-    /// How many times the last call got the limits of time and instructions.
+    /// The factor by which the last call's time and fuel limits were multiplied.
     units: u32,
 }
 
@@ -142,7 +142,7 @@ impl Instance {
         })
     }
 
-    /// Asks the plugin what it is.
+    /// Calls the plugin's `describe` function.
     ///
     /// # Errors
     /// [`CallError`] when the call fails.
@@ -154,7 +154,7 @@ impl Instance {
         described.map(|(description,)| description)
     }
 
-    /// Hands over the configuration. The inner error is the plugin's "no".
+    /// Passes the configuration to the plugin. The inner error is the plugin's rejection.
     ///
     /// # Errors
     /// [`CallError`] when the call fails.
@@ -169,12 +169,13 @@ impl Instance {
         answered.map(|(answer,)| answer)
     }
 
-    /// Hands the lines that the last call wrote to the log, with the events that it was about.
+    /// Writes the lines of the last call to the log, tagged with its events.
     pub(crate) fn write_lines(&mut self, events: &[&CloudEvent]) {
         self.store.data_mut().write_lines(events);
     }
 
-    /// Runs a batch: one result for each event. [`Instance::write_lines`] comes after it.
+    /// Runs a batch, and returns one result for each event. Call [`Instance::write_lines`]
+    /// afterwards.
     ///
     /// # Errors
     /// [`CallError`] when the call fails as a whole.
@@ -218,8 +219,8 @@ impl Instance {
         Ok(results)
     }
 
-    /// Passes the state of another version to the plugin. The inner error is the plugin's "no".
-    /// [`Instance::write_lines`] comes after it.
+    /// Passes the state of another version to the plugin. The inner error is the plugin's
+    /// rejection. Call [`Instance::write_lines`] afterwards.
     ///
     /// # Errors
     /// [`CallError`] when the call fails.
@@ -244,8 +245,8 @@ impl Instance {
         self.store.data().drew_unseeded()
     }
 
-    /// Gives the guest the time of the events that come next, and, if they are one event, random
-    /// numbers of that event.
+    /// Sets the guest's clock for the next call, and seeds its random numbers from the `only`
+    /// event.
     pub(crate) fn prepare(&mut self, accepted_at: Timestamp, only: Option<&CloudEvent>) {
         let guest = self.store.data_mut();
         guest.set_now(accepted_at);
@@ -260,7 +261,7 @@ impl Instance {
         self.store.data_mut().lend(memory);
     }
 
-    /// Lets the next call run on a place of the slow lane from the start.
+    /// Starts the next call in the slow lane.
     pub(crate) fn begin_slowly(&mut self, place: Permit) {
         self.store.data_mut().begin_slowly(place);
     }
@@ -275,13 +276,13 @@ impl Instance {
         self.store.data().ran()
     }
 
-    /// Instructions that the last call used, also one that failed.
+    /// Instructions that the last call used, even if it failed.
     pub(crate) fn fuel(&self) -> u64 {
         let left = self.store.get_fuel().unwrap_or(0);
         self.fuel_max().saturating_sub(left)
     }
 
-    /// How many times the last call got the limits of time and instructions.
+    /// The factor by which the last call's time and fuel limits were multiplied.
     pub(crate) fn units(&self) -> u32 {
         self.units
     }

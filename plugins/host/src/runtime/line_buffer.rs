@@ -1,8 +1,8 @@
-//! [`LineBuffer`]: puts text together that a guest prints piece by piece, as languages do.
+//! [`LineBuffer`]: joins the fragments that a guest prints into lines.
 
 use millrace_model::observe::plugin_log::Level;
 
-/// The line that is not ended yet.
+/// The unfinished line.
 #[derive(Default)]
 pub(crate) struct LineBuffer {
     level: Level,
@@ -10,8 +10,8 @@ pub(crate) struct LineBuffer {
 }
 
 impl LineBuffer {
-    /// Adds text, and gives the lines that it ends, without empty ones. A line of `bytes_max` bytes
-    /// ends there.
+    /// Adds text, and returns the non-empty lines that it completes. A line also ends once it has
+    /// `bytes_max` bytes.
     pub(crate) fn add(
         &mut self,
         level: Level,
@@ -32,7 +32,7 @@ impl LineBuffer {
         lines
     }
 
-    /// The last line, if there is one: nothing more is printed.
+    /// Takes the unfinished line, unless it is empty.
     pub(crate) fn end(&mut self) -> Option<(Level, String)> {
         let line = std::mem::take(&mut self.line);
         let text = String::from_utf8_lossy(line.trim_ascii_end());

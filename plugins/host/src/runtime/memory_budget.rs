@@ -15,21 +15,21 @@ use tokio::sync::Notify;
 
 use crate::limits::Limits;
 
-/// What an instance is started for.
+/// The kind of run that claims memory.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
     /// The only run of its binding. The running instances of its account may hold three times what
     /// remains free, which is three quarters of the budget at most.
     First,
-    /// A run beside others of its binding. It must leave as much free as its account holds, so that
-    /// busy subscriptions do not crowd out the others of their account.
+    /// One of several concurrent runs of its binding. It must leave as much free as its account
+    /// holds, so that busy subscriptions do not crowd out the others of their account.
     Further,
 }
 
-/// The memory of running and idle instances. Idle ones give way to any other.
+/// The memory of running and idle instances. Idle ones are evicted when memory is needed.
 pub(crate) struct MemoryBudget {
     bytes_max: usize,
-    /// The least that an instance is charged. It shares out the slots of the instance pool, too.
+    /// The minimum charge for an instance, so that the budget also divides the slots of the pool.
     instance_bytes_min: usize,
     wait_max: Duration,
     usage: Mutex<Usage>,
@@ -73,7 +73,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Reserves memory for a new instance. `None` if there is none in time.
+    /// Reserves memory for a new instance. Returns `None` on timeout.
     pub(crate) async fn reserve(
         self: &Arc<Self>,
         tenant: Tenant,
@@ -100,7 +100,7 @@ impl MemoryBudget {
         (usage.running, usage.idle)
     }
 
-    /// How often an instance had to wait for memory.
+    /// The number of times that an instance had to wait for memory.
     pub(crate) fn waits(&self) -> u64 {
         self.waits.load(Ordering::Relaxed)
     }
@@ -173,12 +173,12 @@ impl Usage {
 }
 
 impl Lease {
-    /// Whom the instance runs for.
+    /// The tenant that the instance runs for.
     pub(crate) fn tenant(&self) -> Tenant {
         self.tenant
     }
 
-    /// Covers `bytes` in total, if that needs no waiting.
+    /// Grows the lease to `bytes` in total without waiting. Returns whether it succeeded.
     pub(crate) fn grow_to(&mut self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         let is_covered = more == 0 || self.budget.take(self.tenant.account, more, Claim::First);
@@ -188,7 +188,8 @@ impl Lease {
         is_covered
     }
 
-    /// The instance becomes idle with `bytes` of memory. The rest of its reservation is released.
+    /// Counts the instance as idle with `bytes` of memory, and releases the rest of its
+    /// reservation.
     pub(crate) fn suspend(&mut self, bytes: usize) {
         let mut usage = self.budget.usage();
         usage.remove(self.tenant.account, self.bytes);
@@ -199,7 +200,7 @@ impl Lease {
         self.budget.released.notify_waiters();
     }
 
-    /// The idle instance runs again, if its account's share allows that.
+    /// Counts the idle instance as running again, if its account's share allows that.
     pub(crate) fn resume(&mut self, claim: Claim) -> bool {
         let (mut usage, account) = (self.budget.usage(), self.tenant.account);
         if self.budget.allows(&usage, account, self.bytes, claim) {

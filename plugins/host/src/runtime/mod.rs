@@ -1,5 +1,10 @@
 //! One instance of a component: the wasmtime engine, the host interfaces, and the limits of a call.
 //!
+//! A plugin is bounded in memory, tables and core instances (`guest`), instructions (fuel), bytes
+//! returned, lines logged, and running time. After a slice of about a millisecond, a call yields
+//! the thread and continues in a slow lane (`clock`, `slow_lane`). The node also bounds its idle
+//! instances (`idle`) and the memory of all instances (`memory_budget`).
+//!
 //! This folder knows nothing of subscriptions or plans. It may use `observe`.
 
 pub(crate) mod clock;

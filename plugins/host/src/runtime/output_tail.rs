@@ -1,4 +1,4 @@
-//! [`OutputTail`]: the end of what a plugin printed during a call, for whoever asks why the call failed.
+//! [`OutputTail`]: the end of what a plugin printed during a call, for failure reports.
 
 /// Bytes that are kept.
 const BYTES_MAX: usize = 900;
@@ -8,12 +8,12 @@ const BYTES_MAX: usize = 900;
 pub(crate) struct OutputTail(Vec<u8>);
 
 impl OutputTail {
-    /// Forgets everything: another call begins.
+    /// Discards the text before a new call.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// Adds text; what came long before goes.
+    /// Adds text, and drops the oldest bytes beyond the limit.
     pub(crate) fn add(&mut self, text: &[u8]) {
         self.0
             .extend_from_slice(&text[text.len().saturating_sub(BYTES_MAX)..]);
@@ -21,7 +21,7 @@ impl OutputTail {
         self.0.drain(..excess);
     }
 
-    /// The text on one line, without characters that steer a terminal; `None` when there is none.
+    /// The text on one line, without control characters; `None` if it is empty.
     pub(crate) fn text(&self) -> Option<String> {
         let text = String::from_utf8_lossy(&self.0);
         let words = text.split(|letter: char| letter.is_whitespace() || steers(letter));
@@ -30,7 +30,7 @@ impl OutputTail {
     }
 }
 
-/// Control characters, and those that turn the direction of writing.
+/// Matches control characters, including bidirectional ones.
 fn steers(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -1,6 +1,6 @@
 //! [`Random`]: random numbers that are the same each time for the same event.
 
-/// Where the numbers of an instance come from.
+/// The source of an instance's random numbers.
 #[derive(Default)]
 pub(crate) struct Random {
     /// Made when the first number is drawn.
@@ -15,12 +15,12 @@ pub(crate) struct Random {
 }
 
 impl Random {
-    /// Another call begins.
+    /// Starts a new call.
     pub(crate) fn begin(&mut self) {
         self.is_loose = false;
     }
 
-    /// From now on, numbers belong to the event that `seed` names.
+    /// Derives the following numbers from the event that `seed` identifies.
     pub(crate) fn seed(&mut self, seed: Vec<u8>) {
         *self = Self {
             reader: None,
@@ -31,13 +31,13 @@ impl Random {
         };
     }
 
-    /// Whether the last call drew numbers that belong to no event: its answer may depend on earlier
-    /// events, or on other events of the same call.
+    /// Whether the last call drew numbers that no event had seeded. Its result may then depend on
+    /// earlier events, or on other events of the same call.
     pub(crate) fn is_loose(&self) -> bool {
         self.is_loose
     }
 
-    /// The guest may keep the numbers that it draws next.
+    /// Notes that the guest may keep the numbers that it draws next.
     pub(crate) fn retain(&mut self) {
         self.is_retained |= self.is_seeded;
     }

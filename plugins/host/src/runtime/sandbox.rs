@@ -1,4 +1,4 @@
-//! [`Sandbox`]: what all plugins of a node share.
+//! [`Sandbox`]: the runtime that all plugins of a node share.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ pub(crate) struct Sandbox {
     pub(crate) limits: Arc<Limits>,
     pub(crate) clock: Clock,
     pub(crate) engine: Engine,
-    /// What compiled components must be compiled for.
+    /// The engine settings that components must be compiled for.
     pub(crate) form: Form,
     pub(crate) linker: Linker<Guest>,
-    /// What plugins wrote.
+    /// The log lines of plugins.
     pub(crate) log: Arc<LogRing>,
     lane: SlowLane,
 }

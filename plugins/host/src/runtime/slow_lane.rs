@@ -1,4 +1,4 @@
-//! [`SlowLane`]: what keeps plugins that run long from taking every core.
+//! [`SlowLane`]: keeps long-running plugins from taking every core.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use millrace_lane::{Tenant, Turn, Turns};
 use rustix::time::{ClockId, clock_gettime};
 
-/// A call that has run for a whole slice goes on only in the slow lane, which is half as wide as
-/// the machine, a slice at a time. Short calls begin there, too, when their subscription has used
-/// much ([`crate::observe::fuel_account::FuelAccount`]). Accounts get equal shares of the lane, and so do the
-/// subscriptions of an account. Short calls of light plugins never come here.
+/// A call that has used up its first slice continues only in the slow lane, one slice at a time.
+/// The lane has half of the machine's cores. Calls start there if their subscription uses much fuel
+/// ([`crate::observe::fuel_account::FuelAccount`]), so only short calls of light plugins avoid it.
+/// Accounts get equal shares of the lane, and so do the subscriptions of an account.
 #[derive(Clone)]
 pub(crate) struct SlowLane(Turns);
 
@@ -35,7 +35,7 @@ impl SlowLane {
         Self(Turns::new(width, width))
     }
 
-    /// Gives the worker thread to others, then waits for a place.
+    /// Yields the worker thread, then waits for a place.
     pub(crate) async fn take(self, tenant: Tenant, place: Place) {
         tokio::task::yield_now().await;
         place.take(self.permit(tenant).await);
@@ -56,8 +56,7 @@ impl Place {
         }));
     }
 
-    /// Leaves the lane. The result is how long the call ran on its place, if it had one: the
-    /// processor time of its thread.
+    /// Leaves the lane. Returns the processor time that the call used there, if it had a place.
     pub(crate) fn leave(&self) -> Option<Duration> {
         let since = self.set(None)?.since;
         Some(thread_time().saturating_sub(since))

@@ -15,10 +15,10 @@ use crate::runtime::guest::Guest;
 /// The plugin's state, while it handles an event.
 type CurrentState = Result<Arc<dyn Memory>>;
 
-/// The result of a change. The plugin is told why a change is not taken.
+/// The result of a write, with the reason for a refusal that the plugin receives.
 type Changed<T> = std::result::Result<T, StateRefusal>;
 
-/// Why a function of the state fails, and the event with it.
+/// Why a state function fails, which also fails the event.
 #[derive(Debug, thiserror::Error)]
 enum Misuse {
     #[error("the plugin read its state, which is only available while it handles an event")]

@@ -1,4 +1,4 @@
-//! How a binding gets its instances within the memory budget, and gives them back.
+//! Gets and returns the instances of a binding, within the memory budget.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use crate::runtime::contract::{Problem, Setup};
 use crate::runtime::failure::Failure;
 use crate::runtime::memory_budget::Claim;
 
-/// How often a run continues after the budget stopped a call. Each time doubles the reservation.
+/// Most restarts of a run after the memory budget stopped a call. Each doubles the reservation.
 const RESTARTS_MAX: u32 = 12;
 
 impl Binding {

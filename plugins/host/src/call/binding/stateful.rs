@@ -117,7 +117,7 @@ impl Binding {
                     });
                     return Ok((verdict, instance));
                 }
-                // What earlier events left in the instance may be to blame.
+                // Data that earlier events left in the instance may be the cause.
                 Err(_) if !was_fresh => instance = self.renew(instance).await?,
                 Err(failure) => {
                     memory.end(false);
@@ -129,8 +129,8 @@ impl Binding {
 }
 
 impl Binding {
-    /// Lets the plugin build its state, `memory`, from the state `old` of another version. Stops
-    /// before the last key at the limits of a step. The inner error is the plugin's failure.
+    /// Lets the plugin build its state from `old`, the state of another version. Stops early at the
+    /// limits of a step. The inner error is the plugin's failure.
     ///
     /// # Errors
     /// As [`Binding::handle`].
@@ -199,7 +199,7 @@ impl Verdict {
     }
 }
 
-/// As many entries as a plugin gets at once: from one to `most`.
+/// The entries for one call: at least one, and at most `most`.
 fn first_part(old: &[Entry], most: usize) -> &[Entry] {
     let mut bytes = 0;
     let fits = |(key, value): &&Entry| {

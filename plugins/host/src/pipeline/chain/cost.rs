@@ -13,7 +13,7 @@ use crate::call::binding::{Binding, Verdict};
 use crate::call::plan_budget::PlanBudget;
 use crate::runtime::failure::Failure;
 
-/// The budget is checked after so many inputs of a stage.
+/// The number of a stage's inputs after which the budget is checked.
 const SLICE_INPUTS: usize = 16;
 
 #[derive(Clone, Copy)]
@@ -46,8 +46,8 @@ impl Cost {
     }
 }
 
-/// Runs a stage on `inputs`, of which each event of `costs` has the next so many. An event that
-/// has failed or spent its budget gets a failure for its remaining inputs.
+/// Runs a stage on `inputs`. `costs` has each event's cost so far and its number of inputs, in
+/// order. An event that has failed or spent its budget gets a failure for its remaining inputs.
 pub(super) async fn run_within(
     run: Run<'_>,
     stage: &Arc<Binding>,

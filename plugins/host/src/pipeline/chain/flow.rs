@@ -1,4 +1,4 @@
-//! [`Flow`]: the events of one run on their way through the stages of a pipeline.
+//! [`Flow`]: the events of one run as they pass through the stages of a pipeline.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ enum Halt {
     Failed(Failure),
     /// The plugin's outputs cannot be used.
     Invalid(Failure),
-    /// The event has to come again.
+    /// The event must be planned again.
     NoRoom,
 }
 
@@ -73,13 +73,13 @@ impl<'e> Flow<'e> {
         pieces.map(|piece| &*piece.event).collect()
     }
 
-    /// What each event has cost so far, and how many of [`Self::inputs`] are its own.
+    /// Each event's cost so far, and its number of [`Self::inputs`].
     pub(super) fn costs(&self) -> impl Iterator<Item = (Cost, usize)> {
         let passages = self.passages.iter();
         passages.map(|it| (Cost::of(it.original, &it.verdict), it.pieces.len()))
     }
 
-    /// Applies the verdicts of a stage for [`Self::inputs`]. The results count in `room`.
+    /// Applies the verdicts of a stage for [`Self::inputs`]. The results are charged to `budget`.
     ///
     /// # Errors
     /// [`PlanError::Overloaded`] when the node has no memory for them.

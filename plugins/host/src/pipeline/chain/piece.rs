@@ -22,7 +22,7 @@ const EDITABLE: [&str; 6] = [
     "dataschema",
 ];
 
-/// Where a version runs.
+/// The subscription that a version runs for, with its destinations.
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) topic: Name,
@@ -86,7 +86,7 @@ impl<'e> Piece<'e> {
         output.delay_ms.or(self.delay_ms.filter(|_| !has_time()))
     }
 
-    /// Gives the piece the id that it would have as the output at `place`, from 1 on, of `count`.
+    /// Gives the piece the id that it would have as output number `place` (one-based) of `count`.
     pub(super) fn number(&mut self, original: &Event, site: &Site, place: usize, count: usize) {
         let is_original = matches!(self.event, Cow::Borrowed(_));
         let id = if count > 1 && !(place == 1 && is_original) {
@@ -120,7 +120,7 @@ impl<'e> Piece<'e> {
         self.own_bytes() + self.event.data.bytes().len() * usize::from(!self.is_replaced)
     }
 
-    /// About how much memory it takes beside the original event.
+    /// Approximate bytes that it holds in addition to the original event.
     pub(super) fn own_bytes(&self) -> usize {
         let names = self.to.iter().map(|name| size_of::<String>() + name.len());
         let bytes = size_of::<Self>() + names.sum::<usize>();

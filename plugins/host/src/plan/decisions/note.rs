@@ -1,4 +1,4 @@
-//! [`DecisionNote`]: what a subscription did with an event, for the topic's record and for explanations.
+//! [`DecisionNote`]: a subscription's decision, for the topic's record and for explanations.
 
 use millrace_model::Name;
 use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
@@ -7,12 +7,12 @@ use millrace_model::router::Explained;
 use crate::output::targets::Target;
 use crate::plan::planner::EventAtSubscription;
 
-/// What a subscription did with an event.
+/// A subscription's decision about an event.
 #[derive(Clone, Copy)]
 pub(super) struct DecisionNote<'n> {
     pub(super) outcome: Word,
     pub(super) to: &'n [&'n Target],
-    /// Payload and delay for each of them. Empty when all get the event as it came.
+    /// Payload and delay for each target. Empty when all get the unchanged event.
     pub(super) forms: &'n [(u32, Option<u64>)],
     /// The form of each delivery into a queue, as the topic keeps it. Empty in the same case.
     pub(super) kept: &'n [u64],
@@ -67,7 +67,7 @@ impl<'n> DecisionNote<'n> {
         }
     }
 
-    /// The note as an explanation for the publisher to the topic `asked`.
+    /// The note as an explanation for a publisher to the topic `published_to`.
     pub(super) fn explained(
         self,
         here: EventAtSubscription<'_>,
@@ -96,7 +96,7 @@ impl<'n> DecisionNote<'n> {
     }
 }
 
-/// About how much memory a note takes.
+/// Approximate memory of an explanation, in bytes.
 pub(super) fn bytes(explained: &Explained) -> usize {
     let texts = [&explained.topic, &explained.plugin, &explained.reason];
     let texts = texts.into_iter().flatten().chain(&explained.to);

@@ -1,4 +1,4 @@
-//! Clocks that stand still during a call: they say when the broker accepted its events.
+//! Clocks that stand still during a call, at the time when the broker accepted its events.
 
 use wasmtime::Result;
 use wasmtime::component::{ComponentType, LinkerInstance, Lower};

@@ -1,5 +1,4 @@
-//! Streams and polls: printed text goes to the plugin's log, there is nothing to read, and nobody
-//! ever waits.
+//! Streams and polls. Printed text goes to the plugin's log, input is empty, and nothing blocks.
 
 use millrace_model::observe::plugin_log::Level;
 use wasmtime::Result;
@@ -11,8 +10,7 @@ use crate::runtime::guest::Guest;
 /// Bytes that a guest may write at once.
 const WRITE_BYTES_MAX: usize = 4096;
 
-/// What `wasi:io/streams` says when something goes wrong. The only error here is the end of an
-/// input.
+/// The error type of `wasi:io/streams`. The only error here is the end of input.
 #[derive(ComponentType, Lower)]
 #[component(variant)]
 enum StreamError {

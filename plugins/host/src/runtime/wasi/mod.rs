@@ -1,11 +1,10 @@
-//! WASI 0.2 for plugins: what ordinary toolchains compile into each component, so that such a
-//! component runs, and nothing that reaches outside.
+//! WASI 0.2 for plugins: enough to run the output of ordinary toolchains, with no outside access.
 //!
-//! Text that is printed goes to the plugin's log. Clocks say when the broker accepted the events of
-//! the call, and random numbers are the same each time for the same event: so what a plugin answers
-//! depends on the event, the configuration and the version alone. There is no file, no argument and
-//! no environment. Everything else (sockets, HTTP, the end of the process) can be imported, since
-//! toolchains import it unasked, and fails the event when it is called.
+//! Printed text goes to the plugin's log. Clocks show when the broker accepted the events of the
+//! call, and random numbers are reproducible for each event. A plugin's result therefore depends
+//! only on the event, the configuration and the version. There are no files, arguments or
+//! environment variables. Everything else (sockets, HTTP, exit) can be imported, since toolchains
+//! do so by default, but calling it fails the event.
 
 mod clocks;
 mod io;
@@ -17,7 +16,7 @@ use wasmtime::{Result, StoreContextMut};
 use crate::runtime::contract::LOG;
 use crate::runtime::guest::Guest;
 
-/// The packages that a component may import, by how their names begin.
+/// The name prefixes of the packages that a component may import.
 const PACKAGES: [&str; 7] = [
     "wasi:cli/",
     "wasi:clocks/",
@@ -30,8 +29,8 @@ const PACKAGES: [&str; 7] = [
 
 type Store<'s> = StoreContextMut<'s, Guest>;
 
-/// Any resource: nothing is behind one. All have one type, so that a function that is not linked
-/// fits those that are.
+/// A placeholder for any resource. All resources have this one type, so that unlinked functions are
+/// compatible with linked ones.
 type Handle = Resource<()>;
 
 /// The host's side of a resource.
@@ -39,7 +38,7 @@ fn handle() -> Handle {
     Resource::new_own(0)
 }
 
-/// The host's side of the stream of errors, to tell it from other output.
+/// The handle of standard error, which distinguishes it from other output.
 const ERRORS: u32 = 1;
 
 /// Whether a component may import this interface.
@@ -52,7 +51,7 @@ pub(crate) fn is_offered(name: &str) -> bool {
 /// A linker for a component that imports some of WASI, each interface in the version that it names.
 ///
 /// # Errors
-/// When a function is not what it is in WASI 0.2.
+/// When the type of a function does not match WASI 0.2.
 pub(crate) fn linker(linker: &Linker<Guest>, component: &Component) -> Result<Linker<Guest>> {
     let mut linker = linker.clone();
     let kind = component.component_type();
@@ -73,7 +72,7 @@ pub(crate) fn linker(linker: &Linker<Guest>, component: &Component) -> Result<Li
     Ok(linker)
 }
 
-/// Links the functions of an interface that do something. The others trap.
+/// Links the implemented functions of an interface. The others trap.
 fn link(interface: &mut LinkerInstance<'_, Guest>, name: &str) -> Result<()> {
     let (name, _version) = name.split_once('@').unwrap_or((name, ""));
     match name.trim_start_matches("wasi:") {

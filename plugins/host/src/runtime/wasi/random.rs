@@ -47,8 +47,8 @@ fn numbers(
     })
 }
 
-/// Links `wasi:random/insecure-seed`, by which languages seed their hash tables: the same for all,
-/// as no answer may depend on the order in such a table.
+/// Links `wasi:random/insecure-seed`, which seeds hash tables. The seed is constant, so that their
+/// iteration order cannot make results vary.
 pub(super) fn seed(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     interface.func_wrap("insecure-seed", |_: Store<'_>, ()| Ok(((0_u64, 0_u64),)))
 }
