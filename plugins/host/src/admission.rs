@@ -40,7 +40,7 @@ pub(crate) async fn run(
         if events.is_empty() {
             return Ok(Vec::new());
         }
-        let verdicts = decide(chain, events, (accepted_at, None), &budget).await?;
+        let verdicts = decide(chain, events, accepted_at, None, &budget).await?;
         if let Some((comparison, check)) = compared.zip(check.clone()) {
             comparison.add(chain, events, &verdicts, Check::Admission(check));
         }

@@ -14,7 +14,7 @@ pub struct Limits {
     pub memory_bytes_max: usize,
     /// Memory of all instances, running and idle, in bytes. At least twice `memory_bytes_max`.
     pub node_memory_bytes_max: usize,
-    /// How long a run waits for this memory before it is refused as overloaded.
+    /// Longest wait for this memory, after which a run is refused as overloaded.
     pub memory_wait_max: Duration,
     /// Elements of one table. Components made from JavaScript need some 7,700.
     pub table_elements_max: usize,
@@ -44,7 +44,7 @@ pub struct Limits {
     pub binding_runs_max: usize,
     /// Requests that may wait at one binding. Further publishes are refused as overloaded.
     pub binding_waiting_max: usize,
-    /// How long a request waits for its turn before it is refused as overloaded.
+    /// Longest wait at a binding, after which a request is refused as overloaded.
     pub binding_wait_max: Duration,
     /// Running time that one run of a binding may spend on isolating the bad events of a failed
     /// batch. Retries get the same time again.
@@ -55,7 +55,7 @@ pub struct Limits {
     pub instances_max: u32,
     /// Configured instances that are kept for the next batch, over all bindings.
     pub idle_instances_max: usize,
-    /// How long an instance is kept without a batch.
+    /// Idle time after which an instance is dropped.
     pub idle_time_max: Duration,
     /// Batches after which an instance is replaced, so that a leak in a guest stays small.
     pub instance_batches_max: u32,
@@ -84,7 +84,7 @@ pub struct Limits {
     pub artifact_bytes_max: u64,
     /// Bytes of compiled components on disk. Above it, the oldest unused ones are deleted first.
     pub cache_bytes_max: u64,
-    /// How long events wait for a plugin that is being compiled before they are refused.
+    /// Longest wait for a plugin that is being compiled, after which events are refused.
     pub load_wait_max: Duration,
     /// Lines of log that one call may write.
     pub log_lines_max: u32,

@@ -2,23 +2,40 @@
 
 use millrace_model::{Event, Name};
 
+/// The names of a subscription and of its topic.
+#[derive(Clone, Copy)]
+pub(crate) struct SubscriptionPath<'n> {
+    topic: &'n str,
+    subscription: &'n str,
+}
+
+impl<'n> SubscriptionPath<'n> {
+    pub(crate) fn new(topic: &'n str, subscription: &'n str) -> Self {
+        Self {
+            topic,
+            subscription,
+        }
+    }
+
+    pub(crate) fn of(topic: &'n Name, subscription: &'n Name) -> Self {
+        Self::new(topic.as_str(), subscription.as_str())
+    }
+}
+
 /// The id of one of several outputs of an event. It depends only on the event, the subscription and
 /// the output's position, so it is the same whenever the event is planned again. It is also unique
 /// across subscriptions and hops, since names contain no slash. A consumer that deduplicates by
 /// `source` and `id` would drop an event with a repeated id.
-pub(crate) fn piece_id(
-    event: &Event,
-    (topic, subscription): (&Name, &Name),
-    place: usize,
-) -> String {
+pub(crate) fn piece_id(event: &Event, path: SubscriptionPath<'_>, place: usize) -> String {
+    let (topic, subscription) = (path.topic, path.subscription);
     format!("{}#{topic}/{subscription}/{place}", event.id)
 }
 
 /// The id of the event that this subscription has split, if `id` is a [`piece_id`] of it.
-pub(crate) fn origin_id<'i>(id: &'i str, (topic, subscription): (&str, &str)) -> Option<&'i str> {
+pub(crate) fn origin_id<'i>(id: &'i str, path: SubscriptionPath<'_>) -> Option<&'i str> {
     let (origin, piece) = id.rsplit_once('#')?;
     let mut parts = piece.split('/');
-    (parts.next() == Some(topic) && parts.next() == Some(subscription)).then_some(origin)
+    (parts.next() == Some(path.topic) && parts.next() == Some(path.subscription)).then_some(origin)
 }
 
 #[cfg(test)]
@@ -35,21 +52,20 @@ mod tests {
 
     #[test]
     fn pieces_of_an_event_have_ids_that_no_other_subscription_or_hop_makes() {
-        let name = |text| Name::new(text).expect("a name");
-        let (a, b, split) = (name("a"), name("b"), name("split"));
-        let piece = |event: &Event, topic, place| Event {
-            id: piece_id(event, (topic, &split), place),
+        let [a, b] = ["a", "b"].map(|topic| SubscriptionPath::new(topic, "split"));
+        let piece = |event: &Event, path, place| Event {
+            id: piece_id(event, path, place),
             ..event.clone()
         };
-        let first = piece(&event(), &a, 1);
+        let first = piece(&event(), a, 1);
         assert_eq!(first.id, "7#a/split/1");
-        assert_eq!(origin_id(&first.id, ("a", "split")), Some("7"));
-        assert_eq!(origin_id(&first.id, ("b", "split")), None);
+        assert_eq!(origin_id(&first.id, a), Some("7"));
+        assert_eq!(origin_id(&first.id, b), None);
         let ids = [
-            piece(&event(), &a, 2).id,
-            piece(&event(), &b, 1).id,
-            piece(&first, &b, 1).id,
-            piece_id(&event(), (&a, &b), 1),
+            piece(&event(), a, 2).id,
+            piece(&event(), b, 1).id,
+            piece(&first, b, 1).id,
+            piece_id(&event(), SubscriptionPath::new("a", "b"), 1),
             first.id,
         ];
         let all: std::collections::BTreeSet<_> = ids.iter().collect();

@@ -47,7 +47,7 @@ impl Binding {
         accepted_at: Timestamp,
         verdicts: &[Verdict],
     ) {
-        if self.remembers() || !is_due(self.next_run()) {
+        if self.keeps_state() || !is_due(self.next_run()) {
             return;
         }
         let Some(turn) = self.shared.audits.try_take(self.tenant) else {
@@ -92,8 +92,8 @@ impl Audit {
             let Some(said) = said else { continue };
             let mut verdicts = other.run(&[event], self.accepted_at, &budget).await.ok()?;
             let alone = verdicts.pop().and_then(|verdict| verdict.said.ok());
-            let tells = |one: &Decision| !matches!(one, Decision::NoRoom);
-            if tells(said) && alone.is_some_and(|alone| tells(&alone) && alone != *said) {
+            let is_kept = |one: &Decision| !matches!(one, Decision::NoRoom);
+            if is_kept(said) && alone.is_some_and(|alone| is_kept(&alone) && alone != *said) {
                 return Some(event.id.clone());
             }
         }

@@ -16,6 +16,7 @@ use millrace_model::router::PlanError;
 use millrace_model::time::Timestamp;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+pub(crate) use self::stateful::StateAt;
 use crate::call::batching::Batching;
 use crate::call::isolation::Isolation;
 use crate::call::plan_budget::PlanBudget;
@@ -183,7 +184,7 @@ impl Binding {
         if let Err(not_ready) = ran {
             // The plugin cannot be started: all remaining events get this failure.
             let (failure, left) = (self.failure(not_ready)?, events.len() - verdicts.len());
-            fail_all(budget, left, (&failure, 0), &mut verdicts)?;
+            fail_all(budget, left, &failure, 0, &mut verdicts)?;
         }
         self.try_again(events, accepted_at, budget, &mut verdicts)
             .await?;
@@ -217,7 +218,7 @@ impl Binding {
                 instance = self.renew(instance).await?;
                 continue;
             }
-            let is_spent = result.is_err() || self.remembers() || instance.retains_random();
+            let is_spent = result.is_err() || self.keeps_state() || instance.retains_random();
             // Batching weighs a call against its limits, which grow with its events.
             let ran = instance.ran() / instance.units();
             match result {
@@ -233,8 +234,8 @@ impl Binding {
                 Err(failure) => {
                     if !batching.splits(count, ran) {
                         let failure = if count > 1 { failure.shared() } else { failure };
-                        let failed = (&failure, instance.fuel() / count as u64);
-                        fail_all(budget, count, failed, verdicts).map_err(NotReady::Now)?;
+                        let fuel = instance.fuel() / count as u64;
+                        fail_all(budget, count, &failure, fuel, verdicts).map_err(NotReady::Now)?;
                     }
                 }
             }
@@ -245,7 +246,7 @@ impl Binding {
                 instance = self.renew(instance).await?;
             }
         }
-        if instance.keeps() && !self.remembers() {
+        if instance.keeps() && !self.keeps_state() {
             self.keep(instance);
         }
         Ok(())
@@ -313,7 +314,7 @@ impl Binding {
         loop {
             match self.configured().await {
                 attempt if self.restarts(&attempt, &mut restarts) => {}
-                Ok(answer) => return Ok(Ok(answer.map(|configured| configured.wishes()))),
+                Ok(result) => return Ok(Ok(result.map(|configured| configured.wishes()))),
                 Err(not_ready) => return self.failure(not_ready).map(Err),
             }
         }
@@ -337,15 +338,15 @@ impl Binding {
         self.stats.ran(events.len(), instance.units(), time, fuel);
         self.account.charge(fuel);
         match result {
-            Ok(said) => {
+            Ok(results) => {
                 let fuel = fuel / events.len() as u64;
                 let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
                 let (time, ran) = (time / count, instance.ran() / count);
-                let verdicts = said.into_iter().map(|said| Verdict {
+                let verdicts = results.into_iter().map(|result| Verdict {
                     fuel,
                     time,
                     ran,
-                    ..Verdict::of(said)
+                    ..Verdict::of(result)
                 });
                 Ok(Ok(verdicts.collect()))
             }
@@ -370,7 +371,7 @@ impl Binding {
     }
 
     /// Whether the plugin was seen to keep state between events.
-    pub(crate) fn remembers(&self) -> bool {
+    pub(crate) fn keeps_state(&self) -> bool {
         self.remembers.load(Ordering::Relaxed)
     }
 
@@ -407,14 +408,12 @@ impl Binding {
         self.remembers.store(true, Ordering::Relaxed);
         self.shared.idle.forget(self.number);
         self.stats.found_impure();
-        self.tell(
-            Level::Warn,
-            format!(
-                "the result for event {event} depends on other events: from now on each event \
+        let line = format!(
+            "the result for event {event} depends on other events: from now on each event \
              gets a new instance, which is slower and may change results; a plugin must not keep \
              state between events"
-            ),
         );
+        self.log.write(vec![(Level::Warn, line)], 0, &[]);
     }
 
     async fn turn(&self) -> Result<SemaphorePermit<'_>, PlanError> {
@@ -433,20 +432,15 @@ impl Binding {
     }
 
     fn count(&self, verdicts: &[Verdict]) {
-        let remembers = self.remembers();
+        let keeps_state = self.keeps_state();
         for verdict in verdicts {
             match &verdict.said {
                 Err(failure) => self.stats.failed(&failure.code),
                 // The result is used, but a new instance may change it: raise `plugin-fails`.
-                Ok(_) if remembers => self.stats.failed("impure_plugin"),
+                Ok(_) if keeps_state => self.stats.failed("impure_plugin"),
                 Ok(_) => {}
             }
         }
-    }
-
-    /// Writes a message from the broker to the plugin's log.
-    fn tell(&self, level: Level, line: String) {
-        self.log.write(vec![(level, line)], 0, &[]);
     }
 }
 
@@ -467,7 +461,8 @@ pub(crate) fn kept(budget: &PlanBudget<'_>, verdict: Verdict) -> Result<Verdict,
 fn fail_all(
     budget: &PlanBudget<'_>,
     count: usize,
-    (failure, fuel): (&Failure, u64),
+    failure: &Failure,
+    fuel: u64,
     verdicts: &mut Vec<Verdict>,
 ) -> Result<(), PlanError> {
     for _ in 0..count {

@@ -46,40 +46,44 @@ pub(crate) async fn inspect(
             subscription: None,
         };
         let log = Arc::new(LogWriter::new(&shared.sandbox.log, source, Arc::default()));
-        let started = shared.instance(compiled, &log, (Tenant::default(), 0, Claim::First));
+        let started = shared.instance(compiled, &log, Tenant::default(), 0, Claim::First);
         let mut instance = started.await?.ok_or(CallError::Busy)?;
         instance.describe().await
     };
-    let said = described.await.map_err(|error| match error {
+    let declared = described.await.map_err(|error| match error {
         CallError::Busy | CallError::Starved(_) => InspectError::Busy,
         CallError::Failed(failure) => {
             InspectError::Invalid(format!("its describe function failed: {}", failure.detail))
         }
     })?;
-    check(shape, digest, said).map_err(InspectError::Invalid)
+    check(shape, digest, declared).map_err(InspectError::Invalid)
 }
 
-fn check(shape: Shape, digest: String, said: contract::Description) -> Result<Inspection, String> {
-    Name::new(&said.name).map_err(|error| format!("its name is invalid: {error}"))?;
-    if !is_version(&said.version) {
+fn check(
+    shape: Shape,
+    digest: String,
+    declared: contract::Description,
+) -> Result<Inspection, String> {
+    Name::new(&declared.name).map_err(|error| format!("its name is invalid: {error}"))?;
+    if !is_version(&declared.version) {
         return Err(format!(
             "its version {:?} is not 1 to 64 letters, digits, '.', '_', '+' or '-'",
-            said.version
+            declared.version
         ));
     }
-    check_summary("its summary", &said.summary)?;
+    check_summary("its summary", &declared.summary)?;
     let description = Description {
         world: shape.world,
         imports: shape.imports,
-        config_schema: schema(&said.config_schema)?,
-        destinations: destinations(said.destinations)?,
-        description: said.summary,
+        config_schema: schema(&declared.config_schema)?,
+        destinations: destinations(declared.destinations)?,
+        description: declared.summary,
         migrates: shape.migrates,
     };
     Ok(Inspection {
         digest,
-        name: said.name,
-        version: said.version,
+        name: declared.name,
+        version: declared.version,
         description,
     })
 }
@@ -102,8 +106,8 @@ fn schema(text: &str) -> Result<JsonDocument, String> {
     }
 }
 
-fn destinations(said: Vec<contract::Destination>) -> Result<Vec<PluginDestination>, String> {
-    if said.len() > DESTINATIONS_MAX {
+fn destinations(declared: Vec<contract::Destination>) -> Result<Vec<PluginDestination>, String> {
+    if declared.len() > DESTINATIONS_MAX {
         return Err(format!(
             "it declares more than {DESTINATIONS_MAX} destinations"
         ));
@@ -117,7 +121,7 @@ fn destinations(said: Vec<contract::Destination>) -> Result<Vec<PluginDestinatio
             summary: one.summary,
         })
     };
-    said.into_iter().map(check).collect()
+    declared.into_iter().map(check).collect()
 }
 
 fn check_summary(what: &str, text: &str) -> Result<(), String> {

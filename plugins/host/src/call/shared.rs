@@ -40,7 +40,7 @@ impl Shared {
     pub(crate) fn new(sandbox: Arc<Sandbox>, compiler: Compiler, scores: Arc<ScoreBoard>) -> Self {
         let idle = Arc::new(Idle::new(sandbox.limits.idle_instances_max));
         let evictable = Arc::downgrade(&idle);
-        let evict = move || evictable.upgrade().is_some_and(|idle| idle.make_room());
+        let evict = move || evictable.upgrade().is_some_and(|idle| idle.evict_one());
         Self {
             idle,
             budget: Arc::new(MemoryBudget::new(&sandbox.limits, evict)),
@@ -74,14 +74,16 @@ impl Shared {
         &self,
         compiled: &Compiled,
         log: &Arc<LogWriter>,
-        (tenant, bytes, claim): (Tenant, usize, Claim),
+        tenant: Tenant,
+        bytes: usize,
+        claim: Claim,
     ) -> Result<Option<Instance>, CallError> {
         loop {
             let Some(lease) = self.budget.reserve(tenant, bytes, claim).await else {
                 return Ok(None);
             };
             match Instance::start(&self.sandbox, compiled, Arc::clone(log), lease).await {
-                Err(CallError::Busy) if self.idle.make_room() => {}
+                Err(CallError::Busy) if self.idle.evict_one() => {}
                 started => return started.map(Some),
             }
         }

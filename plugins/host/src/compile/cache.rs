@@ -129,7 +129,7 @@ impl Cache {
     /// When the file cannot be read, written or made durable; it is deleted then.
     pub(crate) fn take(&self, part: &Path, digest: &str) -> io::Result<()> {
         self.seal(part, digest).inspect_err(|_| delete(part))?;
-        self.make_room()
+        self.evict_excess()
     }
 
     fn seal(&self, part: &Path, digest: &str) -> io::Result<()> {
@@ -164,7 +164,7 @@ impl Cache {
     }
 
     /// Deletes files until the rest fit: unbound ones first, and of those the oldest.
-    fn make_room(&self) -> io::Result<()> {
+    fn evict_excess(&self) -> io::Result<()> {
         let mut entries = self.entries()?;
         let mut bytes: u64 = entries.iter().map(|entry| entry.bytes).sum();
         entries.sort_by_key(|entry| (entry.bound, entry.made));

@@ -11,7 +11,7 @@ use std::sync::mpsc;
 
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 
-use crate::compile::request::{CompileRequest, ORDER_BYTES_MAX, code};
+use crate::compile::request::{CompileRequest, REQUEST_BYTES_MAX, code};
 use crate::runtime::engine;
 
 /// Gives the compiler a quarter of a core that a busy thread also wants. At the lowest priority it
@@ -25,12 +25,12 @@ const NICENESS: i32 = 5;
 pub fn compile_plugin() -> u8 {
     match work() {
         Ok(Ok(())) => code::DONE,
-        Ok(Err(why)) => tell(code::INVALID, &why),
-        Err(error) => tell(code::FAILED, &error.to_string()),
+        Ok(Err(why)) => report(code::INVALID, &why),
+        Err(error) => report(code::FAILED, &error.to_string()),
     }
 }
 
-fn tell(code: u8, why: &str) -> u8 {
+fn report(code: u8, why: &str) -> u8 {
     // If this fails, the reader is gone.
     let _ = io::stderr().write_all(why.as_bytes());
     code
@@ -38,45 +38,45 @@ fn tell(code: u8, why: &str) -> u8 {
 
 /// The inner error says what is wrong with the component, the outer one with this process.
 fn work() -> io::Result<Result<(), String>> {
-    let order = order()?;
+    let request = read_request()?;
     let (has_component, wait) = mpsc::channel();
     // The thread's stack is allocated before memory is limited, so that only compiling can hit the
     // limit.
     std::thread::Builder::new().spawn(move || end_with_the_broker(&wait))?;
-    restrain(&order)?;
+    restrain(&request)?;
     let component = component()?;
     has_component.send(()).map_err(io::Error::other)?;
     let engine =
-        engine::compiling(&order.form).map_err(|error| io::Error::other(format!("{error:#}")))?;
+        engine::compiling(&request.form).map_err(|error| io::Error::other(format!("{error:#}")))?;
     let compiled = match engine.precompile_component(&component) {
         Ok(compiled) => compiled,
         Err(error) => return Ok(Err(format!("not a valid component: {error:#}"))),
     };
-    if compiled.len() as u64 > order.output_bytes_max {
+    if compiled.len() as u64 > request.output_bytes_max {
         return Ok(Err(format!(
             "the compiled component is larger than {} MiB",
-            order.output_bytes_max >> 20
+            request.output_bytes_max >> 20
         )));
     }
     let mut output = OpenOptions::new()
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(&order.output)?;
+        .open(&request.output)?;
     output.write_all(&compiled)?;
     Ok(Ok(()))
 }
 
-fn order() -> io::Result<CompileRequest> {
+fn read_request() -> io::Result<CompileRequest> {
     let mut length = [0; 4];
     io::stdin().read_exact(&mut length)?;
     let length = u32::from_le_bytes(length) as usize;
-    if length > ORDER_BYTES_MAX {
+    if length > REQUEST_BYTES_MAX {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    let mut order = vec![0; length];
-    io::stdin().read_exact(&mut order)?;
-    serde_json::from_slice(&order).map_err(io::Error::other)
+    let mut request = vec![0; length];
+    io::stdin().read_exact(&mut request)?;
+    serde_json::from_slice(&request).map_err(io::Error::other)
 }
 
 fn component() -> io::Result<Vec<u8>> {
@@ -103,7 +103,7 @@ fn end_with_the_broker(has_component: &mpsc::Receiver<()>) {
 }
 
 /// Sets hard resource limits for this process, and lowers its priority.
-fn restrain(order: &CompileRequest) -> io::Result<()> {
+fn restrain(request: &CompileRequest) -> io::Result<()> {
     let limit = |resource, most| {
         let both = Rlimit {
             current: Some(most),
@@ -114,11 +114,11 @@ fn restrain(order: &CompileRequest) -> io::Result<()> {
     limit(Resource::Core, 0)?;
     // The soft limit sends SIGXCPU. The hard one sends SIGKILL, which looks like a lack of memory.
     let seconds = Rlimit {
-        current: Some(order.seconds_max),
-        maximum: Some(order.seconds_max + 1),
+        current: Some(request.seconds_max),
+        maximum: Some(request.seconds_max + 1),
     };
     setrlimit(Resource::Cpu, seconds)?;
-    limit(Resource::Data, data_bytes()? + order.memory_bytes_max)?;
+    limit(Resource::Data, data_bytes()? + request.memory_bytes_max)?;
     nice(NICENESS)?;
     // When the machine has no memory left, the kernel kills this process before the broker. A
     // container may be killed as a whole, so the request also respects the limit of the cgroup.

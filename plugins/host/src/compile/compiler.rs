@@ -184,7 +184,7 @@ impl Compiler {
         let turn = self.reading.acquire().await;
         let _turn = turn.map_err(|_| CompileError::Overloaded)?;
         let limits = Arc::clone(&self.sandbox.limits);
-        elsewhere(move || Shape::read(&bytes, &limits))
+        run_blocking(move || Shape::read(&bytes, &limits))
             .await?
             .map_err(CompileError::Invalid)
     }
@@ -214,7 +214,7 @@ impl Compiler {
     async fn read(&self, digest: &str) -> Result<Option<Compiled>, CompileError> {
         let (sandbox, cache) = (Arc::clone(&self.sandbox), Arc::clone(&self.cache));
         let wanted = digest.to_owned();
-        let found = elsewhere(move || match cache.load(&sandbox.engine, &wanted) {
+        let found = run_blocking(move || match cache.load(&sandbox.engine, &wanted) {
             CacheLookup::Component(component) => Ok(Compiled::new(&sandbox, &component)),
             missing => Err(missing),
         });
@@ -298,7 +298,7 @@ impl Compiler {
             return Ok(Err(error));
         }
         let (cache, digest) = (Arc::clone(&self.cache), digest.to_owned());
-        let taken = elsewhere(move || cache.take(&part, &digest)).await?;
+        let taken = run_blocking(move || cache.take(&part, &digest)).await?;
         Ok(taken.map_err(|error| {
             ProcessError::Failed(format!("failed to store the compiled component: {error}"))
         }))
@@ -331,7 +331,7 @@ fn outcome(done: Result<(), ProcessError>, time: Duration) -> Outcome {
 }
 
 /// Runs blocking work on a thread of the blocking pool.
-async fn elsewhere<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, CompileError> {
     tokio::task::spawn_blocking(work)

@@ -26,10 +26,10 @@ pub(crate) type Outcome = Result<(), CompileError>;
 
 /// The time for which a failed compilation is cached. Each attempt can occupy a core for the whole
 /// time limit.
-const REMEMBERED: Duration = Duration::from_secs(60);
+const FAILURE_TTL: Duration = Duration::from_secs(60);
 
 /// Most failed compilations that are cached.
-const REMEMBERED_MAX: usize = 1_000;
+const FAILURES_MAX: usize = 1_000;
 
 /// One task for each component, shared by all callers that wait for it.
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl Jobs {
         if let Some(job) = jobs.get(digest) {
             return job.outcome.clone();
         }
-        let (tell, outcome) = watch::channel(None);
+        let (sender, outcome) = watch::channel(None);
         let job = Job {
             outcome: outcome.clone(),
             failed: None,
@@ -76,7 +76,7 @@ impl Jobs {
         tokio::spawn(async move {
             let outcome = work.await;
             end(&all, &digest, &outcome);
-            tell.send_replace(Some(outcome));
+            sender.send_replace(Some(outcome));
         });
         outcome
     }
@@ -85,9 +85,9 @@ impl Jobs {
 /// Caches the failure of an invalid component. After any other failure the next caller may retry.
 fn end(jobs: &Mutex<HashMap<String, Job>>, digest: &str, outcome: &Outcome) {
     let mut jobs = jobs.lock().unwrap_or_else(PoisonError::into_inner);
-    let remembers = jobs.len() <= REMEMBERED_MAX;
+    let has_capacity = jobs.len() <= FAILURES_MAX;
     match jobs.get_mut(digest) {
-        Some(job) if remembers && matches!(outcome, Err(CompileError::Invalid(_))) => {
+        Some(job) if has_capacity && matches!(outcome, Err(CompileError::Invalid(_))) => {
             job.failed = Some(Instant::now());
         }
         _ => {
@@ -99,7 +99,7 @@ fn end(jobs: &Mutex<HashMap<String, Job>>, digest: &str, outcome: &Outcome) {
 impl Job {
     fn counts(&self) -> bool {
         match self.failed {
-            Some(at) => at.elapsed() < REMEMBERED,
+            Some(at) => at.elapsed() < FAILURE_TTL,
             // A task that ended without an outcome has panicked.
             None => self.outcome.has_changed().is_ok(),
         }

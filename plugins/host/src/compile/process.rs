@@ -15,7 +15,7 @@ use crate::limits::Limits;
 use crate::runtime::engine::Form;
 
 /// Longest error message that is read from the process, in bytes.
-const SENTENCE_BYTES_MAX: u64 = 4096;
+const MESSAGE_BYTES_MAX: u64 = 4096;
 
 /// Memory of the cgroup that no compiler gets, in bytes: the broker keeps serving meanwhile.
 const CGROUP_RESERVE_BYTES: u64 = 128 << 20;
@@ -123,7 +123,7 @@ impl CompilerProcess {
         if budget < COMPILER_BYTES_MIN {
             return Err(self.out_of_memory(budget));
         }
-        let order = CompileRequest {
+        let request = CompileRequest {
             form: self.form.clone(),
             output: output.to_owned(),
             output_bytes_max: self.artifact_bytes_max,
@@ -133,14 +133,14 @@ impl CompilerProcess {
         let mut child = self.spawn()?;
         let id = child.id();
         let ended = tokio::select! {
-            ended = run(&mut child, &order, component) => Ok(ended),
+            ended = run(&mut child, &request, component) => Ok(ended),
             () = has_computed(id, time) => Err(ProcessError::TimedOut),
             () = tokio::time::sleep(ELAPSED_MAX) => Err(ProcessError::Failed(
                 "the compiler got too little processor time: is the machine overloaded?".into(),
             )),
         };
         match ended {
-            Ok(Ok((status, sentence))) => self.judge(status, sentence, budget),
+            Ok(Ok((status, message))) => self.judge(status, message, budget),
             Ok(Err(error)) => Err(ProcessError::Failed(format!("compiler error: {error}"))),
             Err(error) => {
                 // Dropping would kill it too, but this waits until its memory is free.
@@ -165,18 +165,18 @@ impl CompilerProcess {
             .map_err(|error| ProcessError::Failed(format!("failed to start the compiler: {error}")))
     }
 
-    fn judge(&self, status: ExitStatus, sentence: String, budget: u64) -> Result<(), ProcessError> {
+    fn judge(&self, status: ExitStatus, message: String, budget: u64) -> Result<(), ProcessError> {
         if status.code() == Some(code::DONE.into()) {
             return Ok(());
         }
         if status.code() == Some(code::INVALID.into()) {
-            return Err(ProcessError::Invalid(sentence));
+            return Err(ProcessError::Invalid(message));
         }
         if status.code().is_some() {
-            return Err(ProcessError::Failed(format!("compiler error: {sentence}")));
+            return Err(ProcessError::Failed(format!("compiler error: {message}")));
         }
         // Rust prints this text when an allocation fails, and then aborts.
-        if sentence.contains("memory allocation of") {
+        if message.contains("memory allocation of") {
             return Err(self.out_of_memory(budget));
         }
         match status.signal() {
@@ -217,35 +217,35 @@ fn processor_time(id: u32) -> Option<Duration> {
 /// Sends the request, and waits for the process. Returns its exit status and error output.
 async fn run(
     child: &mut Child,
-    order: &CompileRequest,
+    request: &CompileRequest,
     component: &[u8],
 ) -> std::io::Result<(ExitStatus, String)> {
     let mut input = child.stdin.take().expect("it was asked for");
     let mut errors = child.stderr.take().expect("it was asked for");
-    let mut sentence = Vec::new();
-    let said = async {
-        let mut first = (&mut errors).take(SENTENCE_BYTES_MAX);
-        first.read_to_end(&mut sentence).await?;
+    let mut message = Vec::new();
+    let read = async {
+        let mut first = (&mut errors).take(MESSAGE_BYTES_MAX);
+        first.read_to_end(&mut message).await?;
         tokio::io::copy(&mut errors, &mut tokio::io::sink()).await
     };
     // A write error is ignored: if the process ended early, its exit status says why.
-    let (_, said) = tokio::join!(hand_over(&mut input, order, component), said);
-    said?;
+    let (_, read) = tokio::join!(send(&mut input, request, component), read);
+    read?;
     let status = child.wait().await?;
     // Closed only now, since the process exits at the end of its input.
     drop(input);
-    Ok((status, String::from_utf8_lossy(&sentence).into_owned()))
+    Ok((status, String::from_utf8_lossy(&message).into_owned()))
 }
 
-async fn hand_over(
+async fn send(
     input: &mut ChildStdin,
-    order: &CompileRequest,
+    request: &CompileRequest,
     component: &[u8],
 ) -> std::io::Result<()> {
-    let order = serde_json::to_vec(order)?;
-    let length = u32::try_from(order.len()).map_err(std::io::Error::other)?;
+    let request = serde_json::to_vec(request)?;
+    let length = u32::try_from(request.len()).map_err(std::io::Error::other)?;
     input.write_all(&length.to_le_bytes()).await?;
-    input.write_all(&order).await?;
+    input.write_all(&request).await?;
     let length = component.len() as u64;
     input.write_all(&length.to_le_bytes()).await?;
     input.write_all(component).await?;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::runtime::engine::Form;
 
 /// Largest request, in bytes.
-pub(crate) const ORDER_BYTES_MAX: usize = 64 << 10;
+pub(crate) const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// The process reads from standard input a four-byte length (little-endian), this request as JSON,
 /// an eight-byte length, and the component. The input stays open: its end means that the broker is

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_without_a_limit_owes_nothing_and_tells_who_is_heavy() {
+    fn an_account_without_a_limit_owes_nothing_but_can_be_heavy() {
         let account = FuelAccount::new(None);
         assert!(!account.is_heavy());
         account.charge(3 * LIGHT_PER_SECOND);

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use millrace_model::Event;
 use millrace_model::observe::plugin_log::{Level, LogLine, LogQuery, NodeLog, PluginLog};
 
-use crate::piece_id::origin_id;
+use crate::piece_id::{SubscriptionPath, origin_id};
 
 /// Bytes of all lines that are kept. The oldest lines are dropped first.
 const BYTES_MAX: usize = 16 << 20;
@@ -68,7 +68,7 @@ impl CallEvents {
     pub(crate) fn with(events: &[&Event], source: &Source) -> Self {
         let origins = events.iter().filter_map(|event| {
             let (topic, subscription) = source.subscription.as_ref()?;
-            origin_id(&event.id, (topic, subscription)).map(hash)
+            origin_id(&event.id, SubscriptionPath::new(topic, subscription)).map(hash)
         });
         Self {
             origins: origins.collect(),
@@ -135,7 +135,8 @@ impl LogRing {
     pub(crate) fn add(
         &self,
         source: &Arc<Source>,
-        (level, text): (Level, String),
+        level: Level,
+        text: String,
         called: &Arc<CallEvents>,
     ) {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

@@ -94,7 +94,7 @@ impl LogWriter {
             Level::Warn => tracing::warn!(%plugin, "{text}"),
             Level::Error => tracing::error!(%plugin, "{text}"),
         }
-        ring.add(&self.source, (level, text), called);
+        ring.add(&self.source, level, text, called);
     }
 }
 
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_cut_and_told() {
+    fn a_flood_is_cut_and_reported() {
         let start = Instant::now();
         let mut allowance = Allowance {
             lines: BURST_LINES,
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_costs_nothing_and_tells_nothing() {
+    fn silence_costs_nothing_and_reports_nothing() {
         let start = Instant::now();
         let mut allowance = Allowance {
             lines: 0.0,

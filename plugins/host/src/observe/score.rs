@@ -12,8 +12,8 @@ use millrace_model::rollout::score::{DeploymentId, Score, Scores};
 use crate::observe::stats::AllStats;
 use crate::observe::tally::Tallies;
 
-/// How long the first failure of a new version waits for the previous version, which may fail on
-/// the same event.
+/// The time that the first failure of a new version waits for the previous version, which may fail
+/// on the same event.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The score of one deployment.
@@ -151,9 +151,9 @@ impl Scores for ScoreBoard {
 
     fn counts(&self) -> Counts {
         Counts {
-            subscriptions: self.tallies.figures(),
+            subscriptions: self.tallies.snapshot(),
             topics: self.tallies.of_topics(),
-            plugins: self.plugins.figures(),
+            plugins: self.plugins.snapshot(),
         }
     }
 }

@@ -169,8 +169,8 @@ impl AllStats {
         if all.len() >= SETS_MAX && !all.contains_key(&labels) {
             all.retain(|own, stats| own[0] == OTHER || Arc::strong_count(stats) > 1);
         }
-        let is_told_apart = all.len() < SETS_MAX || all.contains_key(&labels);
-        let labels = match is_told_apart {
+        let has_own_labels = all.len() < SETS_MAX || all.contains_key(&labels);
+        let labels = match has_own_labels {
             true => labels,
             false => std::array::from_fn(|_| OTHER.to_owned()),
         };
@@ -178,19 +178,16 @@ impl AllStats {
     }
 
     /// The stats of each plugin version over all subscriptions, except those counted as `other`.
-    pub(crate) fn figures(&self) -> BTreeMap<String, PluginFigures> {
+    pub(crate) fn snapshot(&self) -> BTreeMap<String, PluginFigures> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut sums = BTreeMap::<_, PluginFigures>::new();
         for ([plugin, ..], stats) in all.iter().filter(|(labels, _)| labels[0] != OTHER) {
             let sum = sums.entry(plugin.clone()).or_default();
-            *sum = sum.with(stats.figures());
+            *sum = sum.with(stats.snapshot());
         }
         sums
     }
 }
-
-/// A metric family with one counter for each label set, or several that differ in one more label.
-type Family<'f> = (&'f str, &'f str, Option<&'f str>);
 
 impl Collector for AllStats {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
@@ -198,7 +195,7 @@ impl Collector for AllStats {
         let mut one = |name, help, value: fn(&Stats) -> &AtomicU64| {
             let values =
                 |stats: &Stats| vec![(String::new(), value(stats).load(Ordering::Relaxed))];
-            family(&mut encoder, (name, help, None), &stats, values)
+            family(&mut encoder, name, help, None, &stats, values)
         };
         one(
             "batches",
@@ -233,29 +230,34 @@ impl Collector for AllStats {
             let time = Duration::from_nanos(stats.run_ns.load(Ordering::Relaxed));
             vec![(String::new(), time.as_secs_f64())]
         };
-        let about = (
+        let (name, help) = (
             "run_seconds",
             "Time spent in plugin calls, including waiting.",
-            None,
         );
-        family(&mut encoder, about, &stats, seconds)?;
-        let about = (
-            "outcomes",
-            "Events passed to a plugin, by outcome.",
+        family(&mut encoder, name, help, None, &stats, seconds)?;
+        let (name, help) = ("outcomes", "Events passed to a plugin, by outcome.");
+        family(
+            &mut encoder,
+            name,
+            help,
             Some("outcome"),
-        );
-        family(&mut encoder, about, &stats, Stats::outcomes)?;
-        let about = (
-            "failures",
-            "Events that a plugin failed on, by code.",
+            &stats,
+            Stats::outcomes,
+        )?;
+        let (name, help) = ("failures", "Events that a plugin failed on, by code.");
+        family(
+            &mut encoder,
+            name,
+            help,
             Some("code"),
-        );
-        family(&mut encoder, about, &stats, Stats::failures)
+            &stats,
+            Stats::failures,
+        )
     }
 }
 
 impl Stats {
-    fn figures(&self) -> PluginFigures {
+    fn snapshot(&self) -> PluginFigures {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         PluginFigures {
             events: read(&self.events),
@@ -287,9 +289,12 @@ impl Stats {
     }
 }
 
+/// Encodes one counter for each label set, or several that differ in `extra_label`.
 fn family<N: EncodeCounterValue>(
     page: &mut DescriptorEncoder<'_>,
-    (name, help, further): Family<'_>,
+    name: &str,
+    help: &str,
+    extra_label: Option<&str>,
     stats: &BTreeMap<Labels, Arc<Stats>>,
     values: impl Fn(&Stats) -> Vec<(String, N)>,
 ) -> fmt::Result {
@@ -302,7 +307,7 @@ fn family<N: EncodeCounterValue>(
                 ("topic", topic),
                 ("subscription", subscription),
             ];
-            labels.extend(further.map(|further| (further, word.as_str())));
+            labels.extend(extra_label.map(|label| (label, word.as_str())));
             let mut counter = family.encode_family(&labels)?;
             counter.encode_counter::<NoLabelSet, _, u64>(&value, None)?;
         }

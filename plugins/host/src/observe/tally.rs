@@ -39,7 +39,7 @@ impl Tally {
         count.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn figures(&self) -> SubscriptionFigures {
+    fn snapshot(&self) -> SubscriptionFigures {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let [delivered, dropped] = [&self.delivered, &self.dropped].map(read);
         let [parked, rejected] = [&self.parked, &self.rejected].map(read);
@@ -75,7 +75,7 @@ impl Arrivals {
         }
     }
 
-    fn figures(&self) -> ArrivalFigures {
+    fn snapshot(&self) -> ArrivalFigures {
         ArrivalFigures {
             refused: self.refused.load(Ordering::Relaxed),
             unmatched: self.unmatched.load(Ordering::Relaxed),
@@ -105,10 +105,10 @@ impl<K: Copy + Ord, C> Counters<K, C> {
         counts
     }
 
-    fn figures<F>(&self, figures: fn(&C) -> F) -> BTreeMap<K, F> {
+    fn snapshot<F>(&self, snapshot: fn(&C) -> F) -> BTreeMap<K, F> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let all = all.iter();
-        all.map(|(id, counts)| (*id, figures(counts))).collect()
+        all.map(|(id, counts)| (*id, snapshot(counts))).collect()
     }
 }
 
@@ -163,15 +163,15 @@ impl Tallies {
     }
 
     /// The stats of all subscriptions.
-    pub(crate) fn figures(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
-        let mut figures = self.subscriptions.figures(Tally::figures);
-        figures.extend(self.followers.figures(Tally::figures));
-        figures
+    pub(crate) fn snapshot(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
+        let mut snapshot = self.subscriptions.snapshot(Tally::snapshot);
+        snapshot.extend(self.followers.snapshot(Tally::snapshot));
+        snapshot
     }
 
     /// The stats of all topics.
     pub(crate) fn of_topics(&self) -> BTreeMap<TopicId, ArrivalFigures> {
-        self.arrivals.figures(Arrivals::figures)
+        self.arrivals.snapshot(Arrivals::snapshot)
     }
 }
 
@@ -197,6 +197,6 @@ mod tests {
             filtered: 2,
             ..SubscriptionFigures::default()
         };
-        assert_eq!(tallies.figures(), [(SubscriptionId(7), expected)].into());
+        assert_eq!(tallies.snapshot(), [(SubscriptionId(7), expected)].into());
     }
 }

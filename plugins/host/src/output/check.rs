@@ -14,7 +14,7 @@ use millrace_model::{Event, Name, Notification, SubscriptionConfig, Timestamp};
 use crate::output::draft::Due;
 use crate::output::edit;
 use crate::output::targets::{BothTargets, Target, Targets};
-use crate::piece_id::piece_id;
+use crate::piece_id::{SubscriptionPath, piece_id};
 use crate::runtime::contract::Output;
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
@@ -43,6 +43,14 @@ pub(crate) struct Hashes {
     pub(crate) bytes: bool,
 }
 
+/// The position of an output among those of its event.
+pub(crate) struct Position {
+    /// One-based.
+    pub(crate) place: usize,
+    /// The output's own id, if the event has several outputs.
+    pub(crate) id: Option<String>,
+}
+
 impl<'r> Prepared<'r> {
     /// Prepares an output. If the first output leaves the event unchanged, it *is* the event, and
     /// keeps the event's id.
@@ -50,14 +58,13 @@ impl<'r> Prepared<'r> {
         targets: &'r Targets,
         event: &Event,
         output: Output,
-        (place, id): (usize, Option<String>),
+        position: Position,
     ) -> Result<Self, Failure> {
         let targets = targets.chosen(&output.to)?;
         let delay_ms = output.delay_ms;
-        let piece = id
-            .as_ref()
-            .map_or(0, |_| u32::try_from(place).unwrap_or(u32::MAX));
-        let changed = changed(event, output, (place, id))?;
+        let place = u32::try_from(position.place).unwrap_or(u32::MAX);
+        let piece = if position.id.is_some() { place } else { 0 };
+        let changed = changed(event, output, position)?;
         let due = changed.as_ref().map(|(changed, _)| changed.deliver_at());
         Ok(Self {
             piece: changed.as_ref().map_or(0, |_| piece),
@@ -125,7 +132,7 @@ impl<'r> Prepared<'r> {
 pub(crate) fn changed(
     event: &Event,
     output: Output,
-    (place, id): (usize, Option<String>),
+    Position { place, id }: Position,
 ) -> Result<Option<(Event, Bytes)>, Failure> {
     check_delay(output.delay_ms)?;
     if place == 1 && edit::is_untouched(&output) {
@@ -140,7 +147,8 @@ pub(crate) fn changed(
 /// stored event the time is checked later, since it counts from the moment of sending.
 pub(crate) fn check_due(
     targets: &[&Target],
-    (delay_ms, due): (Option<u64>, Option<Due>),
+    delay_ms: Option<u64>,
+    due: Option<Due>,
     request: &PlanRequest,
 ) -> Result<(), Failure> {
     let due = due.filter(|_| matches!(request.scope, Scope::Topic));
@@ -251,12 +259,12 @@ impl OutputCheck {
             content: true,
             bytes: true,
         };
-        let names = (&self.topic, &self.subscription.name);
+        let path = SubscriptionPath::of(&self.topic, &self.subscription.name);
         let notification = self.subscription.settings.config.notification.as_deref();
         let (mut bytes, mut all) = (0, Vec::new());
         let passes = (1..).zip(outputs).all(|(place, output)| {
-            let id = (outputs.len() > 1).then(|| piece_id(event, names, place));
-            let prepared = Prepared::new(to, event, output.clone(), (place, id));
+            let id = (outputs.len() > 1).then(|| piece_id(event, path, place));
+            let prepared = Prepared::new(to, event, output.clone(), Position { place, id });
             let prepared = prepared.and_then(|it| {
                 it.hashed(hashes)
                     .notified(notification, event, self.accepted_at)

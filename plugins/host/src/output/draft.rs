@@ -147,7 +147,7 @@ impl Draft {
     ///
     /// # Errors
     /// As [`Draft::hold`].
-    pub(crate) fn remember(
+    pub(crate) fn record_writes(
         &mut self,
         budget: &PlanBudget<'_>,
         writes: Vec<Write>,
@@ -215,7 +215,7 @@ impl Draft {
     }
 
     /// Notes that the event arrives at a topic whose subscriptions last changed at `since`.
-    pub(crate) fn comes_to(&mut self, since: Revision) {
+    pub(crate) fn arrives_at(&mut self, since: Revision) {
         self.plan.since = self.plan.since.max(since);
     }
 
@@ -247,7 +247,7 @@ impl Draft {
 
     /// The plan for inspection only. Unlike `finish`, this keeps unused bodies, since the
     /// explanation refers to them.
-    pub(crate) fn told(self) -> Plan {
+    pub(crate) fn into_rehearsal(self) -> Plan {
         self.plan
     }
 
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_past_a_limit_gives_back_its_room_and_takes_none() -> Result<(), PlanError> {
+    fn an_event_past_a_limit_releases_its_memory_and_takes_no_more() -> Result<(), PlanError> {
         let node = NodePlanBudget::new(0);
         let budget = PlanBudget::new(&node, 100);
         let (mut large, mut small) = (Draft::default(), Draft::default());

@@ -158,8 +158,8 @@ mod tests {
     use super::*;
 
     fn event() -> Event {
-        let text = r#"{"specversion":"1.0","id":"7","source":"/s","type":"t","subject":"x","tags":"a,b",
-            "datacontenttype":"application/json","data":{"n":1}}"#;
+        let text = r#"{"specversion":"1.0","id":"7","source":"/s","type":"t","subject":"x",
+            "tags":"a,b","datacontenttype":"application/json","data":{"n":1}}"#;
         Event::from_json(text.into()).unwrap()
     }
 
@@ -198,8 +198,9 @@ mod tests {
             ("type", Some("u")),
         ];
         let edited = json(&edited(&event(), output(Payload::Same, &edits), None).unwrap());
-        let expected = serde_json::json!({"specversion": "1.0", "id": "7", "source": "/s", "type": "u", "tags": "c",
-            "region": "eu", "datacontenttype": "application/json", "data": {"n": 1}});
+        let expected = serde_json::json!({"specversion": "1.0", "id": "7", "source": "/s",
+            "type": "u", "tags": "c", "region": "eu", "datacontenttype": "application/json",
+            "data": {"n": 1}});
         assert_eq!(edited, expected);
     }
 
@@ -246,9 +247,8 @@ mod tests {
             form(Some("application/json"), b"[1]"),
             Ok(Data::Json(_))
         ));
-        assert!(
-            matches!(form(Some("application/json"), b"[1"), Err(failure) if failure.code == "plugin_contract")
-        );
+        let invalid = form(Some("application/json"), b"[1");
+        assert_eq!(invalid.unwrap_err().code, "plugin_contract");
         assert!(matches!(
             form(Some("text/plain"), b"[1]"),
             Ok(Data::Text(_))
@@ -261,9 +261,8 @@ mod tests {
             assert!(matches!(form(Some(binary), b"a,b"), Ok(Data::Binary(_))));
         }
         let deep = "[".repeat(200) + &"]".repeat(200);
-        assert!(
-            matches!(form(Some("application/json"), deep.as_bytes()), Err(failure) if failure.code == "plugin_contract")
-        );
+        let too_deep = form(Some("application/json"), deep.as_bytes());
+        assert_eq!(too_deep.unwrap_err().code, "plugin_contract");
         assert!(matches!(form(None, deep.as_bytes()), Ok(Data::Binary(_))));
         assert!(matches!(form(None, b"[1]"), Ok(Data::Json(_))));
         assert!(matches!(form(None, b"[1"), Ok(Data::Binary(_))));

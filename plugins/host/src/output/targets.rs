@@ -55,7 +55,7 @@ impl BothTargets {
 impl Targets {
     /// Resolves the destinations of both versions of a subscription of `topic` in `catalog`.
     pub(crate) fn of(config: &SubscriptionConfig, topic: &Name, catalog: &Catalog) -> BothTargets {
-        let resolve = |to| Self::new((config, to), topic, catalog);
+        let resolve = |to| Self::new(config, to, topic, catalog);
         let canary = config.canary.as_ref().and_then(|it| it.to.as_ref());
         BothTargets {
             stored: resolve(&config.to),
@@ -64,7 +64,8 @@ impl Targets {
     }
 
     fn new(
-        (config, to): (&SubscriptionConfig, &Destinations),
+        config: &SubscriptionConfig,
+        to: &Destinations,
         topic: &Name,
         catalog: &Catalog,
     ) -> Self {
@@ -186,7 +187,7 @@ mod tests {
     fn of(config: serde_json::Value) -> Targets {
         let config: SubscriptionConfig = serde_json::from_value(config).unwrap();
         let topic = Name::new("t").unwrap();
-        Targets::new((&config, &config.to), &topic, &Catalog::default())
+        Targets::new(&config, &config.to, &topic, &Catalog::default())
     }
 
     fn targets() -> Targets {

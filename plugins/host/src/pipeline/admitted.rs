@@ -9,6 +9,7 @@ use millrace_model::{Event, Timestamp};
 
 use crate::call::binding::Verdict;
 use crate::output::edit;
+use crate::pipeline::versions::Versions;
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 
@@ -61,7 +62,7 @@ impl AdmissionCheck {
         &self,
         score: &mut Score,
         event: &Event,
-        (present, new): (&Verdict, &Verdict),
+        Versions { present, new }: Versions<&Verdict>,
     ) {
         // A result that did not fit into memory says nothing about its version.
         if [present, new]

@@ -16,7 +16,7 @@ use millrace_model::{Account, Catalog, Timestamp};
 
 use self::flow::Flow;
 pub(crate) use self::piece::Site;
-use crate::call::binding::{Binding, Verdict};
+use crate::call::binding::{Binding, StateAt, Verdict};
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::observe::owner::Owner;
@@ -96,13 +96,12 @@ impl Chain {
     pub(crate) async fn handle(
         &self,
         events: &[&Event],
-        accepted_at: Timestamp,
-        memory: &Arc<dyn Memory>,
+        state: StateAt<'_>,
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let run = Run {
-            accepted_at,
-            memory: Some(memory),
+            accepted_at: state.at,
+            memory: Some(state.memory),
             audits: false,
         };
         self.decide(events, run, budget).await
@@ -138,15 +137,15 @@ impl Chain {
         // The outputs between two stages have a budget of their own, which is then released.
         let mut held = self.shared.plan_budget();
         for (index, stage) in self.stages.iter().enumerate() {
-            let answers = self.shared.plan_budget();
+            let stage_budget = self.shared.plan_budget();
             let inputs = flow.inputs();
             if inputs.is_empty() {
                 break;
             }
             let costs = Vec::from_iter(flow.costs());
-            let verdicts = cost::run_within(run, stage, (&inputs, &costs), &answers).await?;
+            let verdicts = cost::run_within(run, stage, &inputs, &costs, &stage_budget).await?;
             let next = self.shared.plan_budget();
-            flow.advance((index, stage), verdicts, &next).await?;
+            flow.advance(index, stage, verdicts, &next).await?;
             drop(std::mem::replace(&mut held, next));
         }
         flow.finish(budget)
@@ -173,8 +172,8 @@ impl Chain {
     }
 
     /// Whether a stage was seen to keep state between events.
-    pub(crate) fn remembers(&self) -> bool {
-        self.stages.iter().any(|stage| stage.remembers())
+    pub(crate) fn keeps_state(&self) -> bool {
+        self.stages.iter().any(|stage| stage.keeps_state())
     }
 
     /// A copy of the version with separate instances, no metrics and no log.
@@ -228,7 +227,8 @@ impl Run<'_> {
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         if let Some(memory) = self.memory.filter(|_| stage.is_stateful()) {
-            return stage.handle(events, self.accepted_at, memory, budget).await;
+            let state = StateAt::new(memory, self.accepted_at);
+            return stage.handle(events, state, budget).await;
         }
         let verdicts = stage.run(events, self.accepted_at, budget).await?;
         if self.audits {

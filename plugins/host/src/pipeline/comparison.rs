@@ -18,6 +18,7 @@ use crate::observe::score::{Pending, SharedScore};
 use crate::output::check::OutputCheck;
 use crate::pipeline::admitted::AdmissionCheck;
 use crate::pipeline::chain::Chain;
+use crate::pipeline::versions::Versions;
 use crate::runtime::instance::Decision;
 
 /// Most events that are compared in one step, so that the failures of a slow version show early. A
@@ -65,7 +66,7 @@ impl Comparison {
     /// Compares two versions. If `is_shadow`, the new one decides no events.
     pub(crate) fn new(
         deployment: DeploymentId,
-        (present, new): (&Arc<Chain>, &Arc<Chain>),
+        Versions { present, new }: Versions<&Arc<Chain>>,
         is_shadow: bool,
         guard: &Guard,
     ) -> Self {
@@ -137,13 +138,13 @@ impl Comparison {
     pub(crate) fn count_both(
         &self,
         event: &Event,
-        (decided, other): (&Verdict, Option<&Verdict>),
+        decided: &Verdict,
+        other: Option<&Verdict>,
         check: &OutputCheck,
     ) {
         let (mut run, judge) = (Score::default(), &self.judge);
         match other {
-            Some(new) if judge.is_shadow => judge.compare(&mut run, event, (decided, new), check),
-            Some(present) => judge.compare(&mut run, event, (present, decided), check),
+            Some(other) => judge.compare(&mut run, event, judge.by_version(decided, other), check),
             None => run.skipped = 1,
         }
         judge.score.count(|score| score.add(&run));
@@ -165,11 +166,7 @@ impl Scorer {
     async fn judge(&self, decider: &Chain, decided: &DecidingRun, others: &[Verdict]) -> Score {
         let mut run = Score::default();
         for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
-            let both = if self.is_shadow {
-                (own, other)
-            } else {
-                (other, own)
-            };
+            let both = self.by_version(own, other);
             // Without a decision the event is refused, or planned again.
             if !matches!(own.said, Ok(Decision::NoRoom)) {
                 match &*decided.check {
@@ -185,8 +182,18 @@ impl Scorer {
         } else {
             decider
         };
-        run.is_impure = new.remembers();
+        run.is_impure = new.keeps_state();
         run
+    }
+
+    /// Assigns the verdicts of the deciding and of the other version to present and new.
+    fn by_version<'v>(&self, decided: &'v Verdict, other: &'v Verdict) -> Versions<&'v Verdict> {
+        let (present, new) = if self.is_shadow {
+            (decided, other)
+        } else {
+            (other, decided)
+        };
+        Versions { present, new }
     }
 
     /// Adds one event to a score. A decision that cannot be applied counts as a failure, and a
@@ -195,14 +202,14 @@ impl Scorer {
         &self,
         score: &mut Score,
         event: &Event,
-        (present, new): (&Verdict, &Verdict),
+        Versions { present, new }: Versions<&Verdict>,
         check: &OutputCheck,
     ) {
-        let from = tally(&mut score.from, event, (present, false), check);
-        let to = tally(&mut score.to, event, (new, true), check);
+        let from = tally(&mut score.from, event, present, false, check);
+        let to = tally(&mut score.to, event, new, true, check);
         score.newly_failed += u64::from(from.is_some() && to.is_none());
-        let has_room = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
-        let both = from.zip(to).filter(|_| has_room(present) && has_room(new));
+        let is_kept = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
+        let both = from.zip(to).filter(|_| is_kept(present) && is_kept(new));
         let drifts = both.is_some_and(|(from, to)| !Original::new(event).is_same(&from, &to));
         score.events += 1;
         score.drifted += u64::from(drifts);
@@ -213,7 +220,8 @@ impl Scorer {
 fn tally(
     tally: &mut Tally,
     event: &Event,
-    (verdict, is_new): (&Verdict, bool),
+    verdict: &Verdict,
+    is_new: bool,
     check: &OutputCheck,
 ) -> Option<Vec<Output>> {
     let decision = verdict.said.as_ref().ok();

@@ -8,3 +8,4 @@
 pub(crate) mod admitted;
 pub(crate) mod chain;
 pub(crate) mod comparison;
+pub(crate) mod versions;

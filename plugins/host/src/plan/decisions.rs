@@ -14,11 +14,11 @@ use millrace_model::{Feature, Name, config::digest};
 
 use self::note::{DecisionNote, bytes};
 use crate::call::binding::{Binding, Verdict};
-use crate::output::check::{Hashes, Prepared, TOO_LATE, check_due};
+use crate::output::check::{Hashes, Position, Prepared, TOO_LATE, check_due};
 use crate::output::draft::RoutedEvent;
 use crate::output::edit;
 use crate::output::targets::Target;
-use crate::piece_id::piece_id;
+use crate::piece_id::{SubscriptionPath, piece_id};
 use crate::pipeline::chain::Chain;
 use crate::plan::matches::FilterInput;
 use crate::plan::planner::{EventAtSubscription, Planner};
@@ -31,10 +31,10 @@ impl Planner<'_> {
     pub(crate) fn forward(
         &mut self,
         here: EventAtSubscription<'_>,
-        sight: &FilterInput<'_>,
+        filter_result: &FilterInput<'_>,
     ) -> Result<(), PlanError> {
-        if !sight.is_taken_by(here.ready) {
-            self.filtered(here, sight)
+        if !filter_result.is_taken_by(here.ready) {
+            self.filtered(here, filter_result)
         } else if here.ready.subscription.settings.config.paused {
             let paused = Failure::new("paused", "the subscription is paused");
             self.park(here, paused)
@@ -47,14 +47,14 @@ impl Planner<'_> {
     pub(crate) fn filtered(
         &mut self,
         here: EventAtSubscription<'_>,
-        sight: &FilterInput<'_>,
+        filter_result: &FilterInput<'_>,
     ) -> Result<(), PlanError> {
         if !self.request.explain {
             return Ok(());
         }
         self.note(
             here,
-            DecisionNote::of(Word::Filtered, sight.reason(here.ready)),
+            DecisionNote::of(Word::Filtered, filter_result.reason(here.ready)),
         )
     }
 
@@ -77,7 +77,7 @@ impl Planner<'_> {
                 self.send_outputs(here, outputs)
             }
             Ok(Decision::Handled(outputs, writes)) => {
-                self.drafts[here.routed.index].remember(&self.budget, writes)?;
+                self.drafts[here.routed.index].record_writes(&self.budget, writes)?;
                 let said = Ok(Decision::Outputs(outputs));
                 self.follow(here, Verdict { said, ..verdict })
             }
@@ -106,10 +106,11 @@ impl Planner<'_> {
             return self.send_outputs(here, vec![Output::same(names)]);
         }
         // A plugin of an earlier topic can have delayed the event.
-        let delay = (here.routed.delay_ms, here.routed.due);
+        let (delay_ms, due) = (here.routed.delay_ms, here.routed.due);
         let targets = here.ready.targets_for(event).chosen(&names);
-        let targets = match targets.and_then(|it| check_due(&it, delay, self.request).map(|()| it))
-        {
+        let targets =
+            targets.and_then(|it| check_due(&it, delay_ms, due, self.request).map(|()| it));
+        let targets = match targets {
             Ok(targets) => targets,
             Err(failure) => return self.fail_output(here, failure),
         };
@@ -205,15 +206,13 @@ impl Planner<'_> {
         let (is_split, targets) = (outputs.len() > 1, here.ready.targets_for(event));
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
-            let id = is_split.then(|| piece_id(event, here.names(), place));
-            let prepared = Prepared::new(targets, event, output, (place, id));
+            let id = is_split.then(|| piece_id(event, here.path(), place));
+            let prepared = Prepared::new(targets, event, output, Position { place, id });
             let notification = here.ready.notification();
             let prepared = prepared.and_then(|it| {
-                let delay = (
-                    it.delay_ms.or(here.routed.delay_ms),
-                    it.due.or(here.routed.due),
-                );
-                check_due(&it.targets, delay, request).map(|()| it)
+                let delay_ms = it.delay_ms.or(here.routed.delay_ms);
+                let due = it.due.or(here.routed.due);
+                check_due(&it.targets, delay_ms, due, request).map(|()| it)
             });
             let prepared = prepared.map(|it| it.hashed(hashes));
             let notified = |it: Prepared<'h>| it.notified(notification, event, request.accepted_at);
@@ -427,9 +426,8 @@ impl Planner<'_> {
 }
 
 impl<'h> EventAtSubscription<'h> {
-    /// The topic and the subscription.
-    fn names(self) -> (&'h Name, &'h Name) {
-        (self.route.topic(), &self.ready.subscription.name)
+    fn path(self) -> SubscriptionPath<'h> {
+        SubscriptionPath::of(self.route.topic(), &self.ready.subscription.name)
     }
 
     /// The version that handles the event, unless it has no plugin.

@@ -142,7 +142,7 @@ impl Matches {
     }
 
     /// The result for the subscription with this index.
-    pub(crate) fn sight(&self, at: usize) -> FilterInput<'_> {
+    pub(crate) fn filter_result(&self, at: usize) -> FilterInput<'_> {
         let word = self.word(at / 64).unwrap_or(0);
         FilterInput {
             matches: self,

@@ -109,14 +109,14 @@ impl<'p> Planner<'p> {
     /// [`PlanError`] when one of them cannot be planned now.
     pub(crate) async fn plan(mut self) -> Result<Vec<Plan>, PlanError> {
         let published = (0..self.request.events.len()).map(RoutedEvent::published);
-        self.first_stop(published.collect()).await?;
+        self.plan_first_topic(published.collect()).await?;
         for hop in 1.. {
             let onward = std::mem::take(&mut self.onward);
             if onward.is_empty() {
                 break;
             }
             for (topic, routed_events) in onward {
-                self.next_stop(hop, &topic, &routed_events).await?;
+                self.plan_next_topic(hop, &topic, &routed_events).await?;
             }
         }
         Ok(self.drafts.into_iter().map(Draft::finish).collect())
@@ -142,27 +142,27 @@ impl<'p> Planner<'p> {
         };
         self.follow(here, verdict)?;
         self.onward.clear();
-        Ok(std::mem::take(&mut self.drafts[index]).told())
+        Ok(std::mem::take(&mut self.drafts[index]).into_rehearsal())
     }
 
-    async fn first_stop(&mut self, routed_events: Vec<RoutedEvent>) -> Result<(), PlanError> {
+    async fn plan_first_topic(&mut self, routed_events: Vec<RoutedEvent>) -> Result<(), PlanError> {
         let request = self.request;
         let (shared, catalog) = (self.shared, &request.catalog);
         let route = self.routes.get(shared, &request.route, catalog).await?;
         match &request.scope {
-            Scope::Topic => self.stop(&route, &routed_events).await,
+            Scope::Topic => self.plan_topic(&route, &routed_events).await,
             Scope::Redrive(only) | Scope::Repeat(only) => {
                 let route = route.with_only(shared, only, catalog)?;
-                self.stop(&Arc::new(route), &routed_events).await
+                self.plan_topic(&Arc::new(route), &routed_events).await
             }
             Scope::Follow(only) => {
                 let route = route.with_follower(shared, only, catalog)?;
-                self.stop(&Arc::new(route), &routed_events).await
+                self.plan_topic(&Arc::new(route), &routed_events).await
             }
         }
     }
 
-    async fn next_stop(
+    async fn plan_next_topic(
         &mut self,
         hop: usize,
         topic: &Name,
@@ -184,27 +184,27 @@ impl<'p> Planner<'p> {
             .routes
             .get(self.shared, route, &self.request.catalog)
             .await?;
-        self.stop(&route, routed_events).await
+        self.plan_topic(&route, routed_events).await
     }
 
     /// Plans all events at one topic: runs the filters, then the plugins concurrently, and then
     /// applies the decisions in order.
-    async fn stop(
+    async fn plan_topic(
         &mut self,
         route: &Arc<ReadyRoute>,
         routed_events: &[RoutedEvent],
     ) -> Result<(), PlanError> {
         let matches = self.filter(route, routed_events).await?;
-        let answers = self.shared.plan_budget();
+        let budget = self.shared.plan_budget();
         let mut verdicts = Verdicts::new();
         if route.has_plugins {
             // Boxed: events that meet no plugin pay nothing for it.
-            verdicts = Box::pin(self.run_all(route, routed_events, &matches, &answers)).await?;
+            verdicts = Box::pin(self.run_all(route, routed_events, &matches, &budget)).await?;
         }
         // Counted only now, since events whose plugins could not run are sent again.
         if self.counts() {
-            let came = routed_events.len() as u64;
-            route.seen.fetch_add(came, Ordering::Relaxed);
+            let arrived = routed_events.len() as u64;
+            route.seen.fetch_add(arrived, Ordering::Relaxed);
         }
         let mut unmatched = 0;
         let explain = self.request.explain;
@@ -225,7 +225,7 @@ impl<'p> Planner<'p> {
                 if self.drafts[routed.index].is_over() {
                     break;
                 }
-                let sight = matches.sight(at);
+                let filter_result = matches.filter_result(at);
                 let here = EventAtSubscription {
                     route,
                     ready: &route.subscriptions[at],
@@ -234,13 +234,13 @@ impl<'p> Planner<'p> {
                     stage: 0,
                 };
                 if !here.ready.runs_plugin() {
-                    self.forward(here, &sight)?;
+                    self.forward(here, &filter_result)?;
                     continue;
                 }
-                let said = verdicts.get_mut(&at);
-                match said.and_then(|said| verdict_at(said, place)) {
+                let results = verdicts.get_mut(&at);
+                match results.and_then(|results| verdict_at(results, place)) {
                     Some(verdict) => self.follow(here, verdict)?,
-                    None => self.filtered(here, &sight)?,
+                    None => self.filtered(here, &filter_result)?,
                 }
             }
             let is_over = self.drafts[routed.index].is_over();
@@ -263,7 +263,7 @@ impl<'p> Planner<'p> {
         let mut all = Vec::with_capacity(routed_events.len());
         for routed in routed_events {
             let draft = &mut self.drafts[routed.index];
-            draft.comes_to(route.since());
+            draft.arrives_at(route.since());
             let mut matches = Matches::default();
             if draft.is_decided(&self.budget, route.subscriptions.len()) {
                 let event = routed.event(&self.request.events);
@@ -287,10 +287,10 @@ impl<'p> Planner<'p> {
         route: &ReadyRoute,
         routed_events: &[RoutedEvent],
         matches: &[Matches],
-        answers: &PlanBudget<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<Verdicts, PlanError> {
         let taken = self
-            .taken_by_plugins(route, routed_events, matches, answers)
+            .taken_by_plugins(route, routed_events, matches, budget)
             .await?;
         let request = self.request;
         let wait_max = self.shared.sandbox.limits.binding_wait_max;
@@ -305,9 +305,9 @@ impl<'p> Planner<'p> {
             let check = || is_scored.then(|| output_check(request, route, ready));
             if let Some(both) = SideBySide::of(ready, request.memory.as_ref(), check) {
                 let events: Vec<&Event> = places.iter().map(event).collect();
-                let verdicts = decide_both(&both, &events, request.accepted_at, answers).await?;
-                let said: Vec<_> = places.into_iter().zip(verdicts).collect();
-                return Ok((at, said.into_iter().peekable()));
+                let verdicts = decide_both(&both, &events, request.accepted_at, budget).await?;
+                let results: Vec<_> = places.into_iter().zip(verdicts).collect();
+                return Ok((at, results.into_iter().peekable()));
             }
             let (canary, own) = match &ready.canary {
                 None => (Vec::new(), places),
@@ -321,8 +321,8 @@ impl<'p> Planner<'p> {
                 }
                 let chain = chain.as_ref().expect("only who has a plugin is asked");
                 let events: Vec<&Event> = places.iter().map(event).collect();
-                let with = (request.accepted_at, request.memory.as_ref());
-                let verdicts = decide(chain, &events, with, answers).await?;
+                let memory = request.memory.as_ref();
+                let verdicts = decide(chain, &events, request.accepted_at, memory, budget).await?;
                 let comparison = ready.comparison.as_ref();
                 if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
                     && let Some(check) = check()
@@ -332,12 +332,13 @@ impl<'p> Planner<'p> {
                 Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
             };
             let present = run(&ready.chain, own, true);
-            let (mut said, others) = try_join(present, run(&ready.canary, canary, false)).await?;
+            let (mut results, others) =
+                try_join(present, run(&ready.canary, canary, false)).await?;
             if !others.is_empty() {
-                said.extend(others);
-                said.sort_by_key(|(place, _)| *place);
+                results.extend(others);
+                results.sort_by_key(|(place, _)| *place);
             }
-            Ok::<_, PlanError>((at, said.into_iter().peekable()))
+            Ok::<_, PlanError>((at, results.into_iter().peekable()))
         });
         Ok(try_join_all(runs).await?.into_iter().collect())
     }
@@ -349,7 +350,7 @@ impl<'p> Planner<'p> {
         route: &ReadyRoute,
         routed_events: &[RoutedEvent],
         matches: &[Matches],
-        answers: &PlanBudget<'_>,
+        budget: &PlanBudget<'_>,
     ) -> Result<BTreeMap<usize, Vec<usize>>, PlanError> {
         let mut taken = BTreeMap::<_, Vec<usize>>::new();
         for (place, (routed, matches)) in routed_events.iter().zip(matches).enumerate() {
@@ -363,10 +364,10 @@ impl<'p> Planner<'p> {
                 from = at + 1;
                 self.pace.step().await;
                 let ready = &route.subscriptions[at];
-                if !ready.runs_plugin() || !matches.sight(at).is_taken_by(ready) {
+                if !ready.runs_plugin() || !matches.filter_result(at).is_taken_by(ready) {
                     continue;
                 }
-                if !answers.take(TAKEN_BYTES)? {
+                if !budget.take(TAKEN_BYTES)? {
                     draft.end(&self.budget, Rejection::PlansTooLarge);
                     break;
                 }
@@ -382,8 +383,9 @@ impl<'p> Planner<'p> {
 pub(crate) async fn decide(
     chain: &Chain,
     events: &[&Event],
-    (accepted_at, memory): (Timestamp, Option<&Arc<dyn Memory>>),
-    answers: &PlanBudget<'_>,
+    accepted_at: Timestamp,
+    memory: Option<&Arc<dyn Memory>>,
+    budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let span = begin(chain, events.len());
     let run = Run {
@@ -391,7 +393,7 @@ pub(crate) async fn decide(
         memory,
         audits: true,
     };
-    let run = chain.decide(events, run, answers);
+    let run = chain.decide(events, run, budget);
     let verdicts = run.instrument(span.clone()).await?;
     end(&span, &verdicts);
     Ok(verdicts)
@@ -417,10 +419,10 @@ async fn decide_both(
     both: &SideBySide<'_>,
     events: &[&Event],
     accepted_at: Timestamp,
-    answers: &PlanBudget<'_>,
+    budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let span = begin(both.present, events.len());
-    let run = both.handle(events, accepted_at, answers);
+    let run = both.handle(events, accepted_at, budget);
     let verdicts = run.instrument(span.clone()).await?;
     end(&span, &verdicts);
     Ok(verdicts)
@@ -453,11 +455,12 @@ fn end(span: &Span, verdicts: &[Verdict]) {
 
 /// The verdict for the event at `place`; `None` if the filter did not take it.
 fn verdict_at(
-    said: &mut Peekable<vec::IntoIter<(usize, Verdict)>>,
+    results: &mut Peekable<vec::IntoIter<(usize, Verdict)>>,
     place: usize,
 ) -> Option<Verdict> {
     // Skips the verdicts of events that have exceeded a limit meanwhile.
-    while said.next_if(|(at, _)| *at < place).is_some() {}
-    said.next_if(|(at, _)| *at == place)
+    while results.next_if(|(at, _)| *at < place).is_some() {}
+    results
+        .next_if(|(at, _)| *at == place)
         .map(|(_, verdict)| verdict)
 }

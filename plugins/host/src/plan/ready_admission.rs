@@ -13,6 +13,7 @@ use crate::observe::fuel_account::FuelAccount;
 use crate::observe::owner::Owner;
 use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
+use crate::pipeline::versions::Versions;
 
 /// The subscription name of an admission plugin in metrics and logs. No real subscription can have
 /// this name.
@@ -62,12 +63,12 @@ impl ReadyAdmission {
         let mut trial = None;
         if let Some((canary, deployment)) = config.admission_canary.as_ref().zip(on_trial(topic)) {
             let new = bind(canary.stages())?;
-            let comparison = Comparison::new(
-                deployment,
-                (&present, &new),
-                canary.is_shadow(),
-                &canary.guard,
-            );
+            let versions = Versions {
+                present: &present,
+                new: &new,
+            };
+            let comparison =
+                Comparison::new(deployment, versions, canary.is_shadow(), &canary.guard);
             trial = Some((new, comparison));
         }
         Ok(Some(Arc::new(Self {

@@ -18,6 +18,7 @@ use crate::observe::tally::{Arrivals, EventCount, Tally};
 use crate::output::targets::{BothTargets, Targets};
 use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
+use crate::pipeline::versions::Versions;
 use crate::plan::ready_admission::ReadyAdmission;
 
 /// A topic with more subscriptions is prepared in [`LANE`], since all its filters are reindexed.
@@ -184,7 +185,7 @@ impl ReadyRoute {
         let subscriptions = route.subscriptions.values().map(|subscription| {
             let before = before.and_then(|before| before.find(subscription));
             let topic = &route.topic.name;
-            let ready = Ready::new((shared, topic), Some(route), subscription, catalog, before)?;
+            let ready = Ready::new(shared, topic, Some(route), subscription, catalog, before)?;
             if subscription.is_follower() {
                 tallies.forget(subscription.id);
                 return Ok(ready);
@@ -248,8 +249,8 @@ impl ReadyRoute {
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let before = self.find(subscription);
-        let (place, route) = ((shared, self.topic()), Some(&*self.route));
-        let ready = Ready::new(place, route, subscription, catalog, before)?;
+        let (topic, route) = (self.topic(), Some(&*self.route));
+        let ready = Ready::new(shared, topic, route, subscription, catalog, before)?;
         Ok(Self::of(&self.route, catalog.revision, vec![ready]))
     }
 
@@ -281,8 +282,8 @@ impl ReadyRoute {
         subscription: &Arc<Subscription>,
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
-        let place = (shared, &route.topic.name);
-        let ready = Ready::new(place, None, subscription, catalog, None)?;
+        let topic = &route.topic.name;
+        let ready = Ready::new(shared, topic, None, subscription, catalog, None)?;
         Ok(Self::of(route, catalog.revision, vec![ready]))
     }
 
@@ -309,7 +310,8 @@ impl Ready {
     /// # Errors
     /// [`PlanError::Unavailable`] when its plugin is not in the catalog, or its filter is invalid.
     fn new(
-        (shared, topic): (&Arc<Shared>, &Name),
+        shared: &Arc<Shared>,
+        topic: &Name,
         route: Option<&TopicRoute>,
         subscription: &Arc<Subscription>,
         catalog: &Catalog,
@@ -429,7 +431,10 @@ fn comparison(
 ) -> Option<Arc<Comparison>> {
     let config = subscription.settings.config.canary.as_ref()?;
     let deployment = Deployment::on_trial(subscription.id, &subscription.deployments)?;
-    let both = (chain?, canary?);
-    let comparison = Comparison::new(deployment, both, config.is_shadow(), &config.guard);
+    let versions = Versions {
+        present: chain?,
+        new: canary?,
+    };
+    let comparison = Comparison::new(deployment, versions, config.is_shadow(), &config.guard);
     Some(Arc::new(comparison))
 }

@@ -11,7 +11,7 @@ use millrace_model::messaging::memory::Memory;
 use millrace_model::router::PlanError;
 use millrace_model::time::Timestamp;
 
-use crate::call::binding::Verdict;
+use crate::call::binding::{StateAt, Verdict};
 use crate::call::plan_budget::PlanBudget;
 use crate::output::check::OutputCheck;
 use crate::pipeline::chain::Chain;
@@ -90,11 +90,12 @@ impl<'r> SideBySide<'r> {
         if check.is_some() || self.copy.is_some() {
             compared = self.run_other(event, accepted_at).await;
         }
-        let decided = decider.handle(slice::from_ref(&event), accepted_at, self.memory, budget);
+        let state = StateAt::new(self.memory, accepted_at);
+        let decided = decider.handle(slice::from_ref(&event), state, budget);
         let decided = decided.await?.swap_remove(0);
         if let Some(check) = check {
-            let verdicts = (&decided, compared.as_ref());
-            self.comparison.count_both(event, verdicts, check);
+            self.comparison
+                .count_both(event, &decided, compared.as_ref(), check);
         }
         Ok(decided)
     }
@@ -105,12 +106,12 @@ impl<'r> SideBySide<'r> {
         let (other, events) = (self.comparison.other(), [event]);
         let budget = other.shared.plan_budget();
         let verdicts = if let Some(copy) = &self.copy {
-            other.handle(&events, accepted_at, copy, &budget).await
+            let state = StateAt::new(copy, accepted_at);
+            other.handle(&events, state, &budget).await
         } else {
             self.memory.save();
-            let verdicts = other
-                .handle(&events, accepted_at, self.memory, &budget)
-                .await;
+            let state = StateAt::new(self.memory, accepted_at);
+            let verdicts = other.handle(&events, state, &budget).await;
             self.memory.undo();
             verdicts
         };

@@ -13,7 +13,7 @@ use millrace_model::rollout::score::Both;
 use millrace_model::router::{BacktestRequest, Compared, PlanError, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, Timestamp};
 
-use crate::call::binding::Verdict;
+use crate::call::binding::{StateAt, Verdict};
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::check::OutputCheck;
@@ -43,36 +43,36 @@ struct Versions<'v> {
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     routes: &Routes,
-    asked: BacktestRequest,
+    backtest: BacktestRequest,
 ) -> Result<Vec<Compared>, PlanError> {
-    let [own, other] = &asked.versions;
-    let ready = |one| ReadyRoute::in_backtest(shared, &asked.route, one, &asked.catalog);
+    let [own, other] = &backtest.versions;
+    let ready = |one| ReadyRoute::in_backtest(shared, &backtest.route, one, &backtest.catalog);
     let (own, other) = (Arc::new(ready(own)?), ready(other)?);
-    let request = rehearsal(&asked);
+    let request = rehearsal(&backtest);
     let mut planner = Planner::new(shared, routes, &request);
     planner.keeps = false;
     let mut versions = Versions {
         shared,
         routes: [&own, &other],
-        times: &asked.accepted_at,
+        times: &backtest.accepted_at,
         checks: [&*own, &other].map(|it| output_check(&request, it, &it.subscriptions[0])),
         planner,
     };
-    let taken = taken(&own, &asked.events).await?;
-    if let Some(scratch) = &asked.scratch {
+    let taken = taken(&own, &backtest.events).await?;
+    if let Some(scratch) = &backtest.scratch {
         return versions.run_in_order(&taken, scratch).await;
     }
-    let mut all = vec![Compared::default(); asked.events.len()];
+    let mut all = vec![Compared::default(); backtest.events.len()];
     // The events of one call share a clock.
     let simultaneous =
-        taken.chunk_by(|one, next| asked.accepted_at[*one] == asked.accepted_at[*next]);
+        taken.chunk_by(|one, next| backtest.accepted_at[*one] == backtest.accepted_at[*next]);
     for places in simultaneous.flat_map(|all| all.chunks(shared.sandbox.limits.batch_events_max)) {
-        let accepted_at = asked.accepted_at[places[0]];
-        let events: Vec<&Event> = places.iter().map(|at| &asked.events[*at]).collect();
-        let answers = shared.plan_budget();
-        let said = said(&own, &events, accepted_at, &answers).await?;
-        let others = self::said(&other, &events, accepted_at, &answers).await?;
-        for ((at, one), two) in places.iter().zip(said).zip(others) {
+        let accepted_at = backtest.accepted_at[places[0]];
+        let events: Vec<&Event> = places.iter().map(|at| &backtest.events[*at]).collect();
+        let budget = shared.plan_budget();
+        let verdicts = run_version(&own, &events, accepted_at, &budget).await?;
+        let others = run_version(&other, &events, accepted_at, &budget).await?;
+        for ((at, one), two) in places.iter().zip(verdicts).zip(others) {
             all[*at] = versions.compare(*at, [one, two])?;
         }
         // Lets waiting publishes run.
@@ -90,13 +90,10 @@ impl Versions<'_> {
             check.accepted_at = self.times[at];
         }
         compared.outputs = outputs(&self.checks[1], event, &two);
-        if !is_alike(
-            (&self.checks, event),
-            &one,
-            (&two, compared.outputs.as_deref()),
-        ) {
+        if !is_alike(&self.checks, event, &one, &two, compared.outputs.as_deref()) {
             let plans = [(self.routes[0], one), (self.routes[1], two)];
-            let [one, two] = plans.map(|(route, said)| self.planner.rehearse(route, at, said));
+            let [one, two] =
+                plans.map(|(route, verdict)| self.planner.rehearse(route, at, verdict));
             compared.plans = Some(Box::new([one?, two?]));
         }
         Ok(compared)
@@ -147,13 +144,14 @@ impl Versions<'_> {
             let (route, state) = (self.routes[side], &scratch[side]);
             let ready = &route.subscriptions[0];
             let Some(chain) = &ready.chain else { continue };
-            let handled = chain.handle(&[event], accepted_at, state, &budget).await?;
+            let state_at = StateAt::new(state, accepted_at);
+            let handled = chain.handle(&[event], state_at, &budget).await?;
             *verdict = handled.into_iter().next().expect("one for each event");
             let mut check = output_check(request, route, ready);
             check.accepted_at = accepted_at;
             match &verdict.said {
-                Ok(said @ Decision::Handled(_, writes))
-                    if check.outputs(event, said, false).is_some() =>
+                Ok(decision @ Decision::Handled(_, writes))
+                    if check.outputs(event, decision, false).is_some() =>
                 {
                     *written += writes_bytes(writes);
                 }
@@ -172,13 +170,13 @@ fn is_too_large(compared: &Compared) -> bool {
 }
 
 /// The request that plans the events on which the versions disagree.
-fn rehearsal(asked: &BacktestRequest) -> PlanRequest {
+fn rehearsal(backtest: &BacktestRequest) -> PlanRequest {
     PlanRequest {
-        catalog: Arc::clone(&asked.catalog),
-        route: Arc::clone(&asked.route),
-        scope: Scope::Redrive(Arc::clone(&asked.versions[0])),
-        events: Arc::clone(&asked.events),
-        accepted_at: asked.accepted_at.first().copied().unwrap_or_default(),
+        catalog: Arc::clone(&backtest.catalog),
+        route: Arc::clone(&backtest.route),
+        scope: Scope::Redrive(Arc::clone(&backtest.versions[0])),
+        events: Arc::clone(&backtest.events),
+        accepted_at: backtest.accepted_at.first().copied().unwrap_or_default(),
         explain: true,
         is_repeat: false,
         memory: None,
@@ -192,7 +190,7 @@ async fn taken(route: &Arc<ReadyRoute>, events: &[Event]) -> Result<Vec<usize>, 
     let mut taken = Vec::new();
     for (at, event) in events.iter().enumerate() {
         let matches = Matcher::default().run(route, event, &mut 0).await?;
-        if matches.is_ok_and(|matches| matches.sight(0).is_taken_by(ready)) {
+        if matches.is_ok_and(|matches| matches.filter_result(0).is_taken_by(ready)) {
             taken.push(at);
         }
         tokio::task::coop::consume_budget().await;
@@ -201,7 +199,7 @@ async fn taken(route: &Arc<ReadyRoute>, events: &[Event]) -> Result<Vec<usize>, 
 }
 
 /// The verdicts of a subscription's plugin. Without a plugin, all events pass.
-async fn said(
+async fn run_version(
     route: &ReadyRoute,
     events: &[&Event],
     accepted_at: Timestamp,
@@ -222,9 +220,11 @@ fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<
 /// Whether two versions do the same with an event, given the outputs of the second one. Two
 /// failures count as the same.
 fn is_alike(
-    ([check, other_check], event): (&[OutputCheck; 2], &Event),
+    [check, other_check]: &[OutputCheck; 2],
+    event: &Event,
     one: &Verdict,
-    (other, others): (&Verdict, Option<&[Output]>),
+    other: &Verdict,
+    others: Option<&[Output]>,
 ) -> bool {
     match (&one.said, &other.said) {
         // A result that was too large to keep is known only after the event is planned again in a

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::router::{MigrateRequest, Migrated, PlanError};
 
+use crate::call::binding::StateAt;
 use crate::call::shared::Shared;
 use crate::plan::ready_route::Routes;
 
@@ -22,9 +23,9 @@ pub(crate) async fn run(
     let route = route.with_only(shared, &request.subscription, &request.catalog)?;
     let canary = route.subscriptions[0].canary.as_ref();
     let binding = canary.and_then(|chain| chain.stateful());
-    let nobody = || PlanError::Unavailable("there is no plugin version to migrate to".to_owned());
-    let binding = binding.ok_or_else(nobody)?;
-    let migrated = binding.migrate(&request.old, (request.at, &request.memory));
+    let missing = || PlanError::Unavailable("there is no plugin version to migrate to".to_owned());
+    let binding = binding.ok_or_else(missing)?;
+    let migrated = binding.migrate(&request.old, StateAt::new(&request.memory, request.at));
     Ok(migrated.await?.map_err(|failure| Obstacle {
         code: failure.code,
         detail: failure.detail,

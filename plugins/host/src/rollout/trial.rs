@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use millrace_model::Event;
 use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
-use millrace_model::messaging::memory::Memory;
 use millrace_model::rollout::trial::{
     OutputData, PluginAnswer, PluginOutput, PluginReason, TrialOutcome, TrialRequest,
 };
 use millrace_model::router::PlanError;
 
-use crate::call::binding::{Binding, Verdict};
+use crate::call::binding::{Binding, StateAt, Verdict};
 use crate::call::shared::Shared;
+use crate::output::check::{self, Position};
+use crate::output::edit;
 use crate::runtime::contract::{Output, Payload};
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
-use crate::{output::check, output::edit};
 
 /// Runs a plugin on all events at once, and then on each alone. The second pass is in reverse
 /// order, since a plugin that keeps state between events would otherwise return the same results.
@@ -30,7 +30,8 @@ pub(crate) async fn run(
     let budget = shared.plan_budget();
     let events: Vec<&Event> = request.events.iter().collect();
     if let Some(memory) = &request.memory {
-        if let Some(failure) = migrate(&together, request, memory).await? {
+        let state = StateAt::new(memory, request.accepted_at);
+        if let Some(failure) = migrate(&together, request, state).await? {
             let tried = TrialOutcome {
                 answer: failed(failure),
                 alone: None,
@@ -38,7 +39,7 @@ pub(crate) async fn run(
             };
             return Ok(vec![tried; events.len()]);
         }
-        let verdicts = together.handle(&events, request.accepted_at, memory, &budget);
+        let verdicts = together.handle(&events, state, &budget);
         let verdicts = verdicts.await?.into_iter().zip(&events);
         let tried = verdicts.map(|(verdict, event)| TrialOutcome {
             fuel: verdict.fuel,
@@ -69,11 +70,11 @@ pub(crate) async fn run(
 async fn migrate(
     binding: &Binding,
     request: &TrialRequest,
-    memory: &Arc<dyn Memory>,
+    state: StateAt<'_>,
 ) -> Result<Option<Failure>, PlanError> {
     let mut old = &request.old_state[..];
     while !old.is_empty() {
-        match binding.migrate(old, (request.accepted_at, memory)).await? {
+        match binding.migrate(old, state).await? {
             Ok(migrated) => old = &old[migrated.keys..],
             Err(failure) => return Ok(Some(failure)),
         }
@@ -131,7 +132,8 @@ fn answer(event: &Event, verdict: Verdict, destinations: &[String]) -> PluginAns
 fn check(event: &Event, all: &[Output]) -> Result<(), Failure> {
     let mut bytes = 0;
     for (place, output) in (1..).zip(all) {
-        let changed = check::changed(event, output.clone(), (place, None))?;
+        let position = Position { place, id: None };
+        let changed = check::changed(event, output.clone(), position)?;
         bytes += changed.map_or(0, |(_, stored)| stored.len());
         if bytes > EVENT_FORMS_BYTES_MAX {
             return Err(edit::forms_too_large());

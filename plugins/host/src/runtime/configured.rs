@@ -140,9 +140,9 @@ impl Configured {
         });
         let handed: Vec<_> = handed.collect();
         self.instance.prepare(at, None);
-        let answer = self.instance.migrate(&handed).await;
+        let result = self.instance.migrate(&handed).await;
         self.instance.write_lines(&[]);
-        answer
+        result
     }
 
     /// Runs the plugin on the requested parts of each event, with three allocations per batch. If
@@ -175,9 +175,9 @@ impl Configured {
         let batch: Vec<contract::Event<'_>> = handed.collect();
         let only = events.first().filter(|_| draws && events.len() == 1);
         self.instance.prepare(accepted_at, only.copied());
-        let answer = self.instance.run(&batch).await;
+        let result = self.instance.run(&batch).await;
         self.instance.write_lines(events);
-        answer
+        result
     }
 }
 

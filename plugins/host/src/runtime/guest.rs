@@ -194,7 +194,7 @@ impl Guest {
     }
 
     /// The end of the text that the guest printed, or logged as an error, during the call.
-    pub(crate) fn said(&self) -> Option<String> {
+    pub(crate) fn output_tail(&self) -> Option<String> {
         self.said.text()
     }
 

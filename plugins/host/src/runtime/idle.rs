@@ -84,7 +84,7 @@ impl Idle {
     }
 
     /// Drops one idle instance to free its memory and pool slot. Returns whether there was one.
-    pub(crate) fn make_room(&self) -> bool {
+    pub(crate) fn evict_one(&self) -> bool {
         let evicted = self
             .shelves
             .lock()

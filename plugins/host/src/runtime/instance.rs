@@ -56,8 +56,8 @@ impl Decision {
     }
 
     /// Converts the result of an admission plugin. `Ok(None)` leaves the event unchanged.
-    fn admission(said: Result<Option<Change>, Refusal>) -> Self {
-        match said {
+    fn admission(returned: Result<Option<Change>, Refusal>) -> Self {
+        match returned {
             Ok(None) => Self::Keep(true),
             Ok(Some(change)) => Self::Outputs(vec![Output {
                 payload: change.payload,
@@ -164,9 +164,9 @@ impl Instance {
     ) -> Result<Result<Wishes, Vec<Problem>>, CallError> {
         let configure = function(&mut self.store, self.instance, "configure")?;
         let time = self.sandbox.limits.start_time_max;
-        let answered = self.call(configure, time, (setup,)).await;
+        let configured = self.call(configure, time, (setup,)).await;
         self.write_lines(&[]);
-        answered.map(|(answer,)| answer)
+        configured.map(|(result,)| result)
     }
 
     /// Writes the lines of the last call to the log, tagged with its events.
@@ -195,17 +195,17 @@ impl Instance {
                 Decision::Outputs,
             ),
             World::Admission => {
-                let (said,): (Vec<_>,) = self.call(self.run, time, (batch,)).await?;
-                let said = said.into_iter().map(Decision::admission);
-                said.map(Ok).collect()
+                let (returned,): (Vec<_>,) = self.call(self.run, time, (batch,)).await?;
+                let returned = returned.into_iter().map(Decision::admission);
+                returned.map(Ok).collect()
             }
             World::Stateful => {
                 let [event] = batch else {
                     let detail = "a stateful plugin handles one event at a time";
                     return Err(CallError::Failed(Failure::contract(detail)));
                 };
-                let (said,) = self.call(self.run, time, (*event,)).await?;
-                decisions((vec![said],), Decision::Outputs)
+                let (returned,) = self.call(self.run, time, (*event,)).await?;
+                decisions((vec![returned],), Decision::Outputs)
             }
         };
         if results.len() != batch.len() {
@@ -231,8 +231,9 @@ impl Instance {
         self.units = 1;
         let migrate = function(&mut self.store, self.instance, MIGRATE)?;
         let time = self.sandbox.limits.run_time_max;
-        let (said,): (Result<(), contract::Failure>,) = self.call(migrate, time, (old,)).await?;
-        Ok(said.map_err(Failure::of_plugin))
+        let (returned,): (Result<(), contract::Failure>,) =
+            self.call(migrate, time, (old,)).await?;
+        Ok(returned.map_err(Failure::of_plugin))
     }
 
     /// Whether the plugin may have seeded a generator with the random numbers of an event.
@@ -345,7 +346,7 @@ fn failed(error: &wasmtime::Error, guest: &Guest) -> CallError {
     if let Some(bytes) = guest.starved_at() {
         return CallError::Starved(bytes);
     }
-    CallError::sort(error, guest.memory_refused()).after(guest.said())
+    CallError::sort(error, guest.memory_refused()).after(guest.output_tail())
 }
 
 /// Grants one call its time and its fuel.

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_instances_give_way() {
+    async fn idle_instances_are_evicted() {
         let (budget, idle) = budget();
         for _ in 0..3 {
             let lease = budget.reserve(tenant(1), 40, Claim::First).await;

@@ -24,16 +24,17 @@ impl OutputTail {
     /// The text on one line, without control characters; `None` if it is empty.
     pub(crate) fn text(&self) -> Option<String> {
         let text = String::from_utf8_lossy(&self.0);
-        let words = text.split(|letter: char| letter.is_whitespace() || steers(letter));
+        let words = text.split(|letter: char| letter.is_whitespace() || is_control(letter));
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
         (!words.is_empty()).then(|| words.join(" "))
     }
 }
 
 /// Matches control characters, including bidirectional ones.
-fn steers(letter: char) -> bool {
+fn is_control(letter: char) -> bool {
     letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}')
+        || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
@@ -42,15 +43,15 @@ mod tests {
 
     #[test]
     fn the_end_is_kept_within_bounds_on_one_harmless_line() {
-        let mut said = OutputTail::default();
-        assert_eq!(said.text(), None);
-        said.add(&[b'x'; 5_000]);
-        said.add("\u{1b}[31mno such\norder: \u{202e}é\0".as_bytes());
-        said.add(b"\xff");
-        let text = said.text().expect("there is text");
+        let mut tail = OutputTail::default();
+        assert_eq!(tail.text(), None);
+        tail.add(&[b'x'; 5_000]);
+        tail.add("\u{1b}[31mno such\norder: \u{202e}é\0".as_bytes());
+        tail.add(b"\xff");
+        let text = tail.text().expect("there is text");
         assert!(text.len() <= BYTES_MAX + 2, "{}", text.len());
         assert!(text.ends_with(" [31mno such order: é \u{fffd}"), "{text}");
-        said.clear();
-        assert_eq!(said.text(), None);
+        tail.clear();
+        assert_eq!(tail.text(), None);
     }
 }

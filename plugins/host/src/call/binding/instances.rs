@@ -61,7 +61,7 @@ impl Binding {
             })
         })?;
         let bytes = self.memory_bytes.load(Ordering::Relaxed);
-        let instance = shared.instance(&compiled, &self.log, (self.tenant, bytes, self.claim()));
+        let instance = shared.instance(&compiled, &self.log, self.tenant, bytes, self.claim());
         let instance = instance.await?;
         let instance = instance.ok_or_else(|| NotReady::Now(self.memory_spent()))?;
         let setup = Setup {

@@ -23,6 +23,19 @@ const MIGRATED_BYTES_MAX: usize = 4 << 20;
 /// It also ends once its successful calls have run for this long.
 const MIGRATING_TIME_MAX: Duration = Duration::from_millis(500);
 
+/// The state that a stateful call uses, and the time at which it sees that state.
+#[derive(Clone, Copy)]
+pub(crate) struct StateAt<'s> {
+    pub(crate) memory: &'s Arc<dyn Memory>,
+    pub(crate) at: Timestamp,
+}
+
+impl<'s> StateAt<'s> {
+    pub(crate) fn new(memory: &'s Arc<dyn Memory>, at: Timestamp) -> Self {
+        Self { memory, at }
+    }
+}
+
 impl Binding {
     /// Whether the plugin is of the world `stateful`.
     pub(crate) fn is_stateful(&self) -> bool {
@@ -37,8 +50,7 @@ impl Binding {
     pub(crate) async fn handle(
         &self,
         events: &[&Event],
-        accepted_at: Timestamp,
-        memory: &Arc<dyn Memory>,
+        state: StateAt<'_>,
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let place = self.places.try_acquire();
@@ -49,7 +61,7 @@ impl Binding {
         let mut restarts = 0;
         let handled = loop {
             let rest = &events[verdicts.len()..];
-            let attempt = self.handle_in_turn(rest, (accepted_at, memory), budget, &mut verdicts);
+            let attempt = self.handle_in_turn(rest, state, budget, &mut verdicts);
             let attempt = attempt.await;
             if !self.restarts(&attempt, &mut restarts) {
                 break attempt;
@@ -66,14 +78,14 @@ impl Binding {
     async fn handle_in_turn(
         &self,
         events: &[&Event],
-        with: (Timestamp, &Arc<dyn Memory>),
+        state: StateAt<'_>,
         budget: &PlanBudget<'_>,
         verdicts: &mut Vec<Verdict>,
     ) -> Result<(), NotReady> {
         let mut instance = self.instance().await?;
         for event in events {
             let verdict;
-            (verdict, instance) = self.handle_one(instance, event, with).await?;
+            (verdict, instance) = self.handle_one(instance, event, state).await?;
             let verdict = kept(budget, verdict).map_err(NotReady::Now)?;
             let goes_on = matches!(verdict.said, Ok(Decision::Handled(..)));
             verdicts.push(verdict);
@@ -92,20 +104,21 @@ impl Binding {
         &self,
         mut instance: Configured,
         event: &Event,
-        (accepted_at, memory): (Timestamp, &Arc<dyn Memory>),
+        state: StateAt<'_>,
     ) -> Result<(Verdict, Configured), NotReady> {
+        let StateAt { memory, at } = state;
         if instance.retains_random() {
             instance = self.renew(instance).await?;
         }
         loop {
             let was_fresh = instance.is_fresh();
             instance.lend(Some(Arc::clone(memory)));
-            memory.begin(accepted_at);
-            match self.call(&mut instance, &[event], accepted_at).await? {
+            memory.begin(at);
+            match self.call(&mut instance, &[event], at).await? {
                 Ok(mut verdicts) => {
                     let mut verdict = verdicts.swap_remove(0);
-                    let said = &verdict.said;
-                    if !was_fresh && matches!(said, Err(failure) if failure.may_succeed) {
+                    let result = &verdict.said;
+                    if !was_fresh && matches!(result, Err(failure) if failure.may_succeed) {
                         self.stats.tried_again();
                         instance = self.renew(instance).await?;
                         continue;
@@ -137,14 +150,14 @@ impl Binding {
     pub(crate) async fn migrate(
         &self,
         old: &[Entry],
-        (at, memory): (Timestamp, &Arc<dyn Memory>),
+        state: StateAt<'_>,
     ) -> Result<Result<Migrated, Failure>, PlanError> {
         let place = self.places.try_acquire();
         let _place = place.map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
         let (mut migrated, mut restarts) = (Migrated::default(), 0);
         loop {
-            match self.migrate_in_turn(old, (at, memory), &mut migrated).await {
+            match self.migrate_in_turn(old, state, &mut migrated).await {
                 attempt if self.restarts(&attempt, &mut restarts) => {}
                 Ok(()) => return Ok(Ok(migrated)),
                 Err(not_ready) => {
@@ -159,29 +172,30 @@ impl Binding {
     async fn migrate_in_turn(
         &self,
         old: &[Entry],
-        (at, memory): (Timestamp, &Arc<dyn Memory>),
+        state: StateAt<'_>,
         migrated: &mut Migrated,
     ) -> Result<(), NotReady> {
         if old.is_empty() {
             return Ok(());
         }
+        let StateAt { memory, at } = state;
         let mut instance = self.fresh().await?;
         instance.lend(Some(Arc::clone(memory)));
         let (mut most, mut ran) = (STATE_GET_KEYS_MAX, Duration::ZERO);
         while migrated.keys < old.len() && writes_bytes(&migrated.writes) < MIGRATED_BYTES_MAX {
             let part = first_part(&old[migrated.keys..], most);
             memory.begin(at);
-            let said = instance.migrate(part, at).await;
-            let holds = matches!(said, Ok(Ok(())));
+            let result = instance.migrate(part, at).await;
+            let holds = matches!(result, Ok(Ok(())));
             migrated.writes.extend(memory.end(holds));
-            if part.len() > 1 && matches!(said, Err(CallError::Failed(_))) {
+            if part.len() > 1 && matches!(result, Err(CallError::Failed(_))) {
                 // The limits of a call may be too tight for these keys together.
                 most = part.len() / 2;
                 instance = self.renew(instance).await?;
                 instance.lend(Some(Arc::clone(memory)));
                 continue;
             }
-            said?.map_err(NotReady::Failed)?;
+            result?.map_err(NotReady::Failed)?;
             migrated.keys += part.len();
             ran += instance.ran();
             if ran >= MIGRATING_TIME_MAX {

@@ -51,7 +51,8 @@ impl Cost {
 pub(super) async fn run_within(
     run: Run<'_>,
     stage: &Arc<Binding>,
-    (inputs, costs): (&[&Event], &[(Cost, usize)]),
+    inputs: &[&Event],
+    costs: &[(Cost, usize)],
     budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let is_cheap = |(cost, count): &(Cost, usize)| *count <= SLICE_INPUTS && !cost.is_spent();

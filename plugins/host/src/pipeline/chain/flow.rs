@@ -85,7 +85,8 @@ impl<'e> Flow<'e> {
     /// [`PlanError::Overloaded`] when the node has no memory for them.
     pub(super) async fn advance(
         &mut self,
-        (index, stage): (usize, &Binding),
+        index: usize,
+        stage: &Binding,
         verdicts: Vec<Verdict>,
         budget: &PlanBudget<'_>,
     ) -> Result<(), PlanError> {

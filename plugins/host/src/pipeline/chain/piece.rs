@@ -8,7 +8,7 @@ use millrace_model::event::{Attribute, Event};
 use crate::output::check::check_delay;
 use crate::output::edit;
 use crate::output::targets;
-use crate::piece_id::piece_id;
+use crate::piece_id::{SubscriptionPath, piece_id};
 use crate::runtime::contract::{AttributeEdit, Output, Payload};
 use crate::runtime::failure::Failure;
 
@@ -90,7 +90,8 @@ impl<'e> Piece<'e> {
     pub(super) fn number(&mut self, original: &Event, site: &Site, place: usize, count: usize) {
         let is_original = matches!(self.event, Cow::Borrowed(_));
         let id = if count > 1 && !(place == 1 && is_original) {
-            piece_id(original, (&site.topic, &site.subscription), place)
+            let path = SubscriptionPath::of(&site.topic, &site.subscription);
+            piece_id(original, path, place)
         } else if self.event.id != original.id {
             original.id.clone()
         } else {

@@ -71,12 +71,12 @@ impl<'n> DecisionNote<'n> {
     pub(super) fn explained(
         self,
         here: EventAtSubscription<'_>,
-        asked: &Name,
+        published_to: &Name,
         plugin: Option<String>,
     ) -> Explained {
         let topic = here.route.topic();
         Explained {
-            topic: (topic != asked).then(|| topic.to_string()),
+            topic: (topic != published_to).then(|| topic.to_string()),
             name: here.ready.subscription.name.to_string(),
             outcome: self.outcome,
             to: self

@@ -21,7 +21,7 @@ enum StreamError {
     Closed,
 }
 
-type Answer<T> = Result<(std::result::Result<T, StreamError>,)>;
+type StreamResult<T> = Result<(std::result::Result<T, StreamError>,)>;
 
 /// Links `wasi:io/poll`.
 pub(super) fn poll(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
@@ -39,32 +39,35 @@ pub(super) fn poll(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
 /// Links `wasi:io/streams`.
 pub(super) fn streams(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     for read in ["read", "blocking-read"] {
-        let closed =
-            |_: Store<'_>, _: (Handle, u64)| -> Answer<Vec<u8>> { Ok((Err(StreamError::Closed),)) };
+        let closed = |_: Store<'_>, _: (Handle, u64)| -> StreamResult<Vec<u8>> {
+            Ok((Err(StreamError::Closed),))
+        };
         interface.func_wrap(&format!("[method]input-stream.{read}"), closed)?;
     }
     for stream in ["input-stream", "output-stream"] {
         let pollable = |_: Store<'_>, _: (Handle,)| Ok((handle(),));
         interface.func_wrap(&format!("[method]{stream}.subscribe"), pollable)?;
     }
-    let budget = |_: Store<'_>, _: (Handle,)| -> Answer<u64> { Ok((Ok(WRITE_BYTES_MAX as u64),)) };
+    let budget =
+        |_: Store<'_>, _: (Handle,)| -> StreamResult<u64> { Ok((Ok(WRITE_BYTES_MAX as u64),)) };
     interface.func_wrap("[method]output-stream.check-write", budget)?;
     for write in ["write", "blocking-write-and-flush"] {
-        let print = |mut store: Store<'_>, (to, bytes): (Handle, WasmList<u8>)| -> Answer<()> {
-            let bytes = bytes.as_le_slice(&store);
-            let bytes = bytes[..bytes.len().min(WRITE_BYTES_MAX)].to_vec();
-            let level = if to.rep() == ERRORS {
-                Level::Warn
-            } else {
-                Level::Info
+        let print =
+            |mut store: Store<'_>, (to, bytes): (Handle, WasmList<u8>)| -> StreamResult<()> {
+                let bytes = bytes.as_le_slice(&store);
+                let bytes = bytes[..bytes.len().min(WRITE_BYTES_MAX)].to_vec();
+                let level = if to.rep() == ERRORS {
+                    Level::Warn
+                } else {
+                    Level::Info
+                };
+                store.data_mut().print(level, &bytes);
+                Ok((Ok(()),))
             };
-            store.data_mut().print(level, &bytes);
-            Ok((Ok(()),))
-        };
         interface.func_wrap(&format!("[method]output-stream.{write}"), print)?;
     }
     for flush in ["flush", "blocking-flush"] {
-        let done = |_: Store<'_>, _: (Handle,)| -> Answer<()> { Ok((Ok(()),)) };
+        let done = |_: Store<'_>, _: (Handle,)| -> StreamResult<()> { Ok((Ok(()),)) };
         interface.func_wrap(&format!("[method]output-stream.{flush}"), done)?;
     }
     Ok(())
