@@ -1,5 +1,6 @@
 //! Searches all queues or topics by name, and sorts them by their stats.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Queue, Topic};
@@ -37,6 +38,14 @@ impl Ranking<'_> {
         self.sort.unwrap_or("name").trim_start_matches('-')
     }
 
+    fn includes(&self, span: Span<'_>, name: &str) -> bool {
+        let text = self.contains.as_bytes();
+        let mut parts = name.as_bytes().windows(text.len().max(1));
+        name.starts_with(span.prefix)
+            && name > span.after
+            && (text.is_empty() || parts.any(|it| it.eq_ignore_ascii_case(text)))
+    }
+
     /// The first of `all`, which come in the order of their names. Without `sort`, one more than the
     /// limit is returned if the list continues.
     fn select<'c, T>(
@@ -45,15 +54,7 @@ impl Ranking<'_> {
         all: impl Iterator<Item = (&'c Name, &'c T)>,
         value: impl Fn(&T) -> i128,
     ) -> Vec<&'c T> {
-        let text = self.contains.as_bytes();
-        let has_text = |name: &str| {
-            let mut parts = name.as_bytes().windows(text.len().max(1));
-            text.is_empty() || parts.any(|it| it.eq_ignore_ascii_case(text))
-        };
-        let all = all.filter(|(name, _)| {
-            let name = name.as_str();
-            name.starts_with(span.prefix) && name > span.after && has_text(name)
-        });
+        let all = all.filter(|(name, _)| self.includes(span, name.as_str()));
         let (all, limit) = (all.map(|(_, it)| it), span.limit as usize);
         let Some(sort) = self.sort else {
             return all.take(limit + 1).collect();
@@ -98,7 +99,18 @@ impl Observe<'_> {
                 _ => 0,
             })
         };
-        let found = ranking.select(span, catalog.queues.iter(), value);
+        if key == "name" {
+            let found = ranking.select(span, catalog.queues.iter(), value);
+            return Ok(found.into_iter().cloned().collect());
+        }
+        // Most queues of a large account have the value 0, and only the first of those can be shown.
+        let used = survey.queues.values().filter(|it| value(&it.queue) != 0);
+        let used = used.filter_map(|it| catalog.queues.get_key_value(&it.queue.name));
+        let others = catalog.queues.iter();
+        let others =
+            others.filter(|(name, it)| ranking.includes(span, name.as_str()) && value(it) == 0);
+        let candidates = BTreeMap::from_iter(used.chain(others.take(span.limit as usize)));
+        let found = ranking.select(span, candidates.into_iter(), value);
         Ok(found.into_iter().cloned().collect())
     }
 
