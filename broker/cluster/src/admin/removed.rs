@@ -22,7 +22,7 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 const ASK_IN_DOUBT: Duration = Duration::from_millis(100);
 
 /// Timeout for one member's response.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 /// How long a reported removal stays valid.
 const COUNTS_FOR: Duration = Duration::from_secs(10);
@@ -121,7 +121,7 @@ async fn ask(node: &Node, other: u64) -> Option<bool> {
 }
 
 async fn answer(node: &Node, other: u64, request: &Request) -> Option<Reply> {
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + RESPONSE_MAX;
     let answered = forward::ask(node.peers(), other, request, Vec::new(), deadline).await;
     answered.ok().map(|(reply, _)| reply)
 }

@@ -27,7 +27,7 @@ use crate::routing::catalog_follower;
 use crate::routing::forward::{self, Reply, Request};
 
 /// Interval of the check whether the version can be raised.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval while a cluster forms, so that the version is raised before clients first write.
 const FORMING_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -53,7 +53,7 @@ pub(crate) async fn run(node: Arc<Node>, is_new: bool) {
         let (steady, pause) = if is_forming && can_raise {
             (Duration::ZERO, FORMING_POLL_INTERVAL)
         } else {
-            (node.options().version_steady, LOOK_EVERY)
+            (node.options().version_steady, POLL_INTERVAL)
         };
         supported = consider(&node, supported, steady).await;
         tokio::select! {

@@ -100,7 +100,7 @@ fn install(
         };
         millrace_machine::restore_layout(&mut tables, options.node, entry)?;
         millrace_machine::mark_restored(&mut tables, (manifest.began_at, now), had_others)?;
-        found(&mut tables, (options.node, &own))?;
+        found(&mut tables, options.node, &own)?;
         check_whole(&tables, &log)?;
         let machine = Machine::open(tables.id(), tables)?;
         if group.group == 0 {
@@ -126,7 +126,8 @@ fn install(
     close(&log)?;
     IdentityFile::restored(
         &options.dir,
-        (options.node, own),
+        options.node,
+        own,
         catalog.version,
         data_groups,
     )?;
@@ -178,7 +179,7 @@ fn fill(folder: &Path, tables: &mut GroupTables) -> Result<(), BackupError> {
 
 /// Makes a node the only member of a group. Terms and votes are reset, but indexes continue, since
 /// they identify stored events.
-fn found(tables: &mut GroupTables, (node, own): (u64, &Member)) -> Result<(), Fault> {
+fn found(tables: &mut GroupTables, node: u64, own: &Member) -> Result<(), Fault> {
     let applied = tables.applied();
     let at = types::position(0, applied);
     let members = BTreeMap::from([(node, own.clone())]);

@@ -188,7 +188,8 @@ impl PeerHandler {
     /// The replica of `group`, if it `admits` the message. Otherwise fails request `id`.
     fn replica(
         &self,
-        (id, requests): (u64, &mut Requests),
+        id: u64,
+        requests: &mut Requests,
         group: u32,
         admits: impl FnOnce(&Group) -> bool,
     ) -> Option<Arc<Group>> {
@@ -227,7 +228,7 @@ impl PeerHandler {
     fn append(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (group, _, request) = message::open_append(body)?;
         self.check_sizes(group, &request)?;
-        if let Some(group) = self.replica((id, requests), group, follows(request.vote)) {
+        if let Some(group) = self.replica(id, requests, group, follows(request.vote)) {
             let raft = group.raft().clone();
             requests.spawn(id, async move {
                 match raft.append_entries(request).await {
@@ -242,7 +243,7 @@ impl PeerHandler {
     fn vote(&self, id: u64, verb: Verb, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (question, _) = message::open::<VoteForward>(body)?;
         let admits = |group: &Group| group.fence().is_reached_by(question.last().as_ref());
-        if let Some(group) = self.replica((id, requests), question.group, admits) {
+        if let Some(group) = self.replica(id, requests, question.group, admits) {
             let raft = group.raft().clone();
             requests.spawn(id, async move {
                 let request = match raft.with_raft_state(|state| *state.vote_ref()).await {
@@ -264,7 +265,7 @@ impl PeerHandler {
 
     fn transfer(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (question, _) = message::open::<TransferForward>(body)?;
-        if let Some(group) = self.replica((id, requests), question.group, Group::is_past_fence) {
+        if let Some(group) = self.replica(id, requests, question.group, Group::is_past_fence) {
             let raft = group.raft().clone();
             requests.spawn(id, async move {
                 match raft.handle_transfer_leader(question.request()).await {
@@ -285,8 +286,7 @@ impl PeerHandler {
     ) -> io::Result<()> {
         let (head, _) = message::open::<SnapshotHead>(body)?;
         let arriving = Arc::clone(&self.arriving);
-        let Some(group) = self.replica((id, requests), head.group, follows(head.vote.into()))
-        else {
+        let Some(group) = self.replica(id, requests, head.group, follows(head.vote.into())) else {
             return Ok(());
         };
         requests.spawn(id, async move {
@@ -315,7 +315,7 @@ impl PeerHandler {
             .get(&group)
             .is_some_and(|known| known.stream == stream);
         if !is_known {
-            let Some(replica) = self.replica((id, requests), group, follows(request.vote)) else {
+            let Some(replica) = self.replica(id, requests, group, follows(request.vote)) else {
                 return Ok(());
             };
             let raft = replica.raft().clone();

@@ -24,7 +24,7 @@ use crate::waiting::waiters::WaitersByQueue;
 use gather::gather;
 
 /// The interval between leadership checks while a batch is in flight.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// After this many checks in a row without the leadership, the batch's outcome is reported as
 /// unknown. After a planned handover, the new leader commits the batch long before that.
@@ -190,7 +190,7 @@ impl Proposer {
     async fn run(self, mut queue: mpsc::UnboundedReceiver<Waiting>) {
         let mut left_over = None;
         // Postponing a timer is much cheaper than registering one for each batch.
-        let mut timer = pin!(tokio::time::sleep(LOOK_EVERY));
+        let mut timer = pin!(tokio::time::sleep(POLL_INTERVAL));
         loop {
             let first = match left_over.take() {
                 Some(first) => first,
@@ -285,7 +285,7 @@ impl Proposer {
         let deadline = Instant::now() + self.patience;
         let mut looks = 0;
         while looks < LOOKS_WITHOUT_LEAD && Instant::now() < deadline {
-            let look_at = deadline.min(Instant::now() + LOOK_EVERY);
+            let look_at = deadline.min(Instant::now() + POLL_INTERVAL);
             timer.as_mut().reset(look_at);
             tokio::select! {
                 biased;
@@ -342,7 +342,9 @@ fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, ret
     if replies.is_empty() {
         // The clients have already received `OutcomeUnknown`.
         let outcomes = result.map_or_else(|_| Vec::new(), |response| response.data.0);
-        outcomes.iter().for_each(|outcome| returns.untold(outcome));
+        outcomes
+            .iter()
+            .for_each(|outcome| returns.undelivered(outcome));
         return;
     }
     match result {
@@ -356,7 +358,7 @@ fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, ret
             for (reply, outcome) in replies.into_iter().zip(outcomes) {
                 // The command took effect even if its client has disconnected.
                 if let Err(Ok(outcome)) = reply.send(Ok(outcome)) {
-                    returns.untold(&outcome);
+                    returns.undelivered(&outcome);
                 }
             }
         }

@@ -25,7 +25,7 @@ pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(5);
 const STEP_MAX: Duration = Duration::from_secs(10);
 
 /// The time between two checks of the members' progress.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A membership or leadership change of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +137,7 @@ async fn add(group: &Arc<Group>, node: u64, member: Member) -> Result<(), GroupC
 /// loses the leadership; the next leader then continues.
 async fn promote(group: Arc<Group>, node: u64) {
     while group.is_leader() {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Ok((members, voters)) = settled(&group) else {
             continue;
         };
@@ -202,7 +202,7 @@ async fn correct(group: Arc<Group>, address: String) {
                 );
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -228,7 +228,7 @@ async fn finish(group: Arc<Group>) {
                 tracing::warn!(group = %group.id(), %error, "a change of voters is not finished yet");
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -300,7 +300,7 @@ async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
         if alive * 2 > voters.len() || Instant::now() >= deadline {
             return alive;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -344,7 +344,7 @@ pub(crate) async fn transfer(
     }
     if to == group_node(group) {
         // Only an operator's request names the current leader as the target.
-        group.wish();
+        group.keep_as_leader();
         return Ok(());
     }
     if !voters.contains(&to) || !group.hears(to) {

@@ -312,7 +312,7 @@ impl Group {
     }
 
     /// Records that an operator chose this node, which already leads, as the leader.
-    pub(crate) fn wish(&self) {
+    pub(crate) fn keep_as_leader(&self) {
         let term = self.raft.metrics().borrow_watched().current_term;
         let mut wished = self.wished.lock().unwrap_or_else(PoisonError::into_inner);
         *wished = Some((term, Instant::now()));

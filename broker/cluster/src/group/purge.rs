@@ -21,7 +21,7 @@ const KEEP_BYTES: u64 = if cfg!(simulation) {
 const BUILD_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The time between two checks whether the snapshot is built.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval between checks whether the group's old entries pin segments of the shared log.
 const OLD_EVERY: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
         let enough = async {
             while *applied.borrow_and_update() < next {
                 // Otherwise every batch would wake this task.
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 if applied.changed().await.is_err() {
                     return false;
                 }
@@ -81,7 +81,7 @@ async fn snapshot_and_purge(
             if snapshot.is_some_and(|index| index >= wanted) {
                 return snapshot;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     // If the snapshot is late, the log is purged after the next snapshot.

@@ -14,18 +14,18 @@ use crate::node::Node;
 use crate::routing::forward::{self, Reply, Request};
 
 /// Interval at which the leader checks the free disk space.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Pause after dropping events: the log regains the space only once the tables are flushed.
 const REST: Duration = Duration::from_secs(15);
 
 /// Timeout for a member to report its disk shortfall.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_MAX: Duration = Duration::from_secs(2);
 
 /// Checks the disks until the replica stops. Skips the check while topics retain no events.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     loop {
-        tokio::time::sleep_until(millrace_transport::next_tick(LOOK_EVERY)).await;
+        tokio::time::sleep_until(millrace_transport::next_tick(POLL_INTERVAL)).await;
         if kept(&group) == 0 || !group.is_leader() {
             continue;
         }
@@ -39,7 +39,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
         };
         let before = kept(&group);
         let all = kept_on(&node, fullest);
-        if let Err(unavailable) = give_way(&group, share(lacking, before, all)).await {
+        if let Err(unavailable) = drop_retained(&group, share(lacking, before, all)).await {
             tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
         }
         let dropped = before.saturating_sub(kept(&group));
@@ -81,7 +81,7 @@ async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> 
         members = assigned & &voters;
     }
     members.remove(&own);
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + RESPONSE_MAX;
     let asked = members.into_iter().map(|member| async move {
         let request = Request::DiskShortfall;
         match forward::ask(node.peers(), member, &request, Vec::new(), deadline).await {
@@ -95,7 +95,7 @@ async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> 
 
 /// Lets topics drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
 /// the remaining events.
-async fn give_way(group: &Group, bytes: u64) -> Result<(), Unavailable> {
+async fn drop_retained(group: &Group, bytes: u64) -> Result<(), Unavailable> {
     let left = kept(group).saturating_sub(bytes);
     while kept(group) > left {
         let bytes = kept(group) - left;

@@ -19,14 +19,14 @@ use crate::routing::route::Route;
 
 /// A leader that has not heard from a majority for this long rejects requests at once, until it
 /// does again. The other voters start an election at about the same time.
-const FORSAKEN_AFTER: Duration = Duration::from_millis(1500);
+const MAJORITY_LOST_AFTER: Duration = Duration::from_millis(1500);
 
 /// A leader hands over if its own disk has synced no pending entry for this long. It could serve no
 /// request, yet its heartbeats would keep the others from electing a new leader.
 const DISK_HANGS_AFTER: Duration = Duration::from_secs(1);
 
 /// How often a leader checks whether it has lost its majority, or its disk hangs.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks the group's leader and wakes waiting requests when it changes, until the replica stops.
 /// For group 0, it also keeps the peer connections in line with the members.
@@ -36,16 +36,16 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
     loop {
         let seen = metrics.borrow_watched().clone();
         let elected = leader(&seen);
-        let is_forsaken = elected == Leader::Here && is_forsaken(group.raft());
+        let has_lost_majority = elected == Leader::Here && has_lost_majority(group.raft());
         let hangs = elected == Leader::Here && disk.hangs(group.raft());
-        let now = if is_forsaken || hangs {
+        let now = if has_lost_majority || hangs {
             Leader::Unknown
         } else {
             elected
         };
         if hangs && disk.is_to_flee() {
             group.leadership().note_hang();
-            flee(&group).await;
+            start_transfer(&group).await;
         }
         if group.id() == millrace_model::GroupId::CATALOG {
             let membership = seen.membership_config.membership();
@@ -69,7 +69,7 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
         }
         let is_open = if elected == Leader::Here {
             let changed = tokio::time::timeout_at(
-                millrace_transport::next_tick(LOOK_EVERY),
+                millrace_transport::next_tick(POLL_INTERVAL),
                 metrics.changed(),
             )
             .await;
@@ -86,9 +86,9 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
 }
 
 /// Whether the leader has lost its majority. Openraft keeps a partitioned leader in that role.
-fn is_forsaken(raft: &Raft) -> bool {
+fn has_lost_majority(raft: &Raft) -> bool {
     let answered = raft.metrics().borrow_watched().last_quorum_acked;
-    answered.is_some_and(|answered| answered.elapsed() > FORSAKEN_AFTER)
+    answered.is_some_and(|answered| answered.elapsed() > MAJORITY_LOST_AFTER)
 }
 
 /// Detects a hanging disk from the last index that this node has synced, the time since which it
@@ -135,7 +135,7 @@ impl OwnDisk {
 }
 
 /// Starts a transfer to the voter with the longest log, and does not wait for the result.
-async fn flee(group: &Arc<Group>) {
+async fn start_transfer(group: &Arc<Group>) {
     let Some(to) = members::successor(group) else {
         return;
     };

@@ -118,7 +118,8 @@ impl IdentityFile {
     /// A [`Fault`] when the file cannot be written.
     pub(crate) fn restored(
         dir: &Path,
-        (node, own): (u64, Member),
+        node: u64,
+        own: Member,
         version: FormatVersion,
         data_groups: u32,
     ) -> Result<(), Fault> {

@@ -279,8 +279,8 @@ impl Node {
                     return Ok(Err(Refusal::StalePlan(self.catalog.load().revision)));
                 }
                 Some(waiters) if has_time => {
-                    let until = (deadline, partitions);
-                    if let Some(received) = self.sleep(group, &waiters, receive, until).await? {
+                    let slept = self.sleep(group, &waiters, receive, deadline, partitions);
+                    if let Some(received) = slept.await? {
                         waiters.count(receive, &received);
                         return Ok(received);
                     }
@@ -319,7 +319,8 @@ impl Node {
         group: &Group,
         waiters: &Waiters,
         receive: Receive,
-        (deadline, partitions): (Instant, u32),
+        deadline: Instant,
+        partitions: u32,
     ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
         let stay = || {
             group.is_leader()

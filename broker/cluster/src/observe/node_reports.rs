@@ -24,7 +24,7 @@ use crate::raft::apply::Applier;
 use crate::routing::forward::{self, Reply, Request};
 
 /// Timeout for a request to another node.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 /// The plugin log of this node; empty if no plugin runs here.
 pub(crate) fn own_log(node: &Node, query: &LogQuery) -> NodeLog {
@@ -160,7 +160,7 @@ pub(crate) async fn halted(node: &Node, groups: &[GroupStatus]) -> BTreeMap<Grou
     }
     let mut members = Vec::from_iter(node.membership().members.get().keys().copied());
     members.retain(|it| *it != node.options().node && node.peers().reaches(*it));
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + RESPONSE_MAX;
     let asked = members
         .into_iter()
         .map(|it| forward::ask(node.peers(), it, &Request::Halted, Vec::new(), deadline));
@@ -305,7 +305,7 @@ pub(crate) async fn ask(node: &Node, member: u64, request: &Request) -> Option<R
     if !node.peers().reaches(member) {
         return None;
     }
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + RESPONSE_MAX;
     let asked = forward::ask_safely(node.peers(), member, request, deadline);
     asked.await.ok().map(|(reply, _)| reply)
 }

@@ -18,7 +18,7 @@ use crate::raft::leadership::Leader;
 
 /// How often a node checks whether it leads too many groups. It hands one over only if the leaders
 /// are the same as at the previous check.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Timeout for one leadership transfer.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
     let mut before = BTreeMap::new();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if node.is_balanced() {
             return;
         }

@@ -36,7 +36,7 @@ pub(crate) const CHUNK_MAX: usize = CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX;
 const CHUNKS_WAITING: usize = 2;
 
 /// The delay before retrying a snapshot that failed for lack of disk space.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
+const DISK_SPACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The contents of a snapshot.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 // An error would stop this replica, but a full disk may be temporary.
                 Err(fault) if self.0.tables().is_short() => {
                     tracing::warn!(%fault, "a snapshot is waiting for disk space");
-                    tokio::time::sleep(ROOM_PAUSE).await;
+                    tokio::time::sleep(DISK_SPACE_PAUSE).await;
                 }
                 built => return built.map_err(io::Error::other),
             }

@@ -152,7 +152,8 @@ async fn a_snapshot_of_100k_rows_arrives_over_other_state_and_its_digest_is_the_
     // This follower has been put together by hand.
     crate::membership::identity::IdentityFile::restored(
         to.path(),
-        (1, Default::default()),
+        1,
+        Default::default(),
         millrace_model::FormatVersion::MAX,
         1,
     )

@@ -27,7 +27,7 @@ use crate::routing::route::Route;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Interval at which a follower rechecks whether it leads.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Longest wait for the target group to adopt the catalog before retrying.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ async fn relay(node: &Node, home: &Group, to: &Route) {
         }
         if !home.is_leader() {
             let now = home.leader();
-            let until = Instant::now() + LOOK_AGAIN;
+            let until = Instant::now() + RECHECK_INTERVAL;
             home.leadership().change(now, until).await;
         } else if let Err(unavailable) = carry(node, home, to).await {
             tracing::debug!(

@@ -30,7 +30,7 @@ use crate::transfer::reservation;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Interval at which a follower rechecks whether it leads.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Longest wait for a group to adopt the next step of a move before retrying.
 const ADOPT_MAX: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
             continue;
         }
         if !home.is_leader() {
-            let until = Instant::now() + LOOK_AGAIN;
+            let until = Instant::now() + RECHECK_INTERVAL;
             home.leadership().change(home.leader(), until).await;
             continue;
         }
@@ -98,7 +98,7 @@ fn bound(node: &Node, home: &Group) -> Bound {
 async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavailable> {
     if let Some((revision, (to, queues))) = bound.into_iter().next() {
         let footprints = Vec::from_iter(queues.iter().copied().map(Query::QueueFootprint));
-        reservation::make(node, home, (revision, to), footprints).await?;
+        reservation::make(node, home, revision, to, footprints).await?;
         let to = node.route(to)?;
         let ask = home
             .applier()
@@ -109,7 +109,7 @@ async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavai
         {
             return Err(waits());
         }
-        tell(node, CatalogCommand::Leave { revision }).await?;
+        commit_step(node, CatalogCommand::Leave { revision }).await?;
     }
     Ok(())
 }
@@ -128,13 +128,13 @@ async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(
         for (queue, taken) in begun.into_iter().zip(taken) {
             hand_queue_over(node, home, to, queue, taken).await?;
         }
-        tell(node, CatalogCommand::EndMove { revision }).await?;
+        commit_step(node, CatalogCommand::EndMove { revision }).await?;
     }
     Ok(())
 }
 
 /// Commits the next step of a move in group 0.
-async fn tell(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
+async fn commit_step(node: &Node, command: CatalogCommand) -> Result<(), Unavailable> {
     commit_once(
         node,
         node.meta_route(),

@@ -36,7 +36,8 @@ pub(crate) fn with_overhead(bytes: u64) -> u64 {
 pub(crate) async fn make(
     node: &Node,
     home: &Group,
-    (revision, to): (Revision, GroupId),
+    revision: Revision,
+    to: GroupId,
     footprints: impl IntoIterator<Item = Query>,
 ) -> Result<(), Unavailable> {
     let catalog = node.catalog();

@@ -84,7 +84,7 @@ impl Mover {
         let revision = moving.revision;
         let subscriptions = Vec::from_iter(route.subscriptions.values().map(|it| it.id));
         let footprint = Query::TopicFootprint(route.topic.id, subscriptions.clone());
-        reservation::make(&self.node, &self.home, (revision, moving.to), [footprint]).await?;
+        reservation::make(&self.node, &self.home, revision, moving.to, [footprint]).await?;
         let stage = TopicStage::Ask(subscriptions);
         let ask = TakeTopic {
             topic: route.topic.id,

@@ -48,7 +48,7 @@ impl Returns {
     }
 
     /// Gives back the leases of an outcome that reached no caller.
-    pub(crate) fn untold(&self, outcome: &Outcome) {
+    pub(crate) fn undelivered(&self, outcome: &Outcome) {
         if let Outcome::Received(leases) = outcome {
             self.give_back(leases);
         }
@@ -105,7 +105,7 @@ impl Drop for PendingResult {
         // Close first, so that a later send fails and the sender gives the leases back.
         self.answer.close();
         if let Ok(Ok(outcome)) = self.answer.try_recv() {
-            self.returns.untold(&outcome);
+            self.returns.undelivered(&outcome);
         }
     }
 }

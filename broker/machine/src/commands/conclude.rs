@@ -10,6 +10,7 @@ use millrace_model::{
 use super::across::Parted;
 use super::payloads::{place, take_payloads};
 use super::publish::is_new;
+use crate::commands::publish::PlannedEvent;
 use crate::deduplication::Deduplications;
 use crate::machine::Machine;
 
@@ -106,16 +107,21 @@ impl Machine<dyn Tables> {
         Concluded { topic, event }: &Concluded,
         places: &[PayloadRef],
     ) -> Result<Result<Accepted, Refusal>, Fault> {
-        let force = (conclude.revision, &conclude.elsewhere);
+        let planned = PlannedEvent {
+            topic: *topic,
+            event,
+            revision: conclude.revision,
+            elsewhere: &conclude.elsewhere,
+        };
         let plan = self.parted(*topic, event, &conclude.elsewhere);
         let mut to = event.deliveries.iter().map(|delivery| delivery.queue);
         let here = to.find(|queue| self.queues.get(*queue).is_some());
         let scope = topic.map(KeyScope::Topic).or(here.map(KeyScope::Queue));
         match scope {
             Some(scope) => self.once(scope, &event.options, |machine| {
-                machine.accept_plan((*topic, event), &plan, force, places)
+                machine.accept_plan(planned, &plan, places)
             }),
-            None => self.accept_plan((*topic, event), &plan, force, places),
+            None => self.accept_plan(planned, &plan, places),
         }
     }
 }

@@ -32,6 +32,16 @@ pub(crate) enum SendMode<'a> {
     Pulled(&'a Pull),
 }
 
+/// An event with the catalog state that its plan was made for.
+#[derive(Clone, Copy)]
+pub(crate) struct PlannedEvent<'a> {
+    /// `None` for an event that goes straight to a queue.
+    pub(crate) topic: Option<TopicId>,
+    pub(crate) event: &'a Routed,
+    pub(crate) revision: Revision,
+    pub(crate) elsewhere: &'a Elsewhere,
+}
+
 impl Machine<dyn Tables> {
     /// Accepts events of a topic. The plans must have been made against what this group knows.
     /// With `in_order`, it stops at the first refused event.
@@ -167,8 +177,13 @@ impl Machine<dyn Tables> {
         if let Err(refusal) = self.fits(&plan) {
             return Ok(Err(refusal));
         }
-        let force = (publish.revision, &publish.elsewhere);
-        self.accept_plan((topic, event), &plan, force, places)
+        let planned = PlannedEvent {
+            topic,
+            event,
+            revision: publish.revision,
+            elsewhere: &publish.elsewhere,
+        };
+        self.accept_plan(planned, &plan, places)
     }
 
     /// The plan of an event, parted by groups.
@@ -187,11 +202,16 @@ impl Machine<dyn Tables> {
     /// Accepts an event whose plan fits. One without a topic has the sequence of its delivery.
     pub(crate) fn accept_plan(
         &mut self,
-        (topic, event): (Option<TopicId>, &Routed),
+        planned: PlannedEvent<'_>,
         plan: &Parted<'_>,
-        (revision, elsewhere): (Revision, &Elsewhere),
         places: &[PayloadRef],
     ) -> Result<EventResult, Fault> {
+        let PlannedEvent {
+            topic,
+            event,
+            revision,
+            elsewhere,
+        } = planned;
         // A full queue that drops its oldest entries may drop some of this very event.
         self.retain_all(event, places, plan.is_kept())?;
         let placed = self.follow(plan, revision, places)?;

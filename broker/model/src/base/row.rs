@@ -8,6 +8,9 @@ use crate::base::encoding::Growing;
 pub use crate::base::encoding::list;
 use crate::base::fault::Fault;
 
+/// One row: its key and its value.
+pub type Row = (Vec<u8>, Vec<u8>);
+
 /// Enough capacity for most rows, so that encoding one allocates once.
 const ROW_BYTES: usize = 64;
 

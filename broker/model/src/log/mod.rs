@@ -1,7 +1,7 @@
 //! The interface of a group's state machine: commands, their batches and outcomes, and queries.
 //!
 //! These types are stored or sent between nodes, so changing them needs a format feature. This
-//! folder may use every other one but `scope` and `ports` (except for the type `tables::Row`).
+//! folder may use every other one but `scope` and `ports`.
 
 pub mod batch;
 pub mod command;

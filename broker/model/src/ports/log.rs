@@ -243,7 +243,7 @@ pub enum Unavailable {
     /// No leader with a majority of the group's replicas is known: 503. Nothing was done.
     #[error(
         "no leader is available: retry in a second or two. If the error persists, a majority of \
-         the nodes is unreachable: see `millrace cluster status`"
+         the replicas is unreachable: see `millrace cluster status`"
     )]
     NoQuorum,
     /// The node is starting or stopping: 503. Nothing was done.

@@ -2,8 +2,7 @@
 
 use crate::{Fault, PayloadRef};
 
-/// One row: its key and its value.
-pub type Row = (Vec<u8>, Vec<u8>);
+pub use crate::base::row::Row;
 
 /// The first bytes of sequence keys. The rest of such a key is big-endian numbers, of which the
 /// last is the sequence. These rows are many and small, and adjacent ones are inserted and removed

@@ -108,7 +108,7 @@ pub(super) fn decide(
     });
     let mut first_objection = None;
     for (to, copied) in ways {
-        let objection = objection(request.cause, (to, &copied), &disks);
+        let objection = objection(request.cause, to, &copied, &disks);
         let resources = match request.to {
             Some(_) => request.resources.clone(),
             None => copied.into_iter().map(|(it, _)| it).collect(),
@@ -129,7 +129,8 @@ pub(super) fn decide(
 
 fn objection(
     cause: MoveCause,
-    (to, copied): (GroupId, &[(Movable, Footprint)]),
+    to: GroupId,
+    copied: &[(Movable, Footprint)],
     disks: &Disks,
 ) -> Option<String> {
     let (largest, _) = copied.iter().max_by_key(|(_, it)| it.bytes)?;

@@ -48,7 +48,8 @@ fn cancel_move(
         step(
             StepAction::CancelMove,
             id,
-            (&joining, &kept),
+            &joining,
+            &kept,
             "an operator cancelled the move",
         ),
         now,

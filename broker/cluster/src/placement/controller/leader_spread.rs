@@ -45,12 +45,7 @@ fn last_transfer(state: &State, led: &BTreeMap<u64, usize>, level: usize) -> Opt
         for (count, to, id) in options {
             if count + 2 <= level {
                 let reason = format!("node {to} leads {count} groups, and another node {level}");
-                return Some(step(
-                    StepAction::TransferLeader,
-                    id,
-                    (&[from], &[to]),
-                    reason,
-                ));
+                return Some(step(StepAction::TransferLeader, id, &[from], &[to], reason));
             }
             if seen.insert(to) {
                 pending.push_back(to);

@@ -63,7 +63,7 @@ fn cancel_move(state: &State) -> Option<PlacementStep> {
                 .then(|| format!("the disk of node {node} is nearly full"))
         })?;
         let kept: Vec<_> = group.voters.difference(&group.nodes).copied().collect();
-        Some(step(StepAction::CancelMove, *id, (&joining, &kept), reason))
+        Some(step(StepAction::CancelMove, *id, &joining, &kept, reason))
     })
 }
 
@@ -83,7 +83,8 @@ fn remove_node(state: &State) -> Option<PlacementStep> {
     Some(step(
         StepAction::RemoveNode,
         GroupId::CATALOG,
-        (&[*node], &[]),
+        &[*node],
+        &[],
         format!("node {node} is drained"),
     ))
 }
@@ -149,7 +150,8 @@ impl<'a> Policy<'a> {
     /// The best node for a new replica of `group`, which replaces the one on `from`.
     fn target(
         &self,
-        (id, group): (GroupId, &GroupState),
+        id: GroupId,
+        group: &GroupState,
         from: Option<u64>,
         need: MoveReason,
     ) -> Option<u64> {
@@ -197,11 +199,12 @@ impl<'a> Policy<'a> {
         need: MoveReason,
         reason: String,
     ) -> Option<PlacementStep> {
-        let to = self.target(group, Some(from), need)?;
+        let to = self.target(group.0, group.1, Some(from), need)?;
         Some(step(
             StepAction::MoveReplica,
             group.0,
-            (&[from], &[to]),
+            &[from],
+            &[to],
             reason,
         ))
     }
@@ -216,11 +219,12 @@ impl<'a> Policy<'a> {
     fn restore(&self, id: GroupId, group: &GroupState) -> Option<PlacementStep> {
         let (count, wanted) = (group.nodes.len(), self.state.wanted_replicas(id));
         if count < wanted {
-            let to = self.target((id, group), None, MoveReason::Required)?;
+            let to = self.target(id, group, None, MoveReason::Required)?;
             return Some(step(
                 StepAction::AddReplica,
                 id,
-                (&[], &[to]),
+                &[],
+                &[to],
                 format!("the group has {count} of {wanted} replicas"),
             ));
         }
@@ -257,7 +261,8 @@ impl<'a> Policy<'a> {
         Some(step(
             StepAction::RemoveReplica,
             id,
-            (&[worst], &[]),
+            &[worst],
+            &[],
             format!("the group has {count} replicas and needs {wanted}"),
         ))
     }
@@ -280,7 +285,7 @@ impl<'a> Policy<'a> {
                 (id == GroupId::CATALOG
                     && others.all(|it| it.health == NodeHealth::Dead)
                     && staying.count() >= 3)
-                    .then(|| step(StepAction::RemoveReplica, id, (&[*from], &[]), reason))
+                    .then(|| step(StepAction::RemoveReplica, id, &[*from], &[], reason))
             })
     }
 
@@ -335,13 +340,14 @@ impl<'a> Policy<'a> {
         for _ in 0..self.state.wanted_replicas(id) {
             group
                 .nodes
-                .insert(self.target((id, &group), None, MoveReason::Required)?);
+                .insert(self.target(id, &group, None, MoveReason::Required)?);
         }
         let to: Vec<_> = group.nodes.into_iter().collect();
         Some(step(
             StepAction::CreateGroup,
             id,
-            (&[], &to),
+            &[],
+            &to,
             format!("the cluster has {count} of {wanted} data groups"),
         ))
     }
@@ -358,7 +364,7 @@ impl<'a> Policy<'a> {
         let replicas =
             movable.flat_map(|(id, group)| group.nodes.iter().map(move |from| (id, group, *from)));
         let moves = replicas.filter_map(|(id, group, from)| {
-            let to = self.target((id, group), Some(from), MoveReason::Optional)?;
+            let to = self.target(id, group, Some(from), MoveReason::Optional)?;
             let gap = self.load(from).saturating_sub(self.load(to));
             let rank = (gap, group.leader != Some(from), Reverse(group.bytes));
             (gap * 4 > self.weights[&id] * 5).then_some((rank, id, from, to))
@@ -367,7 +373,8 @@ impl<'a> Policy<'a> {
         Some(step(
             StepAction::MoveReplica,
             id,
-            (&[from], &[to]),
+            &[from],
+            &[to],
             format!("node {from} carries more than node {to}"),
         ))
     }

@@ -8,7 +8,7 @@ use super::state::{State, step};
 pub(super) fn next_step(state: &State) -> Option<PlacementStep> {
     let (count, wanted) = (state.data_groups().count(), state.settings.groups as usize);
     let (newest, group) = state.data_groups().last()?;
-    let step = |action, id, reason: &str| Some(step(action, id, (&[], &[]), reason));
+    let step = |action, id, reason: &str| Some(step(action, id, &[], &[], reason));
     if state.is_forming {
         // The group has never been open, so it holds nothing.
         let alive = group

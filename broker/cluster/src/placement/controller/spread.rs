@@ -166,7 +166,7 @@ pub(super) fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
         more => format!("{} and {more} more: {why}", resources[0]),
     };
     (
-        step(StepAction::MoveResources, to, (&[], &[]), reason),
+        step(StepAction::MoveResources, to, &[], &[], reason),
         CatalogCommand::Move { resources, to },
     )
 }
@@ -180,7 +180,7 @@ fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
     let (name, count) = (queue.name.clone(), count(queue));
     let reason = format!("queue {name} is busy, and gets {count} partitions");
     Some((
-        step(StepAction::AddPartitions, queue.group, (&[], &[]), reason),
+        step(StepAction::AddPartitions, queue.group, &[], &[], reason),
         CatalogCommand::RaisePartitions { name, count, among },
     ))
 }

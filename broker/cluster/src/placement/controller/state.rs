@@ -67,7 +67,8 @@ pub(super) fn is_low(disk: Disk) -> bool {
 pub(super) fn step(
     action: StepAction,
     group: GroupId,
-    (from, to): (&[u64], &[u64]),
+    from: &[u64],
+    to: &[u64],
     reason: impl Into<String>,
 ) -> PlacementStep {
     PlacementStep {

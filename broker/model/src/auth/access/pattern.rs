@@ -140,16 +140,11 @@ impl ResourcePattern {
     /// contain.
     #[must_use]
     pub fn matches(&self, access: &AccessRequest<'_>) -> bool {
-        self.names(access.kind, (access.owner, &access.name), access.reader)
+        self.names(access.kind, access.owner, &access.name, access.reader)
     }
 
     /// Whether it matches the resource of this kind, account and name, in a policy of `reader`.
-    pub(super) fn names(
-        &self,
-        kind: Kind,
-        (owner, name): (Account, &str),
-        reader: Account,
-    ) -> bool {
+    pub(super) fn names(&self, kind: Kind, owner: Account, name: &str, reader: Account) -> bool {
         self.wildcards(kind, owner, reader)
             .any(|it| it.matches(name))
     }

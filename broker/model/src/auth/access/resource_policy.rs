@@ -141,14 +141,14 @@ impl Requester<'_> {
                 teams,
             } => {
                 let mut teams = teams.iter();
-                it.names(Kind::User, (account, name), reader)
+                it.names(Kind::User, account, name, reader)
                     || is_account(it, account, reader)
                     || teams.any(|team| {
                         let (_, team) = Account::split(team.as_str());
-                        it.names(Kind::Team, (reader, team), reader)
+                        it.names(Kind::Team, reader, team, reader)
                     })
             }
-            Self::Topic(account, name) => it.names(Kind::Topic, (account, name), reader),
+            Self::Topic(account, name) => it.names(Kind::Topic, account, name, reader),
             Self::Subject => it.kind().is_none(),
         })
     }
@@ -170,7 +170,7 @@ fn is_account(principal: &ResourcePattern, account: Account, reader: Account) ->
     let number = account.to_string();
     account != reader
         && principal.kind() == Some(Kind::Account)
-        && principal.names(Kind::Account, (reader, &number), reader)
+        && principal.names(Kind::Account, reader, &number, reader)
 }
 
 impl ResourcePolicyConfig {

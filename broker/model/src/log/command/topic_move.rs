@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::{Revision, TopicId};
+use crate::base::row::Row;
 use crate::log::outcome::TopicStage;
-use crate::tables::Row;
 
 /// One part of a topic's move. The target ignores it unless it is at `stage`, so a repeat is safe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,23 +7,23 @@ use super::{Metric, counted};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
-    /// What is known of a subscription: by the leader of its group, and by all nodes that plan.
+    /// The stats of a subscription, from its group's leader and from all nodes that plan.
     SubscriptionFigures {
         /// Events on its parked list.
         parked_events,
-        /// Events that it took and sent somewhere.
+        /// Events delivered to at least one destination.
         delivered,
-        /// Events that its filter did not take.
+        /// Events that did not match its filter.
         filtered,
         /// Events that its plugin dropped.
         dropped,
-        /// Events that came onto its parked list.
+        /// Events added to its parked list.
         parked,
-        /// Events that its plugin refused to the publisher.
+        /// Events that its plugin rejected at publish.
         rejected,
-        /// Events that it has not come to yet, if it runs over the events of its topic.
+        /// Events that it has not processed yet, if it processes retained events.
         lag,
-        /// Events that its topic dropped before it came to them.
+        /// Events that its topic dropped before it processed them.
         missed,
     }
 }
@@ -33,7 +33,7 @@ type Row = Metric<SubscriptionFigures>;
 counted! { SubscriptionFigures, "subscription", [
     ("parked_events", "Events on the parked list of the subscription."),
     ("events", "Published events, by the subscription's decision."),
-    ("lag_events", "Retained events that a from_events subscription has not processed yet."),
+    ("lag_events", "Retained events that an asynchronous subscription has not processed yet."),
 ], [
     Row::new("parked_events", State, Messages, Whole, |it| it.parked_events, "Events on the parked list").export("parked_events", "", ""),
     Row::new("delivered", Total, Messages, Whole, |it| it.delivered, "Events delivered to at least one destination").export("events", "outcome", "delivered"),
