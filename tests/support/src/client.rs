@@ -164,7 +164,8 @@ const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 /// An answer, whatever its status.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    request: String,
+    /// The method and path of its request, for failure messages.
+    pub request: String,
     /// Its status.
     pub status: u16,
     /// Its headers.
@@ -197,21 +198,41 @@ impl Answer {
         let _ = self.with(status);
     }
 
-    /// Asserts a problem document (`application/problem+json`) with this status and code, and gives
-    /// it.
+    /// Asserts a problem document (`application/problem+json`) with this status and code.
     #[track_caller]
-    pub fn refused(self, status: u16, code: &str) -> Value {
-        let text = self.text();
-        let answer = self.with(status);
+    #[expect(
+        clippy::return_self_not_must_use,
+        reason = "the assertion is its purpose"
+    )]
+    pub fn fails(self, status: u16, code: &str) -> Self {
+        let (text, response) = (self.text(), self.with(status));
         assert_eq!(
-            answer.header("content-type"),
-            Some("application/problem+json"),
+            response.header_text("content-type"),
+            "application/problem+json",
             "{text}"
         );
-        let problem = answer.json();
-        assert_eq!(problem["status"], status, "{problem}");
-        assert_eq!(problem["code"], code, "{problem}");
-        problem
+        assert_eq!(response.json()["status"], status, "{text}");
+        assert_eq!(response.code(), code, "{text}");
+        response
+    }
+
+    /// As [`Answer::fails`], but returns the problem document.
+    #[track_caller]
+    pub fn refused(self, status: u16, code: &str) -> Value {
+        self.fails(status, code).json()
+    }
+
+    /// The code of an error; empty for other responses.
+    #[must_use]
+    pub fn code(&self) -> String {
+        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        body["code"].as_str().unwrap_or_default().to_owned()
+    }
+
+    /// The value of a header; empty if there is none.
+    #[must_use]
+    pub fn header_text(&self, name: &str) -> &str {
+        self.header(name).unwrap_or_default()
     }
 
     /// The body as JSON.

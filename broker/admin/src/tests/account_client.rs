@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door};
+use super::rig::{Answer, Node};
 use super::strangers::TOKEN;
 use super::users::kind;
 
 /// Somebody who asks, always in one account: that of the token if there is no other.
 pub(super) struct Client<'a> {
-    pub(super) door: &'a Door,
+    pub(super) node: &'a Node,
     pub(super) token: String,
     pub(super) account: &'static str,
 }
@@ -21,7 +21,7 @@ impl Client<'_> {
         if !self.account.is_empty() {
             headers.push(("millrace-account", self.account));
         }
-        self.door
+        self.node
             .call(method, path, &headers, body.to_owned())
             .await
     }
@@ -36,12 +36,12 @@ impl Client<'_> {
 
     pub(super) async fn receive(&self, queue: &str) -> Vec<Value> {
         let path = format!("/v1/queues/{queue}/receive");
-        let got = self.ask("POST", &path, "{}").await.expect(200).json();
+        let got = self.ask("POST", &path, "{}").await.with(200).json();
         got["messages"].as_array().expect("messages").clone()
     }
 
     pub(super) async fn names(&self, path: &str) -> Vec<String> {
-        let list = self.get(path).await.expect(200).json();
+        let list = self.get(path).await.with(200).json();
         let items = list["items"].as_array().expect("a list").iter();
         items
             .map(|it| it["name"].as_str().expect("a name").to_owned())
@@ -50,9 +50,9 @@ impl Client<'_> {
 }
 
 /// Whoever has the token of the node, in an account.
-pub(super) fn operator<'a>(door: &'a Door, account: &'static str) -> Client<'a> {
+pub(super) fn operator<'a>(node: &'a Node, account: &'static str) -> Client<'a> {
     Client {
-        door,
+        node,
         token: TOKEN.to_owned(),
         account,
     }
@@ -60,24 +60,24 @@ pub(super) fn operator<'a>(door: &'a Door, account: &'static str) -> Client<'a> 
 
 /// A user of an account, which is made with both.
 pub(super) async fn user<'a>(
-    door: &'a Door,
+    node: &'a Node,
     account: &'static str,
     name: &str,
     config: &Value,
 ) -> Client<'a> {
-    let broker = operator(door, "");
+    let broker = operator(node, "");
     broker
         .put(&format!("/v1/accounts/{account}"), &json!({}))
         .await;
-    let operator = operator(door, account);
+    let operator = operator(node, account);
     operator
         .put(&format!("/v1/users/{name}"), config)
         .await
         .expect(201);
     let keys = format!("/v1/users/{name}/keys");
-    let made = operator.ask("POST", &keys, "{}").await.expect(201).json();
+    let made = operator.ask("POST", &keys, "{}").await.with(201).json();
     Client {
-        door,
+        node,
         token: made["token"].as_str().expect("a token").to_owned(),
         account: "",
     }

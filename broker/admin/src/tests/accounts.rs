@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::account_client::{Client, operator, user};
 use super::matrix::{deletions_last, needed};
-use super::rig::Door;
+use super::rig::Node;
 use super::strangers::closed;
 use super::users::{EVENT, body, path};
 use crate::routes;
@@ -62,13 +62,13 @@ fn all_that(needs: impl Fn(&'static str) -> bool) -> Vec<&'static str> {
 
 #[tokio::test(start_paused = true)]
 async fn whoever_may_do_everything_at_home_may_do_nothing_elsewhere_by_any_route() {
-    let door = Door::with(closed());
-    furnish(&operator(&door, "")).await;
-    let root = user(&door, SHOP, "root", &json!({})).await;
+    let node = Node::with(closed());
+    furnish(&operator(&node, "")).await;
+    let root = user(&node, SHOP, "root", &json!({})).await;
     let abroad = Client {
         account: DEFAULT,
         token: root.token.clone(),
-        door: &door,
+        node: &node,
     };
     let needs_something = all_that(|id| !needed(id).is_empty());
     assert_eq!(refused(&abroad, |path| path).await, needs_something);
@@ -97,34 +97,30 @@ async fn whoever_may_do_everything_at_home_may_do_nothing_elsewhere_by_any_route
     let expected = all_that(|id| is_named(id) || of_broker(id));
     assert_eq!(refused(&root, named).await, expected);
     // At home, everything but the broker itself.
-    let home = user(&door, BANK, "root", &json!({})).await;
+    let home = user(&node, BANK, "root", &json!({})).await;
     furnish(&home).await;
     assert_eq!(refused(&home, |path| path).await, all_that(of_broker));
-    let left = operator(&door, "").names("/v1/queues").await;
+    let left = operator(&node, "").names("/v1/queues").await;
     assert_eq!(left, ["work"]);
 }
 
 #[tokio::test]
 async fn each_account_sees_its_own_things_under_their_short_names() {
-    let door = Door::with(closed());
+    let node = Node::with(closed());
     let (broker, shop) = (
-        operator(&door, ""),
-        user(&door, SHOP, "root", &json!({})).await,
+        operator(&node, ""),
+        user(&node, SHOP, "root", &json!({})).await,
     );
     furnish(&broker).await;
     furnish(&shop).await;
     shop.put("/v1/queues/dead", &json!({})).await.expect(201);
     let config = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
-    let changed = shop
-        .put("/v1/queues/work", &config)
-        .await
-        .expect(200)
-        .json();
+    let changed = shop.put("/v1/queues/work", &config).await.with(200).json();
     assert_eq!(changed["name"], "work");
     assert_eq!(changed["dead_letter"]["queue"], "dead");
     assert_eq!(shop.names("/v1/queues").await, ["dead", "work"]);
     assert_eq!(broker.names("/v1/queues").await, ["work"]);
-    assert_eq!(operator(&door, SHOP).names("/v1/topics").await, ["orders"]);
+    assert_eq!(operator(&node, SHOP).names("/v1/topics").await, ["orders"]);
     assert_eq!(shop.names("/v1/users").await, ["ann", "root"]);
     let sent = shop.ask("POST", "/v1/topics/orders/messages", EVENT).await;
     sent.expect(200);
@@ -138,31 +134,31 @@ async fn each_account_sees_its_own_things_under_their_short_names() {
     let dead = shop.receive("dead").await;
     assert_eq!(dead[0]["dead_letter"]["queue"], "work");
     // Together they are those of the account.
-    let live = shop.get("/v1/live?watch=queues,topics").await.expect(200);
+    let live = shop.get("/v1/live?watch=queues,topics").await.with(200);
     let live = live.json()["objects"].clone();
     assert_eq!(live["topics"]["published"], 1);
     assert_eq!(live["queues"]["leased"], 1);
     shop.get("/v1/history?object=queues,topics")
         .await
         .expect(200);
-    let me = shop.get("/v1/me").await.expect(200).json();
+    let me = shop.get("/v1/me").await.with(200).json();
     assert_eq!(
         (&me["account"], &me["user"]["name"]),
         (&SHOP.into(), &"root".into())
     );
-    let changes = broker.get("/v1/audit").await.expect(200).json().to_string();
+    let changes = broker.get("/v1/audit").await.with(200).json().to_string();
     assert!(changes.contains("queue/123456789012:dead"), "{changes}");
 }
 
 #[tokio::test]
 async fn a_body_can_name_nothing_of_another_account() {
-    let door = Door::with(closed());
-    let broker = operator(&door, "");
+    let node = Node::with(closed());
+    let broker = operator(&node, "");
     furnish(&broker).await;
     broker.put("/v1/teams/crew", &json!({})).await.expect(201);
     let policy = json!({"statements": [{"actions": ["*"], "resources": ["*"]}]});
     broker.put("/v1/policies/own", &policy).await.expect(201);
-    let shop = user(&door, SHOP, "root", &json!({})).await;
+    let shop = user(&node, SHOP, "root", &json!({})).await;
     furnish(&shop).await;
     let event = json!({"type": "t"});
     for (path, body) in [
@@ -183,7 +179,7 @@ async fn a_body_can_name_nothing_of_another_account() {
         ("/v1/teams/t", json!({"policies": ["000000000000:own"]})),
     ] {
         // Operators may do everything, but not that.
-        for client in [&shop, &operator(&door, SHOP)] {
+        for client in [&shop, &operator(&node, SHOP)] {
             let code = client.put(path, &body).await.code();
             assert!(
                 ["forbidden", "other_account", "queue_not_found"].contains(&&*code),
@@ -198,7 +194,7 @@ async fn a_body_can_name_nothing_of_another_account() {
     for body in [json!({"policies": ["own"]}), json!({"teams": ["crew"]})] {
         shop.put("/v1/users/bob", &body).await.expect(404);
     }
-    let nowhere = operator(&door, "999999999999");
+    let nowhere = operator(&node, "999999999999");
     for (path, status) in [("/v1/queues/q", 404), ("/v1/users/q", 404)] {
         let refused = nowhere.put(path, &json!({})).await;
         refused.fails(status, "account_not_found");
@@ -207,10 +203,10 @@ async fn a_body_can_name_nothing_of_another_account() {
 
 #[tokio::test]
 async fn each_account_has_alarms_on_its_own_things() {
-    let door = Door::with(closed());
-    let broker = operator(&door, "");
-    let shop = user(&door, SHOP, "root", &json!({})).await;
-    let bank = user(&door, BANK, "root", &json!({})).await;
+    let node = Node::with(closed());
+    let broker = operator(&node, "");
+    let shop = user(&node, SHOP, "root", &json!({})).await;
+    let bank = user(&node, BANK, "root", &json!({})).await;
     furnish(&broker).await;
     furnish(&shop).await;
     let rule = json!({"metric": "queue.ready", "threshold": 9, "notify": ["people"]});
@@ -218,9 +214,9 @@ async fn each_account_has_alarms_on_its_own_things() {
     for client in [&shop, &bank, &broker] {
         client.put("/v1/queues/heard", &json!({})).await;
         let to = json!({"queue": "heard"});
-        let made = client.put("/v1/notifiers/people", &to).await.expect(201);
+        let made = client.put("/v1/notifiers/people", &to).await.with(201);
         assert_eq!(made.json()["queue"], "heard");
-        let made = client.put("/v1/alarms/a", &rule).await.expect(201).json();
+        let made = client.put("/v1/alarms/a", &rule).await.with(201).json();
         assert_eq!(made["notify"], json!(["people"]));
         let silence = json!({"alarm": "a", "to": "2099-01-01T00:00:00Z"});
         client.put("/v1/silences/x", &silence).await.expect(201);
@@ -235,10 +231,10 @@ async fn each_account_has_alarms_on_its_own_things() {
     // It can name its own things in full, and nothing else.
     for (names, code) in [("222222222222:*", "other_account"), ("123456789012:w*", "")] {
         let rule = json!({"metric": "queue.ready", "threshold": 9, "match": names});
-        let put = operator(&door, SHOP).put("/v1/alarms/b", &rule).await;
+        let put = operator(&node, SHOP).put("/v1/alarms/b", &rule).await;
         assert_eq!(put.code(), code);
     }
-    let made = shop.get("/v1/alarms/b").await.expect(200).json();
+    let made = shop.get("/v1/alarms/b").await.with(200).json();
     assert_eq!(made["match"], "w*");
     for metric in ["node.up", "group.has_leader"] {
         let rule = json!({"metric": metric, "threshold": 1});
@@ -247,29 +243,29 @@ async fn each_account_has_alarms_on_its_own_things() {
     }
     let rule = r#"{"metric": "queue.ready", "threshold": 9}"#;
     let tried = shop.ask("POST", "/v1/alarms/check", rule);
-    assert_eq!(tried.await.expect(200).json()["objects"], 2);
+    assert_eq!(tried.await.with(200).json()["objects"], 2);
     let abroad = format!("/v1/alarms/{SHOP}:a");
     bank.get(&abroad).await.expect(403);
-    assert_eq!(broker.get(&abroad).await.expect(200).json()["name"], "a");
+    assert_eq!(broker.get(&abroad).await.with(200).json()["name"], "a");
 }
 
 #[tokio::test]
 async fn a_collaborator_needs_the_rights_of_both_accounts() {
-    let door = Door::with(closed());
-    let shop = user(&door, SHOP, "root", &json!({})).await;
+    let node = Node::with(closed());
+    let shop = user(&node, SHOP, "root", &json!({})).await;
     furnish(&shop).await;
     let policies = json!({"policies": ["consumer"]});
-    let eve = user(&door, BANK, "eve", &policies).await;
+    let eve = user(&node, BANK, "eve", &policies).await;
     let there = Client {
         account: SHOP,
         token: eve.token.clone(),
-        door: &door,
+        node: &node,
     };
     let path = "/v1/queues/work/receive";
     let entry = "/v1/collaborators/222222222222:eve";
     there.ask("POST", path, "{}").await.expect(403);
     let made = shop.put(entry, &json!({"policies": ["viewer"]})).await;
-    assert_eq!(made.expect(201).json()["name"], "222222222222:eve");
+    assert_eq!(made.with(201).json()["name"], "222222222222:eve");
     // Each account alone would allow one of these.
     there.ask("POST", path, "{}").await.expect(403);
     there.get("/v1/queues/work").await.expect(403);
@@ -301,9 +297,9 @@ async fn a_collaborator_needs_the_rights_of_both_accounts() {
 
 #[tokio::test(start_paused = true)]
 async fn an_account_has_limits_and_can_be_disabled_and_deleted() {
-    let door = Door::with(closed());
-    let (broker, path) = (operator(&door, ""), format!("/v1/accounts/{SHOP}"));
-    let shop = user(&door, SHOP, "root", &json!({})).await;
+    let node = Node::with(closed());
+    let (broker, path) = (operator(&node, ""), format!("/v1/accounts/{SHOP}"));
+    let shop = user(&node, SHOP, "root", &json!({})).await;
     let limits = json!({"limits": {"queues": 1, "requests_per_second": 2}});
     broker.put(&path, &limits).await.expect(200);
     shop.put("/v1/queues/a", &json!({})).await.expect(201);
@@ -329,16 +325,16 @@ async fn an_account_has_limits_and_can_be_disabled_and_deleted() {
         let refused = broker.put(&path, &json!({})).await;
         refused.fails(400, "invalid_account");
     }
-    let two = operator(&door, SHOP).get("/v1/queues/222222222222:a").await;
+    let two = operator(&node, SHOP).get("/v1/queues/222222222222:a").await;
     two.fails(400, "invalid_account");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_stalled_uploads_of_an_account_leave_memory_for_others() {
     const MIB: usize = 1 << 20;
-    let door = Door::with(closed());
-    let shop = user(&door, SHOP, "root", &json!({})).await;
-    let bank = user(&door, BANK, "root", &json!({})).await;
+    let node = Node::with(closed());
+    let shop = user(&node, SHOP, "root", &json!({})).await;
+    let bank = user(&node, BANK, "root", &json!({})).await;
     for client in [&shop, &bank] {
         client.put("/v1/queues/work", &json!({})).await.expect(201);
     }
@@ -353,7 +349,7 @@ async fn the_stalled_uploads_of_an_account_leave_memory_for_others() {
             .body(StreamBody::new(
                 stream::iter([frame]).chain(stream::pending()),
             ));
-        let mut upload = Box::pin(door.send(request.expect("a request")));
+        let mut upload = Box::pin(node.send(request.expect("a request")));
         if timeout(Duration::from_millis(1), &mut upload)
             .await
             .is_err()
@@ -372,9 +368,9 @@ async fn the_stalled_uploads_of_an_account_leave_memory_for_others() {
 
 #[tokio::test(start_paused = true)]
 async fn an_account_holds_as_many_bytes_as_it_may() {
-    let door = Door::with(closed());
-    let (broker, path) = (operator(&door, ""), format!("/v1/accounts/{SHOP}"));
-    let shop = user(&door, SHOP, "root", &json!({})).await;
+    let node = Node::with(closed());
+    let (broker, path) = (operator(&node, ""), format!("/v1/accounts/{SHOP}"));
+    let shop = user(&node, SHOP, "root", &json!({})).await;
     shop.put("/v1/queues/work", &json!({})).await.expect(201);
     shop.put("/v1/topics/orders", &json!({})).await.expect(201);
     let limits = json!({"limits": {"stored_bytes": 1_000}});
@@ -388,7 +384,7 @@ async fn an_account_holds_as_many_bytes_as_it_may() {
         send(path).await.fails(429, "account_full");
     }
     // What others hold does not count.
-    let own = operator(&door, "");
+    let own = operator(&node, "");
     own.put("/v1/queues/work", &json!({})).await.expect(201);
     own.ask("POST", to_queue, &large).await.expect(200);
     shop.ask("POST", "/v1/queues/work/purge", "")
@@ -400,15 +396,15 @@ async fn an_account_holds_as_many_bytes_as_it_may() {
 
 #[tokio::test]
 async fn no_account_has_the_number_that_others_call_the_default_one() {
-    let door = Door::with(closed());
-    let (broker, path) = (operator(&door, ""), format!("/v1/accounts/{SHOP}"));
-    let service = door.service();
+    let node = Node::with(closed());
+    let (broker, path) = (operator(&node, ""), format!("/v1/accounts/{SHOP}"));
+    let service = node.service();
     let [number, other] = [SHOP, "333333333333"].map(|it| it.parse().expect("a number"));
     service
         .auth()
         .call_default_account(number)
         .expect("it is free");
-    let refused = broker.put(&path, &json!({})).await.expect(400);
+    let refused = broker.put(&path, &json!({})).await.with(400);
     assert!(
         refused.json()["detail"]
             .to_string()
@@ -425,16 +421,16 @@ async fn no_account_has_the_number_that_others_call_the_default_one() {
 
 #[tokio::test]
 async fn a_subscription_leads_to_a_queue_of_another_account_as_long_as_that_lets_the_topic_in() {
-    let door = Door::with(closed());
-    let shop = user(&door, SHOP, "root", &json!({})).await;
-    let bank = user(&door, BANK, "root", &json!({})).await;
+    let node = Node::with(closed());
+    let shop = user(&node, SHOP, "root", &json!({})).await;
+    let bank = user(&node, BANK, "root", &json!({})).await;
     shop.put("/v1/topics/orders", &json!({})).await.expect(201);
     bank.put("/v1/queues/pay", &json!({})).await.expect(201);
     let (path, to) = (
         "/v1/topics/orders/subscriptions/pay",
         json!({"to": {"queue": "222222222222:pay"}}),
     );
-    let refused = shop.put(path, &to).await.expect(403).json();
+    let refused = shop.put(path, &to).await.with(403).json();
     assert!(
         refused["detail"]
             .to_string()
@@ -449,7 +445,7 @@ async fn a_subscription_leads_to_a_queue_of_another_account_as_long_as_that_lets
     ] {
         let put = bank.put("/v1/queues/pay/policy", &allow(principal)).await;
         assert!(put.status < 300, "{put:?}");
-        let made = shop.put(path, &to).await.expect(status).json();
+        let made = shop.put(path, &to).await.with(status).json();
         if status == 201 {
             assert_eq!(made["to"]["queue"], "222222222222:pay");
         }
@@ -457,7 +453,7 @@ async fn a_subscription_leads_to_a_queue_of_another_account_as_long_as_that_lets
     let publish = || shop.ask("POST", "/v1/topics/orders/messages", EVENT);
     let received = || async {
         let got = bank.ask("POST", "/v1/queues/pay/receive", "{}").await;
-        got.expect(200).json()["messages"]
+        got.with(200).json()["messages"]
             .as_array()
             .map_or(0, Vec::len)
     };

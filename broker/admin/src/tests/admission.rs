@@ -2,15 +2,15 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door, EVENT};
+use super::rig::{Answer, EVENT, Node};
 
 const WASM: &[(&str, &str)] = &[("content-type", "application/wasm")];
 const GATE: &str = "/v1/plugins/gate/versions/1";
 const TOPIC: &str = "/v1/topics/orders";
 
-/// A door with a plugin that admits events, and one that routes them.
-async fn with_gate() -> Door {
-    let door = Door::new().with_orders().await;
+/// A node with a plugin that admits events, and one that routes them.
+async fn with_gate() -> Node {
+    let node = Node::new().with_orders().await;
     for (path, component) in [
         (GATE, b"\0asm\x0d admission".as_slice()),
         (
@@ -18,78 +18,78 @@ async fn with_gate() -> Door {
             b"\0asm\x0d router".as_slice(),
         ),
     ] {
-        door.call("PUT", path, WASM, component).await.expect(201);
+        node.call("PUT", path, WASM, component).await.expect(201);
     }
-    door
+    node
 }
 
 /// Gives the topic, which takes no event without a key, a plugin that does this.
-async fn admits(door: &Door, plugin: &str, config: Value) -> Answer {
+async fn admits(node: &Node, plugin: &str, config: Value) -> Answer {
     let plugin = json!({"name": plugin, "version": "1", "config": config});
     let topic = json!({"key_required": true, "admission": {"plugin": plugin}});
-    door.put(TOPIC, &topic).await
+    node.put(TOPIC, &topic).await
 }
 
 /// Publishes an event without a partition key, under an idempotency key.
-async fn publish(door: &Door, key: &str) -> Answer {
+async fn publish(node: &Node, key: &str) -> Answer {
     let event = json!({"specversion": "1.0", "id": key, "source": "/s", "type": "t", "data": {}});
     let path = format!("{TOPIC}/messages");
     let headers = [EVENT[0], ("idempotency-key", key)];
-    door.call("POST", &path, &headers, event.to_string()).await
+    node.call("POST", &path, &headers, event.to_string()).await
 }
 
 #[tokio::test]
 async fn the_changed_event_is_judged_by_the_topic_and_stored() {
-    let door = with_gate().await;
-    door.update(TOPIC, &json!({"key_required": true})).await;
-    let refused = publish(&door, "a").await;
+    let node = with_gate().await;
+    node.update(TOPIC, &json!({"key_required": true})).await;
+    let refused = publish(&node, "a").await;
     refused.fails(422, "missing_partition_key");
-    admits(&door, "gate", json!({})).await.expect(200);
-    publish(&door, "b").await.expect(200);
-    let received = door.receive().await;
+    admits(&node, "gate", json!({})).await.expect(200);
+    publish(&node, "b").await.expect(200);
+    let received = node.receive().await;
     assert_eq!(received.len(), 1);
     assert_eq!(received[0]["event"]["partitionkey"], "k");
-    let kept = door.read(&format!("{TOPIC}/events")).await;
+    let kept = node.read(&format!("{TOPIC}/events")).await;
     assert_eq!(kept["items"][0]["event"], received[0]["event"]);
 }
 
 #[tokio::test]
 async fn a_refusal_has_the_words_of_the_plugin_and_a_failure_admits_nothing() {
-    let door = with_gate().await;
-    admits(&door, "gate", json!({"do": "reject"}))
+    let node = with_gate().await;
+    admits(&node, "gate", json!({"do": "reject"}))
         .await
         .expect(200);
-    let refused = publish(&door, "a").await;
+    let refused = publish(&node, "a").await;
     let refused = refused.fails(422, "refused_by_admission").json();
     let problem =
         json!({"pointer": "/data/total", "code": "no_total", "detail": "an order has a total"});
     assert_eq!(refused["errors"], json!([problem]));
     assert_eq!(refused["pointer"], "/data/total");
 
-    admits(&door, "gate", json!({"do": "defer"}))
+    admits(&node, "gate", json!({"do": "defer"}))
         .await
         .expect(200);
-    let failed = publish(&door, "a").await.fails(503, "admission_failed");
+    let failed = publish(&node, "a").await.fails(503, "admission_failed");
     assert_eq!(failed.headers["retry-after"], "5");
-    assert!(door.receive().await.is_empty());
+    assert!(node.receive().await.is_empty());
 }
 
 #[tokio::test]
 async fn a_key_gets_its_first_answer_whatever_the_plugin_says_by_now() {
-    let door = with_gate().await;
-    admits(&door, "gate", json!({})).await.expect(200);
-    let first = publish(&door, "a").await.expect(200).json();
-    admits(&door, "gate", json!({"do": "reject"}))
+    let node = with_gate().await;
+    admits(&node, "gate", json!({})).await.expect(200);
+    let first = publish(&node, "a").await.with(200).json();
+    admits(&node, "gate", json!({"do": "reject"}))
         .await
         .expect(200);
-    assert_eq!(publish(&door, "a").await.expect(200).json(), first);
-    publish(&door, "b").await.expect(422);
-    assert_eq!(door.receive().await.len(), 1);
+    assert_eq!(publish(&node, "a").await.with(200).json(), first);
+    publish(&node, "b").await.expect(422);
+    assert_eq!(node.receive().await.len(), 1);
 }
 
 #[tokio::test]
 async fn what_is_wrong_with_the_plugin_is_told_with_its_place() {
-    let door = with_gate().await;
+    let node = with_gate().await;
     for (plugin, config, status, code, place) in [
         ("router", json!({}), 422, "wrong_world", "/admission/plugin"),
         (
@@ -107,34 +107,34 @@ async fn what_is_wrong_with_the_plugin_is_told_with_its_place() {
             "/admission/plugin/config/do",
         ),
     ] {
-        let wrong = admits(&door, plugin, config).await.fails(status, code);
+        let wrong = admits(&node, plugin, config).await.fails(status, code);
         assert_eq!(wrong.json()["pointer"], place);
     }
-    let missing = admits(&door, "nobody", json!({})).await;
+    let missing = admits(&node, "nobody", json!({})).await;
     missing.fails(404, "plugin_not_found");
     let plugin = json!({"name": "gate", "version": "1"});
     let subscription = json!({"plugin": plugin, "to": {"queue": "work"}});
     let path = format!("{TOPIC}/subscriptions/all");
-    let wrong = door.put(&path, &subscription).await;
+    let wrong = node.put(&path, &subscription).await;
     wrong.fails(422, "wrong_world");
 }
 
 #[tokio::test]
 async fn a_plugin_that_admits_events_is_in_use_and_compared_with_its_next_version() {
-    let door = with_gate().await;
-    admits(&door, "gate", json!({})).await.expect(200);
-    door.delete(GATE).await.fails(409, "in_use");
+    let node = with_gate().await;
+    admits(&node, "gate", json!({})).await.expect(200);
+    node.delete(GATE).await.fails(409, "in_use");
     let next = "/v1/plugins/gate/versions/2";
-    let next = door.call("PUT", next, WASM, b"\0asm\x0d next admission".as_slice());
-    let stored = next.await.expect(201).json();
+    let next = node.call("PUT", next, WASM, b"\0asm\x0d next admission".as_slice());
+    let stored = next.await.with(201).json();
     assert_eq!(
         stored["present"],
         json!({"topic": "orders", "version": "1"})
     );
     assert_eq!(stored["permissions"]["world"], "admission");
-    let shown = door.read(TOPIC).await;
+    let shown = node.read(TOPIC).await;
     let plugin = json!({"name": "gate", "version": "1", "config": {}});
     assert_eq!(shown["admission"], json!({ "plugin": plugin }));
-    door.update(TOPIC, &json!({})).await;
-    door.delete(GATE).await.expect(204);
+    node.update(TOPIC, &json!({})).await;
+    node.delete(GATE).await.expect(204);
 }

@@ -4,12 +4,12 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, GroupId, Name, Outcome, Proposal, ReplicatedLog as _};
 use serde_json::json;
 
-use super::rig::{Answer, Door};
-use super::users::{as_user, door, token};
+use super::rig::{Answer, Node};
+use super::users::{as_user, node, token};
 
 #[tokio::test]
 async fn an_alarm_on_a_series_that_is_gone_says_nothing_and_can_be_mended() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for metric in ["queue.speed", "pod.ready"] {
         let mut config =
             json!({"metric": metric, "match": "work", "missing": "fire", "threshold": 0});
@@ -19,22 +19,22 @@ async fn an_alarm_on_a_series_that_is_gone_says_nothing_and_can_be_mended() {
             expect: Expect::Any,
         };
         let proposal = Proposal::bare(Command::from(command));
-        let put = door.ledger.commit(GroupId::CATALOG, proposal).await;
+        let put = node.ledger.commit(GroupId::CATALOG, proposal).await;
         assert!(matches!(put, Ok(Outcome::Alarm { .. })), "{put:?}");
-        let shown = door.read("/v1/alarms/old").await;
+        let shown = node.read("/v1/alarms/old").await;
         assert_eq!(shown["metric"], metric);
-        let states = door.get("/v1/alarm-states?alarm=old").await;
-        assert_eq!(states.expect(200).json()["items"], json!([]));
-        let same = door.put("/v1/alarms/old", &config).await;
+        let states = node.get("/v1/alarm-states?alarm=old").await;
+        assert_eq!(states.with(200).json()["items"], json!([]));
+        let same = node.put("/v1/alarms/old", &config).await;
         same.fails(422, "unknown_metric");
         config["metric"] = json!("queue.ready");
-        door.update("/v1/alarms/old", &config).await;
+        node.update("/v1/alarms/old", &config).await;
     }
 }
 
 #[tokio::test]
 async fn alarms_tell_nobody_of_a_queue_that_is_denied() {
-    let door = door().await;
+    let node = node().await;
     let all_but_work = json!({"statements": [
         {"actions": ["*"], "resources": ["*"]},
         {"effect": "deny", "actions": ["queue:*"], "resources": ["queue/work"]}
@@ -45,21 +45,21 @@ async fn alarms_tell_nobody_of_a_queue_that_is_denied() {
         ("/v1/queues/other", &json!({})),
         ("/v1/alarms/a", &rule),
     ] {
-        door.create(path, config).await;
+        node.create(path, config).await;
     }
-    let token = token(&door, &["own"]).await;
+    let token = token(&node, &["own"]).await;
     let objects = |answer: Answer| {
-        let page = answer.expect(200).json();
+        let page = answer.with(200).json();
         let items = page["items"].as_array().expect("a list").clone();
         let objects = items.iter().map(|it| it["object"].to_string());
         objects.collect::<Vec<_>>().join(" ")
     };
     let states = "/v1/alarm-states?alarm=a&state=ok";
-    let seen = as_user(&door, &token, "GET", states, "").await;
+    let seen = as_user(&node, &token, "GET", states, "").await;
     assert_eq!(objects(seen), r#""other""#);
-    assert_eq!(objects(door.get(states).await), r#""other" "work""#);
+    assert_eq!(objects(node.get(states).await), r#""other" "work""#);
     // Nor of names that are like the one of the queue.
     let guess = r#"{"metric": "queue.ready", "threshold": 9, "match": "*ork"}"#;
-    let tried = as_user(&door, &token, "POST", "/v1/alarms/check", guess).await;
+    let tried = as_user(&node, &token, "POST", "/v1/alarms/check", guess).await;
     assert_eq!(tried.code(), "forbidden");
 }

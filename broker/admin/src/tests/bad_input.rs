@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::rig::{BATCH, Door, EVENT, JSON};
+use super::rig::{BATCH, EVENT, JSON, Node};
 
 type Headers = &'static [(&'static str, &'static str)];
 
@@ -128,9 +128,9 @@ const VERBS: &[Case] = &[
 
 #[tokio::test]
 async fn bad_input_gets_its_status_and_code_and_the_next_request_is_served() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for (method, path, headers, body, status, code) in [EVENTS, CONFIGURATIONS, VERBS].concat() {
-        let answer = door.call(method, path, headers, body).await;
+        let answer = node.call(method, path, headers, body).await;
         let text = String::from_utf8_lossy(body);
         assert_eq!(
             (answer.status, answer.code().as_str()),
@@ -138,20 +138,23 @@ async fn bad_input_gets_its_status_and_code_and_the_next_request_is_served() {
             "{method} {path} {text}: {answer:?}"
         );
         if status == 405 {
-            assert!(!answer.header("allow").is_empty(), "405 names the methods");
+            assert!(
+                !answer.header_text("allow").is_empty(),
+                "405 names the methods"
+            );
         }
     }
     assert!(
-        door.receive().await.is_empty(),
+        node.receive().await.is_empty(),
         "nothing of it was accepted"
     );
-    door.submit(TOPIC, NONE, "good").await;
-    assert_eq!(door.receive().await.len(), 1);
+    node.submit(TOPIC, NONE, "good").await;
+    assert_eq!(node.receive().await.len(), 1);
 }
 
 #[tokio::test]
 async fn wrong_headers_of_the_binary_mode_are_named() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let good = [
         ("ce-specversion", "1.0"),
         ("ce-id", "1"),
@@ -177,7 +180,7 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
             .filter(|(other, _)| *other != name)
             .collect();
         headers.push((name, value));
-        let answer = door.call("POST", TOPIC, &headers, "x").await.expect(400);
+        let answer = node.call("POST", TOPIC, &headers, "x").await.with(400);
         assert_eq!(
             (answer.code().as_str(), &answer.json()["pointer"]),
             (code, &json!(name)),
@@ -189,7 +192,7 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
             .into_iter()
             .filter(|(other, _)| *other != name)
             .collect();
-        let answer = door.call("POST", TOPIC, &headers, "x").await.expect(400);
+        let answer = node.call("POST", TOPIC, &headers, "x").await.with(400);
         assert_eq!(
             (answer.code().as_str(), &answer.json()["pointer"]),
             ("missing_attribute", &json!(name))
@@ -197,26 +200,26 @@ async fn wrong_headers_of_the_binary_mode_are_named() {
     }
     let mut twice = good.to_vec();
     twice.push(("ce-id", "2"));
-    let answer = door.call("POST", TOPIC, &twice, "x").await;
+    let answer = node.call("POST", TOPIC, &twice, "x").await;
     answer.fails(400, "duplicate_attribute");
     let names: Vec<_> = (0..65).map(|at| format!("ce-x{at}")).collect();
     let mut many = good.to_vec();
     many.extend(names.iter().map(|name| (name.as_str(), "1")));
-    let answer = door.call("POST", TOPIC, &many, "x").await;
+    let answer = node.call("POST", TOPIC, &many, "x").await;
     answer.fails(400, "too_many_attributes");
 }
 
 #[tokio::test]
 async fn unknown_fields_are_pointed_at() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let body = json!({"to": {"queue": "work"}, "filter": {"tags": ["a"], "x/y~z": 1}});
-    let answer = door.put(SUBSCRIPTION, &body).await.expect(400);
+    let answer = node.put(SUBSCRIPTION, &body).await.with(400);
     assert_eq!(
         (answer.code().as_str(), &answer.json()["pointer"]),
         ("unknown_field", &json!("/filter/x~1y~0z"))
     );
     let body = json!({"to": {"destinations": {"eu": {"queue": "work"}, "us": {"quoue": "work"}}}});
-    let answer = door.put(SUBSCRIPTION, &body).await.expect(400);
+    let answer = node.put(SUBSCRIPTION, &body).await.with(400);
     assert_eq!(answer.code(), "unsupported_value");
     assert!(
         answer.json()["pointer"]

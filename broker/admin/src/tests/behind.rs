@@ -7,7 +7,7 @@ use millrace_model::{GroupId, Name, QueueConfig, TopicConfig};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::rig::{BATCH, Door, JSON};
+use super::rig::{BATCH, JSON, Node};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -62,7 +62,7 @@ fn calls() -> Vec<(&'static str, &'static str, Value)> {
 async fn a_queue_that_was_made_again_elsewhere_is_there() {
     for groups in [1, 2] {
         for (method, path, body) in calls() {
-            let door = Door::on(GatewayConfig::default(), groups)
+            let node = Node::on(GatewayConfig::default(), groups)
                 .with_orders()
                 .await;
             let again = vec![
@@ -70,12 +70,12 @@ async fn a_queue_that_was_made_again_elsewhere_is_there() {
                 delete("work"),
                 put("work", QueueConfig::default()),
             ];
-            door.create("/v1/queues/other", &json!({})).await;
-            door.delete("/v1/topics/orders?cascade=true")
+            node.create("/v1/queues/other", &json!({})).await;
+            node.delete("/v1/topics/orders?cascade=true")
                 .await
                 .expect(204);
-            door.ledger.change_elsewhere(again);
-            door.call(method, path, JSON, body.to_string())
+            node.ledger.change_elsewhere(again);
+            node.call(method, path, JSON, body.to_string())
                 .await
                 .expect(200);
         }
@@ -85,13 +85,13 @@ async fn a_queue_that_was_made_again_elsewhere_is_there() {
 #[tokio::test]
 async fn a_queue_that_was_deleted_elsewhere_is_missed_by_its_name() {
     for (method, path, body) in calls() {
-        let door = Door::new().with_orders().await;
-        door.delete("/v1/topics/orders?cascade=true")
+        let node = Node::new().with_orders().await;
+        node.delete("/v1/topics/orders?cascade=true")
             .await
             .expect(204);
-        door.ledger.change_elsewhere(vec![delete("work")]);
-        let answer = door.call(method, path, JSON, body.to_string()).await;
-        let problem = answer.expect(404).json();
+        node.ledger.change_elsewhere(vec![delete("work")]);
+        let answer = node.call(method, path, JSON, body.to_string()).await;
+        let problem = answer.with(404).json();
         assert_eq!(problem["code"], "queue_not_found", "{method} {path}");
         let detail = problem["detail"].as_str().expect("a sentence");
         assert!(detail.contains("work"), "{method} {path}: {detail}");
@@ -103,25 +103,25 @@ const BATCH_OF_TWO: &str = r#"[{"specversion":"1.0","id":"1","source":"s","type"
 
 #[tokio::test]
 async fn a_schema_that_was_set_elsewhere_is_kept_at_once() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let schema = json!({"properties": {"n": {"type": "integer"}}});
     let strict = json!({ "schema": schema });
     let path = "/v1/topics/orders/messages";
-    door.ledger
+    node.ledger
         .change_elsewhere(vec![put_topic("orders", &strict)]);
-    let refused = door.call("POST", path, JSON, r#"{"n":"x"}"#).await;
+    let refused = node.call("POST", path, JSON, r#"{"n":"x"}"#).await;
     refused.fails(422, "schema_violation");
-    door.update("/v1/topics/orders", &json!({})).await;
-    door.ledger
+    node.update("/v1/topics/orders", &json!({})).await;
+    node.ledger
         .change_elsewhere(vec![put_topic("orders", &strict)]);
-    let answer = door.submit(path, BATCH, BATCH_OF_TWO).await.json();
+    let answer = node.submit(path, BATCH, BATCH_OF_TWO).await.json();
     assert_eq!(
         answer["messages"][0]["error"]["code"], "schema_violation",
         "{answer}"
     );
     assert_eq!(answer["messages"][1]["id"], "2", "{answer}");
     assert_eq!(
-        door.receive().await.len(),
+        node.receive().await.len(),
         1,
         "the good one alone was accepted"
     );
@@ -129,28 +129,28 @@ async fn a_schema_that_was_set_elsewhere_is_kept_at_once() {
 
 #[tokio::test]
 async fn a_size_that_was_lowered_elsewhere_is_kept_at_once() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let small = json!({"max_message_bytes": 100});
-    door.ledger
+    node.ledger
         .change_elsewhere(vec![put_topic("orders", &small)]);
     let path = "/v1/topics/orders/messages";
     let large = "x".repeat(200);
-    let refused = door.call("POST", path, &[], large).await;
+    let refused = node.call("POST", path, &[], large).await;
     refused.fails(413, "message_too_large");
-    assert!(door.receive().await.is_empty());
+    assert!(node.receive().await.is_empty());
 }
 
 #[tokio::test]
 async fn a_topic_that_was_made_again_elsewhere_is_there() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let delete = CatalogCommand::DeleteTopic {
         name: name("orders"),
         cascade: true,
         expect: Expect::Any,
     };
     let again = vec![delete, put_topic("orders", &json!({}))];
-    door.ledger.change_elsewhere(again);
+    node.ledger.change_elsewhere(again);
     let path = "/v1/topics/orders/messages";
-    let answer = door.submit(path, &[], "x").await.json();
+    let answer = node.submit(path, &[], "x").await.json();
     assert_eq!(answer["messages"][0]["deliveries"], 0, "{answer}");
 }

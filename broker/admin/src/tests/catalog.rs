@@ -2,22 +2,22 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Door, JSON};
+use super::rig::{JSON, Node};
 
 #[tokio::test]
 async fn put_creates_confirms_and_updates() {
-    let door = Door::new();
+    let node = Node::new();
     for (path, change) in [
         ("/v1/queues/q", json!({"visibility_seconds": 5})),
         ("/v1/topics/t", json!({"max_message_bytes": 5})),
     ] {
-        let created = door.call("PUT", path, &[], "").await.expect(201);
-        let confirmed = door.update(path, &json!({})).await;
-        assert_eq!(created.header("etag"), confirmed.header("etag"));
-        let updated = door.update(path, &change).await;
-        assert_ne!(created.header("etag"), updated.header("etag"));
-        let shown = door.get(path).await.expect(200);
-        assert_eq!(shown.header("etag"), updated.header("etag"));
+        let created = node.call("PUT", path, &[], "").await.with(201);
+        let confirmed = node.update(path, &json!({})).await;
+        assert_eq!(created.header_text("etag"), confirmed.header_text("etag"));
+        let updated = node.update(path, &change).await;
+        assert_ne!(created.header_text("etag"), updated.header_text("etag"));
+        let shown = node.get(path).await.with(200);
+        assert_eq!(shown.header_text("etag"), updated.header_text("etag"));
         let (name, value) = change
             .as_object()
             .and_then(|map| map.iter().next())
@@ -28,50 +28,50 @@ async fn put_creates_confirms_and_updates() {
 
 #[tokio::test]
 async fn what_a_get_gave_can_be_put() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for path in [
         "/v1/queues/work",
         "/v1/topics/orders",
         "/v1/topics/orders/subscriptions/all",
     ] {
-        let shown = door.get(path).await.expect(200);
-        let put = door.update(path, &shown.json()).await;
+        let shown = node.get(path).await.with(200);
+        let put = node.update(path, &shown.json()).await;
         assert_eq!(
-            put.header("etag"),
-            shown.header("etag"),
+            put.header_text("etag"),
+            shown.header_text("etag"),
             "{path}: nothing changed"
         );
         let mut other = shown.json();
         other["name"] = json!("other");
-        let refused = door.put(path, &other).await.expect(400).json();
+        let refused = node.put(path, &other).await.with(400).json();
         assert_eq!(
             (&refused["code"], &refused["pointer"]),
             (&json!("invalid_value"), &json!("/name"))
         );
         let mut unknown = shown.json();
         unknown["colour"] = json!("red");
-        door.put(path, &unknown).await.fails(400, "unknown_field");
+        node.put(path, &unknown).await.fails(400, "unknown_field");
     }
     let twice = r#"{"name":"work","wait_seconds":1,"wait_seconds":2}"#;
-    let refused = door.call("PUT", "/v1/queues/work", JSON, twice).await;
+    let refused = node.call("PUT", "/v1/queues/work", JSON, twice).await;
     refused.fails(400, "duplicate_field");
 }
 
 #[tokio::test]
 async fn preconditions_guard_changes() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for path in [
         "/v1/queues/work",
         "/v1/topics/orders",
         "/v1/topics/orders/subscriptions/all",
     ] {
-        let shown = door.get(path).await.expect(200);
-        let etag = shown.header("etag").to_owned();
-        let known = door
+        let shown = node.get(path).await.with(200);
+        let etag = shown.header_text("etag").to_owned();
+        let known = node
             .call("GET", path, &[("if-none-match", &etag)], "")
             .await
-            .expect(304);
-        assert_eq!(known.header("etag"), etag);
+            .with(304);
+        assert_eq!(known.header_text("etag"), etag);
         let body = json!({"to": {"queue": "work"}}).to_string();
         let body = if path.contains("subscriptions") {
             body
@@ -79,7 +79,7 @@ async fn preconditions_guard_changes() {
             "{}".to_owned()
         };
         let put = async |header: &str, value: &str| {
-            door.call("PUT", path, &[JSON[0], (header, value)], body.clone())
+            node.call("PUT", path, &[JSON[0], (header, value)], body.clone())
                 .await
         };
         put("if-match", &etag).await.expect(200);
@@ -90,70 +90,70 @@ async fn preconditions_guard_changes() {
         let refused = put("if-none-match", "*").await;
         refused.fails(412, "precondition_failed");
         put("if-match", "oops").await.fails(400, "invalid_header");
-        let gone = door
+        let gone = node
             .call("DELETE", path, &[("if-match", "\"999\"")], "")
             .await;
         gone.fails(412, "precondition_failed");
     }
-    let absent = door
+    let absent = node
         .call("PUT", "/v1/queues/new", &[("if-match", "*")], "")
         .await;
     absent.fails(412, "precondition_failed");
-    door.call("PUT", "/v1/queues/new", &[("if-none-match", "*")], "")
+    node.call("PUT", "/v1/queues/new", &[("if-none-match", "*")], "")
         .await
         .expect(201);
 }
 
 #[tokio::test]
 async fn users_and_teams_are_not_sent_again_to_a_client_that_knows_their_version() {
-    let door = Door::new();
+    let node = Node::new();
     for path in ["/v1/users/ann", "/v1/teams/shop"] {
-        let put = door.create(path, &json!({})).await;
-        let known = [("if-none-match", put.header("etag"))];
-        door.call("GET", path, &known, "").await.expect(304);
+        let put = node.create(path, &json!({})).await;
+        let known = [("if-none-match", put.header_text("etag"))];
+        node.call("GET", path, &known, "").await.expect(304);
         let other = [("if-none-match", "\"999\"")];
-        door.call("GET", path, &other, "").await.expect(200);
+        node.call("GET", path, &other, "").await.expect(200);
     }
 }
 
 #[tokio::test]
 async fn things_in_use_stay() {
-    let door = Door::new().with_orders().await;
-    door.delete("/v1/topics/orders").await.fails(409, "in_use");
-    door.delete("/v1/queues/work").await.fails(409, "in_use");
-    door.delete("/v1/topics/orders?cascade=true")
+    let node = Node::new().with_orders().await;
+    node.delete("/v1/topics/orders").await.fails(409, "in_use");
+    node.delete("/v1/queues/work").await.fails(409, "in_use");
+    node.delete("/v1/topics/orders?cascade=true")
         .await
         .expect(204);
-    door.delete("/v1/queues/work").await.expect(204);
-    let refused = door.get("/v1/queues/work").await;
+    node.delete("/v1/queues/work").await.expect(204);
+    let refused = node.get("/v1/queues/work").await;
     refused.fails(404, "queue_not_found");
-    let refused = door.delete("/v1/queues/work").await;
+    let refused = node.delete("/v1/queues/work").await;
     refused.fails(404, "queue_not_found");
-    let refused = door.delete("/v1/topics/orders").await;
+    let refused = node.delete("/v1/topics/orders").await;
     refused.fails(404, "topic_not_found");
 }
 
 #[tokio::test]
 async fn a_queue_can_be_deleted_only_if_it_is_empty() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let queue = "/v1/queues/other";
-    door.create(queue, &json!({})).await;
+    node.create(queue, &json!({})).await;
     let path = format!("{queue}/messages");
-    door.submit(&path, &[], "x").await;
+    node.submit(&path, &[], "x").await;
     let only_empty = format!("{queue}?if_empty=true");
-    door.delete(&only_empty).await.fails(409, "queue_not_empty");
-    door.invoke(&format!("{queue}/purge"), &json!({})).await;
-    door.delete(&only_empty).await.expect(204);
+    node.delete(&only_empty).await.fails(409, "queue_not_empty");
+    node.invoke(&format!("{queue}/purge"), &json!({})).await;
+    node.delete(&only_empty).await.expect(204);
 }
 
 #[tokio::test]
 async fn lists_have_pages() {
-    let door = Door::new();
+    let node = Node::new();
     for name in ["a1", "a2", "a3", "b1", "b2"] {
-        door.create(&format!("/v1/queues/{name}"), &json!({})).await;
+        node.create(&format!("/v1/queues/{name}"), &json!({})).await;
     }
     let names = async |query: &str| -> (Vec<String>, Value) {
-        let page = door.read(&format!("/v1/queues{query}")).await;
+        let page = node.read(&format!("/v1/queues{query}")).await;
         let items = page["items"].as_array().expect("items");
         let names = items
             .iter()
@@ -185,20 +185,20 @@ async fn lists_have_pages() {
 
 #[tokio::test]
 async fn topics_may_chain_but_not_in_a_circle() {
-    let door = Door::new().with_orders().await;
-    door.create("/v1/topics/audit", &json!({})).await;
+    let node = Node::new().with_orders().await;
+    node.create("/v1/topics/audit", &json!({})).await;
     let to = |topic: &str| json!({"to": {"topic": topic}});
-    door.create("/v1/topics/orders/subscriptions/on", &to("audit"))
+    node.create("/v1/topics/orders/subscriptions/on", &to("audit"))
         .await;
-    let back = door
+    let back = node
         .put("/v1/topics/audit/subscriptions/back", &to("orders"))
         .await;
     back.fails(422, "topic_cycle");
-    let list = door.read("/v1/topics/orders/subscriptions?prefix=o").await;
+    let list = node.read("/v1/topics/orders/subscriptions?prefix=o").await;
     assert_eq!(list["items"][0]["to"], json!({"topic": "audit"}));
-    door.delete("/v1/topics/orders/subscriptions/on")
+    node.delete("/v1/topics/orders/subscriptions/on")
         .await
         .expect(204);
-    let gone = door.get("/v1/topics/orders/subscriptions/on").await;
+    let gone = node.get("/v1/topics/orders/subscriptions/on").await;
     gone.fails(404, "subscription_not_found");
 }

@@ -10,7 +10,7 @@ use millrace_gateway::auth::certificate;
 use millrace_trust::{Authority, ClientTls, Secured, ServerFiles, ServerTls, new_key, self_signed};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::rig::Door;
+use super::rig::Node;
 
 /// The server's end of a connection whose client has shown a certificate.
 async fn agree(server: &ServerTls, authority: &Path, own: &Path) -> Secured {
@@ -58,11 +58,11 @@ async fn a_certificate_that_is_revoked_while_its_client_comes_in_makes_no_user()
     revoke(&[&ann]);
     let after = ServerTls::load(files).expect("good files");
     for (tls, is_let_in) in [(before, true), (after, false)] {
-        let door = Door::with(GatewayConfig {
+        let node = Node::with(GatewayConfig {
             tls: Some(Arc::new(tls)),
             ..GatewayConfig::default()
         });
-        let login = certificate::log_in(&door.gateway.state, &stream);
+        let login = certificate::log_in(&node.gateway.state, &stream);
         assert_eq!(login.is_some(), is_let_in);
     }
     fs::remove_dir_all(&folder).expect("removed");

@@ -3,47 +3,47 @@
 use millrace_gateway::GatewayConfig;
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door};
+use super::rig::{Answer, Node};
 
-pub(super) async fn ask(door: &Door, path: &str, headers: &[(&str, &str)]) -> Answer {
-    door.call("GET", path, headers, "").await
+pub(super) async fn ask(node: &Node, path: &str, headers: &[(&str, &str)]) -> Answer {
+    node.call("GET", path, headers, "").await
 }
 
 #[tokio::test]
 async fn a_browser_is_led_to_the_console_whose_page_runs_its_own_files_alone() {
-    let door = Door::new();
+    let node = Node::new();
     let browser = ("accept", "text/html,*/*;q=0.8");
     for (path, headers) in [("/", &[browser][..]), ("/console", &[])] {
-        let led = ask(&door, path, headers).await.expect(307);
-        assert_eq!(led.header("location"), "/console/");
+        let led = ask(&node, path, headers).await.with(307);
+        assert_eq!(led.header_text("location"), "/console/");
     }
-    let page = ask(&door, "/console/", &[]).await.expect(200);
-    assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
-    let policy = page.header("content-security-policy");
+    let page = ask(&node, "/console/", &[]).await.with(200);
+    assert_eq!(page.header_text("content-type"), "text/html; charset=utf-8");
+    let policy = page.header_text("content-security-policy");
     assert!(policy.contains("script-src 'self';"), "{policy}");
     assert!(!policy.contains("unsafe"), "{policy}");
-    let text = String::from_utf8(page.body.to_vec()).expect("UTF-8");
+    let text = String::from_utf8(page.body.clone()).expect("UTF-8");
     assert!(text.contains("src=\"./index.js\""), "{text}");
-    let script = ask(&door, "/console/index.js", &[]).await.expect(200);
-    let media_type = script.header("content-type");
+    let script = ask(&node, "/console/index.js", &[]).await.with(200);
+    let media_type = script.header_text("content-type");
     assert_eq!(media_type, "text/javascript; charset=utf-8");
 }
 
 #[tokio::test]
 async fn a_file_that_the_browser_has_is_not_sent_again() {
-    let door = Door::new();
-    let first = ask(&door, "/console/index.css", &[]).await.expect(200);
-    let tag = first.header("etag").to_owned();
+    let node = Node::new();
+    let first = ask(&node, "/console/index.css", &[]).await.with(200);
+    let tag = first.header_text("etag").to_owned();
     let strong = tag.trim_start_matches("W/").to_owned();
     for known in [tag.clone(), strong, format!("\"x\", {tag}")] {
         let headers = [("if-none-match", known.as_str())];
-        let again = ask(&door, "/console/index.css", &headers).await;
-        assert!(again.expect(304).body.is_empty());
+        let again = ask(&node, "/console/index.css", &headers).await;
+        assert!(again.with(304).body.is_empty());
     }
     let headers = [("if-none-match", "\"other\"")];
-    let other = ask(&door, "/console/index.css", &headers).await;
+    let other = ask(&node, "/console/index.css", &headers).await;
     other.expect(200);
-    let missing = ask(&door, "/console/missing.js", &[]).await;
+    let missing = ask(&node, "/console/missing.js", &[]).await;
     missing.fails(404, "not_found");
 }
 
@@ -53,29 +53,29 @@ async fn a_broker_without_console_says_so_and_shows_browsers_the_first_commands(
         has_console: false,
         ..GatewayConfig::default()
     };
-    let door = Door::on(config, 1);
+    let node = Node::on(config, 1);
     for path in ["/console", "/console/", "/console/index.js"] {
-        ask(&door, path, &[]).await.fails(404, "not_found");
+        ask(&node, path, &[]).await.fails(404, "not_found");
     }
-    let page = ask(&door, "/", &[("accept", "text/html")]).await;
-    let page = String::from_utf8(page.expect(200).body.to_vec()).expect("UTF-8");
+    let page = ask(&node, "/", &[("accept", "text/html")]).await;
+    let page = String::from_utf8(page.with(200).body).expect("UTF-8");
     assert!(page.contains("/v1/queues/inbox") && !page.contains("/console/"));
 }
 
 #[tokio::test]
 async fn lists_have_counters_when_they_are_asked_for() {
-    let door = Door::new();
+    let node = Node::new();
     for path in ["/v1/queues/a", "/v1/queues/b", "/v1/topics/orders"] {
-        door.create(path, &json!({})).await;
+        node.create(path, &json!({})).await;
     }
     let subscription = "/v1/topics/orders/subscriptions/all";
     let config = json!({"to": {"queue": "b"}, "paused": true});
-    door.create(subscription, &config).await;
+    node.create(subscription, &config).await;
     for path in ["/v1/topics/orders/messages", "/v1/queues/a/messages"] {
-        let sent = door.post(path, &json!({"total": 1})).await;
+        let sent = node.post(path, &json!({"total": 1})).await;
         sent.expect(200);
     }
-    let items = async |path: &str| door.read(path).await["items"].clone();
+    let items = async |path: &str| node.read(path).await["items"].clone();
     let counters = |items: &Value| -> Vec<Value> {
         let items = items.as_array().expect("a list").iter();
         items.map(|item| item["counters"].clone()).collect()
@@ -87,7 +87,7 @@ async fn lists_have_counters_when_they_are_asked_for() {
     );
     let topics = counters(&items("/v1/topics?usage=true").await);
     assert_eq!(topics, [json!({"published": 1, "kept": 1})]);
-    let one = door.get("/v1/topics/orders?usage=true").await.expect(200);
+    let one = node.get("/v1/topics/orders?usage=true").await.with(200);
     assert_eq!(one.json()["counters"], topics[0]);
     for path in ["/v1/subscriptions", "/v1/topics/orders/subscriptions"] {
         let found = items(&format!("{path}?usage=true")).await;
@@ -97,18 +97,18 @@ async fn lists_have_counters_when_they_are_asked_for() {
     // What a list shows can be sent back.
     let shown = items("/v1/subscriptions?usage=true").await[0].clone();
     assert_eq!(shown["topic"], "orders");
-    door.update(subscription, &shown).await;
+    node.update(subscription, &shown).await;
 }
 
 #[tokio::test]
 async fn the_oldest_message_gets_older_while_nothing_happens() {
-    let door = Door::new();
-    door.create("/v1/queues/q", &json!({})).await;
-    let sent = door.post("/v1/queues/q/messages", &json!({})).await;
+    let node = Node::new();
+    node.create("/v1/queues/q", &json!({})).await;
+    let sent = node.post("/v1/queues/q/messages", &json!({})).await;
     sent.expect(200);
-    door.pass(90_000);
-    let one = door.read("/v1/queues/q").await;
-    let list = door.read("/v1/queues?usage=true").await;
+    node.pass(90_000);
+    let one = node.read("/v1/queues/q").await;
+    let list = node.read("/v1/queues?usage=true").await;
     for queue in [&one, &list["items"][0]] {
         assert_eq!(queue["counters"]["oldest_ready_age_seconds"], 90);
     }
@@ -116,22 +116,22 @@ async fn the_oldest_message_gets_older_while_nothing_happens() {
 
 #[tokio::test]
 async fn the_subscriptions_of_all_topics_come_in_pages() {
-    let door = Door::new();
-    door.create("/v1/queues/q", &json!({})).await;
+    let node = Node::new();
+    node.create("/v1/queues/q", &json!({})).await;
     // A dash comes before the slash of a name, and after the end of one.
     let all = ["a/x", "a/y", "a-b/x", "b/x"];
     for one in all {
         let (topic, name) = one.split_once('/').expect("two names");
-        door.put(&format!("/v1/topics/{topic}"), &json!({})).await;
+        node.put(&format!("/v1/topics/{topic}"), &json!({})).await;
         let path = format!("/v1/topics/{topic}/subscriptions/{name}");
         let config = json!({"to": {"queue": "q"}});
-        door.create(&path, &config).await;
+        node.create(&path, &config).await;
     }
     let mut found = Vec::new();
     let mut after = String::new();
     loop {
         let path = format!("/v1/subscriptions?limit=1&after={after}");
-        let page = door.read(&path).await;
+        let page = node.read(&path).await;
         for item in page["items"].as_array().expect("a list") {
             let part = |name| item[name].as_str().expect("text");
             found.push(format!("{}/{}", part("topic"), part("name")));
@@ -142,6 +142,6 @@ async fn the_subscriptions_of_all_topics_come_in_pages() {
         }
     }
     assert_eq!(found, all);
-    let some = door.get("/v1/subscriptions?prefix=a-").await.expect(200);
+    let some = node.get("/v1/subscriptions?prefix=a-").await.with(200);
     assert_eq!(some.json()["items"].as_array().map(Vec::len), Some(1));
 }

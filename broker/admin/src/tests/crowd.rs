@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use super::rig::{Door, JSON, Setting};
+use super::rig::{JSON, Node, Setting};
 use super::sockets::{LIVE, PATIENCE, Server, answer, server};
 
 const MIB: usize = 1024 * 1024;
@@ -54,7 +54,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
     let path = "/v1/queues/work/messages";
     for _ in 0..8 {
         let event = vec![b'x'; MIB - 1024];
-        server.door.submit(path, TEXT, event).await;
+        server.node.submit(path, TEXT, event).await;
     }
     let mut crowd = Vec::new();
     for _ in 0..20 {
@@ -83,7 +83,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
     }
     assert_eq!((served, refused), (1, 19));
     // All of them have read by now, and what found no room went back.
-    let messages = server.door.receive().await;
+    let messages = server.node.receive().await;
     assert_eq!(messages.len(), 8);
 }
 
@@ -93,10 +93,10 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
         answer_bytes: 2 * MIB,
         ..Limits::default()
     };
-    let door = Door::with(limits).with_orders().await;
-    door.submit("/v1/queues/work/messages", TEXT, vec![b'x'; MIB / 2])
+    let node = Node::with(limits).with_orders().await;
+    node.submit("/v1/queues/work/messages", TEXT, vec![b'x'; MIB / 2])
         .await;
-    let taken = door
+    let taken = node
         .service()
         .context()
         .responses()
@@ -105,35 +105,35 @@ async fn messages_that_find_no_room_go_back_to_their_queue() {
             2 * MIB - 1024,
         )
         .expect("room");
-    let answer = door
+    let answer = node
         .post("/v1/queues/work/receive", &json!({}))
         .await
-        .expect(429);
-    assert_eq!(answer.header("retry-after"), "1");
-    let list = door.get("/v1/queues/work/messages").await;
+        .with(429);
+    assert_eq!(answer.header_text("retry-after"), "1");
+    let list = node.get("/v1/queues/work/messages").await;
     list.fails(429, "overloaded");
     drop(taken);
-    let messages = door.receive().await;
+    let messages = node.receive().await;
     assert_eq!(messages.len(), 1, "leased no more");
     assert_eq!(messages[0]["receive_count"], 1, "nobody saw it");
 }
 
 #[tokio::test]
 async fn a_list_ends_where_its_items_are_large() {
-    let door = Door::new();
+    let node = Node::new();
     let schema = json!({"schema": {"description": "x".repeat(500_000)}});
     for at in 0..20 {
         let path = format!("/v1/topics/t{at:02}");
-        door.call("PUT", &path, JSON, schema.to_string())
+        node.call("PUT", &path, JSON, schema.to_string())
             .await
             .expect(201);
     }
     let (mut names, mut after) = (Vec::new(), String::new());
     loop {
-        let page = door
+        let page = node
             .get(&format!("/v1/topics?limit=1000&after={after}"))
             .await
-            .expect(200);
+            .with(200);
         assert!(page.body.len() < 9 * MIB, "{}", page.body.len());
         let page = page.json();
         let items = page["items"].as_array().expect("items").clone();
@@ -183,9 +183,9 @@ async fn a_storm_of_connections_waits_for_nobody() {
 
 #[tokio::test]
 async fn a_long_poll_that_waits_holds_little() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let path = "/v1/queues/work/receive";
-    let Found::Route(route, params) = door.gateway.router.find(&Method::POST, path) else {
+    let Found::Route(route, params) = node.gateway.router.find(&Method::POST, path) else {
         panic!("a route");
     };
     let request = Request::post(path)
@@ -193,8 +193,8 @@ async fn a_long_poll_that_waits_holds_little() {
         .expect("a request");
     let (head, body) = request.into_parts();
     let call = Call {
-        gateway: door.gateway.state.clone(),
-        service: door.service().clone(),
+        gateway: node.gateway.state.clone(),
+        service: node.service().clone(),
         principal: Principal::new(Who::Anybody, None),
         known: &route.query,
         params,

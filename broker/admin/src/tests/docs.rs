@@ -3,7 +3,7 @@
 use millrace_gateway::{DocsFile, GatewayConfig};
 
 use super::console::ask;
-use super::rig::Door;
+use super::rig::Node;
 
 const FILES: [(&str, &str); 2] = [("index.html", "<h1>Millrace</h1>"), ("docs.js", "start()")];
 
@@ -27,35 +27,35 @@ pub(super) fn served() -> GatewayConfig {
 
 #[tokio::test]
 async fn pages_are_served_with_a_policy_that_lets_them_run_their_own_files_alone() {
-    let door = Door::with(served());
-    let led = ask(&door, "/docs", &[]).await.expect(307);
-    assert_eq!(led.header("location"), "/docs/");
+    let node = Node::with(served());
+    let led = ask(&node, "/docs", &[]).await.with(307);
+    assert_eq!(led.header_text("location"), "/docs/");
     for path in ["/docs/", "/docs/index", "/docs/index.html"] {
-        let page = ask(&door, path, &[]).await.expect(200);
-        assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
-        assert_eq!(page.header("x-content-type-options"), "nosniff");
-        let policy = page.header("content-security-policy");
+        let page = ask(&node, path, &[]).await.with(200);
+        assert_eq!(page.header_text("content-type"), "text/html; charset=utf-8");
+        assert_eq!(page.header_text("x-content-type-options"), "nosniff");
+        let policy = page.header_text("content-security-policy");
         assert!(policy.contains("script-src 'self';"), "{policy}");
         assert!(!policy.contains("unsafe"), "{policy}");
-        let known = [("if-none-match", page.header("etag"))];
-        ask(&door, path, &known).await.expect(304);
+        let known = [("if-none-match", page.header_text("etag"))];
+        ask(&node, path, &known).await.expect(304);
     }
-    let script = ask(&door, "/docs/docs.js", &[]).await.expect(200);
-    let media_type = script.header("content-type");
+    let script = ask(&node, "/docs/docs.js", &[]).await.with(200);
+    let media_type = script.header_text("content-type");
     assert_eq!(media_type, "text/javascript; charset=utf-8");
-    let missing = ask(&door, "/docs/missing", &[]).await;
+    let missing = ask(&node, "/docs/missing", &[]).await;
     missing.fails(404, "not_found");
 }
 
 #[tokio::test]
 async fn a_broker_without_documentation_says_so_and_does_not_name_it() {
-    let served = ask(&Door::with(served()), "/", &[]).await.expect(200);
+    let served = ask(&Node::with(served()), "/", &[]).await.with(200);
     assert!(String::from_utf8_lossy(&served.body).contains("/docs/"));
-    let door = Door::new();
+    let node = Node::new();
     for path in ["/docs", "/docs/", "/docs/docs.js"] {
-        let refused = ask(&door, path, &[]).await.expect(404);
+        let refused = ask(&node, path, &[]).await.with(404);
         assert!(String::from_utf8_lossy(&refused.body).contains("--no-docs"));
     }
-    let front = ask(&door, "/", &[]).await.expect(200);
+    let front = ask(&node, "/", &[]).await.with(200);
     assert!(!String::from_utf8_lossy(&front.body).contains("/docs/"));
 }

@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use super::rig::Door;
+use super::rig::Node;
 
 #[tokio::test]
 async fn the_document_is_openapi_3_1_with_every_reference_in_it() {
-    let door = Door::new();
-    let document = door.read("/openapi.json").await;
+    let node = Node::new();
+    let document = node.read("/openapi.json").await;
     assert!(
         document["openapi"]
             .as_str()
@@ -40,8 +40,8 @@ fn collect(value: &Value, references: &mut Vec<String>) {
 
 #[tokio::test]
 async fn every_operation_has_an_id_of_its_own_and_problems_of_one_form() {
-    let door = Door::new();
-    let document = door.read("/openapi.json").await;
+    let node = Node::new();
+    let document = node.read("/openapi.json").await;
     let mut ids = std::collections::BTreeSet::new();
     for item in document["paths"].as_object().expect("paths").values() {
         for operation in item.as_object().expect("operations").values() {
@@ -69,8 +69,8 @@ async fn every_operation_has_an_id_of_its_own_and_problems_of_one_form() {
 
 #[tokio::test]
 async fn the_signature_of_a_plugin_is_a_parameter_where_one_is_stored() {
-    let door = Door::new();
-    let document = door.read("/openapi.json").await;
+    let node = Node::new();
+    let document = node.read("/openapi.json").await;
     let has_signature = |path: &str, method: &str| {
         let parameters = &document["paths"][path][method]["parameters"];
         let mut all = parameters.as_array().expect("a list").iter();

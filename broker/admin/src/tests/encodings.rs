@@ -8,7 +8,8 @@ use millrace_service::Limits;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door};
+use super::rig::Lenient as _;
+use super::rig::{Answer, Node};
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 
@@ -24,17 +25,17 @@ fn zstd(text: &[u8]) -> Vec<u8> {
     compress_to_vec(text, CompressionLevel::Fastest)
 }
 
-async fn publish(door: &Door, encoding: &str, body: Vec<u8>) -> Answer {
+async fn publish(node: &Node, encoding: &str, body: Vec<u8>) -> Answer {
     let headers = [
         ("content-type", "application/json"),
         ("content-encoding", encoding),
     ];
-    door.call("POST", TOPIC, &headers, body).await
+    node.call("POST", TOPIC, &headers, body).await
 }
 
 #[tokio::test]
 async fn bodies_come_in_gzip_and_zstd() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let event = json!({"region": "eu", "text": "x".repeat(300_000)});
     let text = event.to_string();
     let (head, tail) = text.as_bytes().split_at(1000);
@@ -47,30 +48,30 @@ async fn bodies_come_in_gzip_and_zstd() {
         ("", text.clone().into_bytes()),
         ("identity", text.clone().into_bytes()),
     ] {
-        publish(&door, encoding, body).await.expect(200);
-        let messages = door.receive().await;
+        publish(&node, encoding, body).await.expect(200);
+        let messages = node.receive().await;
         assert_eq!(messages.len(), 1, "{encoding}");
         assert_eq!(messages[0]["event"]["data"], event, "{encoding}");
     }
     let headers = [("content-encoding", "gzip")];
     let config = gzip(br#"{"visibility_seconds":7}"#);
-    let answer = door.call("PUT", "/v1/queues/other", &headers, config).await;
-    assert_eq!(answer.expect(201).json()["visibility_seconds"], 7);
+    let answer = node.call("PUT", "/v1/queues/other", &headers, config).await;
+    assert_eq!(answer.with(201).json()["visibility_seconds"], 7);
 }
 
 #[tokio::test]
 async fn other_encodings_are_refused_with_what_is_taken() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for encoding in ["br", "deflate", "gzip, gzip", "gzip, br", "\u{e9}"] {
-        let answer = publish(&door, encoding, gzip(b"{}")).await.expect(415);
+        let answer = publish(&node, encoding, gzip(b"{}")).await.with(415);
         assert_eq!(answer.code(), "unsupported_encoding", "{encoding}");
-        assert_eq!(answer.header("accept-encoding"), "gzip, zstd");
+        assert_eq!(answer.header_text("accept-encoding"), "gzip, zstd");
     }
 }
 
 #[tokio::test]
 async fn bodies_that_are_not_what_they_say_are_malformed() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let text = br#"{"region": "eu", "total": 12.5, "other": [1, 2, 3, 4, 5, 6, 7, 8]}"#;
     let mut wrong_sum = zstd(text);
     *wrong_sum.last_mut().expect("a checksum") ^= 1;
@@ -90,61 +91,61 @@ async fn bodies_that_are_not_what_they_say_are_malformed() {
         ("zstd", wrong_sum),
         ("zstd", window),
     ] {
-        let answer = publish(&door, encoding, body.clone()).await.expect(400);
+        let answer = publish(&node, encoding, body.clone()).await.with(400);
         assert_eq!(answer.code(), "malformed_encoding", "{encoding} {body:?}");
     }
     assert!(
-        door.receive().await.is_empty(),
+        node.receive().await.is_empty(),
         "nothing of it was accepted"
     );
 }
 
 #[tokio::test]
 async fn a_small_body_that_becomes_a_large_one_is_too_large() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let much = vec![b'0'; 200 * 1024 * 1024];
     for (encoding, bomb) in [("gzip", gzip(&much)), ("zstd", zstd(&much))] {
         assert!(bomb.len() < 1024 * 1024, "{encoding} {}", bomb.len());
-        let answer = publish(&door, encoding, bomb.clone()).await.expect(413);
+        let answer = publish(&node, encoding, bomb.clone()).await.with(413);
         assert_eq!(answer.code(), "message_too_large", "{encoding}");
         let headers = [("content-encoding", encoding)];
-        let answer = door
+        let answer = node
             .call("PUT", "/v1/queues/work", &headers, bomb)
             .await
-            .expect(413);
+            .with(413);
         assert_eq!(answer.code(), "body_too_large", "{encoding}");
     }
-    let door = Door::with(Limits {
+    let node = Node::with(Limits {
         request_bytes: 1024 * 1024,
         ..Limits::default()
     });
-    let door = door.with_orders().await;
-    let answer = publish(&door, "gzip", gzip(&much[..2 * 1024 * 1024]))
+    let node = node.with_orders().await;
+    let answer = publish(&node, "gzip", gzip(&much[..2 * 1024 * 1024]))
         .await
-        .expect(429);
+        .with(429);
     assert_eq!(answer.code(), "overloaded");
-    assert_eq!(answer.header("retry-after"), "1");
+    assert_eq!(answer.header_text("retry-after"), "1");
 }
 
 /// The document of an answer in gzip.
 fn decoded(answer: &Answer) -> Value {
-    assert_eq!(answer.header("content-encoding"), "gzip");
+    assert_eq!(answer.header_text("content-encoding"), "gzip");
     answer.decoded().json()
 }
 
 #[tokio::test]
 async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let takes = [("accept-encoding", "gzip, deflate, br")];
     for (bytes, is_encoded) in [(1000, false), (20_000, true), (900_000, true)] {
-        door.submit(TOPIC, NONE, vec![b'x'; bytes]).await;
+        node.submit(TOPIC, NONE, vec![b'x'; bytes]).await;
         let peek = "/v1/queues/work/messages?state=ready";
-        let plain = door.get(peek).await.expect(200);
-        assert_eq!(plain.header("content-encoding"), "");
+        let plain = node.get(peek).await.with(200);
+        assert_eq!(plain.header_text("content-encoding"), "");
         let vary = if is_encoded { "accept-encoding" } else { "" };
-        assert_eq!(plain.header("vary"), vary);
-        let encoded = door.call("GET", peek, &takes, "").await.expect(200);
-        assert_eq!(encoded.header("vary"), vary);
+        assert_eq!(plain.header_text("vary"), vary);
+        let encoded = node.call("GET", peek, &takes, "").await.with(200);
+        assert_eq!(encoded.header_text("vary"), vary);
         if is_encoded {
             assert!(encoded.body.len() < plain.body.len() / 10);
             assert_eq!(decoded(&encoded), plain.json());
@@ -152,7 +153,7 @@ async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
             assert_eq!(encoded.json(), plain.json());
         }
         let receive = "/v1/queues/work/receive";
-        let answer = door.submit(receive, &takes, "").await;
+        let answer = node.submit(receive, &takes, "").await;
         let messages = if is_encoded {
             decoded(&answer)
         } else {
@@ -160,28 +161,25 @@ async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
         };
         assert_eq!(messages["messages"][0]["receive_count"], 1);
     }
-    let openapi = door
+    let openapi = node
         .call("GET", "/openapi.json", &takes, "")
         .await
-        .expect(200);
+        .with(200);
     assert!(decoded(&openapi)["openapi"].is_string());
 }
 
 #[tokio::test]
 async fn an_encoded_answer_has_a_weak_tag_that_is_as_good() {
-    let door = Door::new();
+    let node = Node::new();
     let schema = json!({"schema": {"description": "x".repeat(20_000)}});
-    door.create("/v1/topics/t", &schema).await;
+    node.create("/v1/topics/t", &schema).await;
     let takes = [("accept-encoding", "gzip")];
-    let answer = door
-        .call("GET", "/v1/topics/t", &takes, "")
-        .await
-        .expect(200);
+    let answer = node.call("GET", "/v1/topics/t", &takes, "").await.with(200);
     assert_eq!(decoded(&answer)["name"], "t");
-    let tag = answer.header("etag");
+    let tag = answer.header_text("etag");
     assert!(tag.starts_with("W/\""), "{tag}");
     let known = [("if-none-match", tag)];
-    door.call("GET", "/v1/topics/t", &known, "")
+    node.call("GET", "/v1/topics/t", &known, "")
         .await
         .expect(304);
 }

@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use serde_json::{Value, json};
 
-use super::rig::{BATCH, Door, EVENT};
+use super::rig::{BATCH, EVENT, Node};
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 
@@ -17,10 +17,10 @@ const BINARY: [(&str, &str); 5] = [
 ];
 
 async fn published(headers: &[(&str, &str)], body: &'static [u8]) -> Value {
-    let door = Door::new().with_orders().await;
-    let answer = door.submit(TOPIC, headers, body).await.json();
+    let node = Node::new().with_orders().await;
+    let answer = node.submit(TOPIC, headers, body).await.json();
     assert_eq!(answer["messages"][0]["deliveries"], 1, "{answer}");
-    let mut messages = door.receive().await;
+    let mut messages = node.receive().await;
     assert_eq!(messages.len(), 1);
     assert_eq!(messages[0]["event"]["id"], answer["messages"][0]["id"]);
     messages.remove(0)["event"].take()
@@ -99,9 +99,9 @@ async fn data_is_json_text_or_bytes_by_its_media_type_and_its_content() {
 #[tokio::test]
 async fn structured_events_come_out_byte_for_byte() {
     let text = br#"{ "id":"1", "specversion" : "1.0","type":"t","source":"s", "data": {"z":1.0e2,"a":"\u00e9"} }"#;
-    let door = Door::new().with_orders().await;
-    door.submit(TOPIC, EVENT, text.as_slice()).await;
-    let answer = door.invoke("/v1/queues/work/receive", &json!({})).await;
+    let node = Node::new().with_orders().await;
+    node.submit(TOPIC, EVENT, text.as_slice()).await;
+    let answer = node.invoke("/v1/queues/work/receive", &json!({})).await;
     let body = std::str::from_utf8(&answer.body).expect("UTF-8");
     assert!(
         body.contains(std::str::from_utf8(text).expect("UTF-8")),
@@ -163,10 +163,10 @@ async fn the_requests_trace_is_handed_on_unless_the_event_has_one() {
 
 #[tokio::test]
 async fn a_batch_has_one_result_an_event_in_order() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let good = |id: &str| json!({"specversion": "1.0", "id": id, "source": "s", "type": "t"});
     let batch = json!([good("a"), {"specversion": "1.0"}, good("b"), 7]).to_string();
-    let answer = door.submit(TOPIC, BATCH, batch).await.json();
+    let answer = node.submit(TOPIC, BATCH, batch).await.json();
     let results = answer["messages"].as_array().expect("results");
     assert_eq!(results.len(), 4);
     assert_eq!(
@@ -175,42 +175,38 @@ async fn a_batch_has_one_result_an_event_in_order() {
     );
     assert_eq!(results[1]["error"]["code"], "missing_attribute");
     assert_eq!(results[3]["error"]["code"], "invalid_event");
-    assert_eq!(door.receive().await.len(), 2);
+    assert_eq!(node.receive().await.len(), 2);
 
     let bad = json!([{"specversion": "0.3", "id": "x", "source": "s", "type": "t"}, 7]).to_string();
-    let refused = door
-        .call("POST", TOPIC, BATCH, bad)
-        .await
-        .expect(400)
-        .json();
+    let refused = node.call("POST", TOPIC, BATCH, bad).await.with(400).json();
     assert_eq!(refused["code"], "unsupported_specversion");
     assert_eq!(refused["messages"][1]["error"]["code"], "invalid_event");
 }
 
 #[tokio::test]
 async fn an_idempotency_key_is_accepted_once() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let key = [("idempotency-key", "k-1"), ("content-type", "text/plain")];
     for path in [TOPIC, "/v1/queues/work/messages"] {
-        let first = door.submit(path, &key, "one").await.json();
-        let again = door.submit(path, &key, "one").await.json();
+        let first = node.submit(path, &key, "one").await.json();
+        let again = node.submit(path, &key, "one").await.json();
         assert_eq!(first, again, "a retry gets the first answer");
-        let other = door.call("POST", path, &key, "two").await;
+        let other = node.call("POST", path, &key, "two").await;
         other.fails(422, "idempotency_key_reused");
-        assert_eq!(door.receive().await.len(), 1);
+        assert_eq!(node.receive().await.len(), 1);
     }
 }
 
 #[tokio::test]
 async fn a_delay_keeps_messages_away() {
-    let door = Door::new().with_orders().await;
-    door.submit(TOPIC, &[("millrace-delay-seconds", "60")], "late")
+    let node = Node::new().with_orders().await;
+    node.submit(TOPIC, &[("millrace-delay-seconds", "60")], "late")
         .await;
-    assert!(door.receive().await.is_empty());
-    let peeked = door.read("/v1/queues/work/messages?state=delayed").await;
+    assert!(node.receive().await.is_empty());
+    let peeked = node.read("/v1/queues/work/messages?state=delayed").await;
     assert_eq!(peeked["items"][0]["state"], "delayed");
-    door.pass(60_000);
-    assert_eq!(door.receive().await.len(), 1);
+    node.pass(60_000);
+    assert_eq!(node.receive().await.len(), 1);
 }
 
 #[tokio::test]
@@ -231,53 +227,53 @@ async fn events_of_a_batch_have_times_and_ids_of_their_own() {
         ids.collect()
     };
     for path in [TOPIC, "/v1/queues/work/messages"] {
-        let door = Door::new().with_orders().await;
+        let node = Node::new().with_orders().await;
         let for_ever = json!({"retention_seconds": null});
-        door.update("/v1/queues/work", &for_ever).await;
+        node.update("/v1/queues/work", &for_ever).await;
         // A delay of the request is for events that have no time of their own.
         let headers = [BATCH[0], ("millrace-delay-seconds", "10")];
-        let answer = door.call("POST", path, &headers, batch.to_string()).await;
-        let results = answer.expect(200).json()["messages"].clone();
+        let answer = node.call("POST", path, &headers, batch.to_string()).await;
+        let results = answer.with(200).json()["messages"].clone();
         assert_eq!(results[2]["sequence"], results[3]["sequence"], "{results}");
         for wrong in [&results[4], &results[5]] {
             assert_eq!(wrong["error"]["code"], "invalid_attribute", "{results}");
         }
-        assert_eq!(ids(door.receive().await), ["past"]);
-        door.pass(10_000);
-        assert_eq!(ids(door.receive().await), ["first"]);
+        assert_eq!(ids(node.receive().await), ["past"]);
+        node.pass(10_000);
+        assert_eq!(ids(node.receive().await), ["first"]);
     }
 }
 
 #[tokio::test]
 async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let schema =
         json!({"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]});
     let topic = json!({"schema": schema});
-    door.update("/v1/topics/orders", &topic).await;
-    let refused = door
+    node.update("/v1/topics/orders", &topic).await;
+    let refused = node
         .call("POST", TOPIC, &BINARY, "{\"n\":\"x\"}")
         .await
-        .expect(422);
+        .with(422);
     assert_eq!(refused.code(), "schema_violation");
     assert_eq!(refused.json()["errors"][0]["pointer"], "/data/n");
-    let not_json = door.call("POST", TOPIC, &[], "text").await.expect(422);
+    let not_json = node.call("POST", TOPIC, &[], "text").await.with(422);
     assert_eq!(not_json.json()["pointer"], "/data");
-    door.submit(TOPIC, &BINARY, "{\"n\":1}").await;
+    node.submit(TOPIC, &BINARY, "{\"n\":1}").await;
     let lax = json!({"schema": topic["schema"], "schema_mode": "warn"});
-    door.update("/v1/topics/orders", &lax).await;
-    door.submit(TOPIC, &BINARY, "{}").await;
-    let metrics = door.get("/metrics").await.expect(200);
+    node.update("/v1/topics/orders", &lax).await;
+    node.submit(TOPIC, &BINARY, "{}").await;
+    let metrics = node.get("/metrics").await.with(200);
     let text = std::str::from_utf8(&metrics.body).expect("UTF-8");
     assert!(text.contains("\nmillrace_events_warned_total 1\n"));
-    assert_eq!(door.receive().await.len(), 2);
+    assert_eq!(node.receive().await.len(), 2);
 }
 
 /// How many other requests the one thread of this test answers while it publishes numbers of so
 /// many bytes under a schema.
-async fn answered_beside(door: &Door, bytes: usize) -> usize {
+async fn answered_beside(node: &Node, bytes: usize) -> usize {
     let numbers = format!("[{}1]", "1,".repeat(bytes / 2));
-    let mut publish = pin!(door.call("POST", TOPIC, &BINARY, numbers));
+    let mut publish = pin!(node.call("POST", TOPIC, &BINARY, numbers));
     let mut answered = 0;
     loop {
         tokio::select! {
@@ -286,7 +282,7 @@ async fn answered_beside(door: &Door, bytes: usize) -> usize {
                 answer.expect(200);
                 return answered;
             }
-            other = door.get("/livez") => {
+            other = node.get("/livez") => {
                 other.expect(200);
                 answered += 1;
             }
@@ -296,24 +292,24 @@ async fn answered_beside(door: &Door, bytes: usize) -> usize {
 
 #[tokio::test]
 async fn a_check_that_takes_long_delays_nobody_and_a_short_one_is_made_at_once() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let schema = json!({"type": "array", "items": {"type": "integer", "minimum": 0}});
     let topic = json!({ "schema": schema });
-    door.update("/v1/topics/orders", &topic).await;
+    node.update("/v1/topics/orders", &topic).await;
     // Compiles the schema.
-    answered_beside(&door, 2).await;
-    assert_eq!(answered_beside(&door, 1_000).await, 0);
-    let answered = answered_beside(&door, 1_000_000).await;
+    answered_beside(&node, 2).await;
+    assert_eq!(answered_beside(&node, 1_000).await, 0);
+    let answered = answered_beside(&node, 1_000_000).await;
     assert!(answered > 0, "nobody else was answered meanwhile");
 }
 
 #[tokio::test]
 async fn text_that_would_burst_when_escaped_goes_through_as_bytes() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let text = "\u{1}".repeat(1_000_000);
-    door.submit(TOPIC, &[("content-type", "text/plain")], text)
+    node.submit(TOPIC, &[("content-type", "text/plain")], text)
         .await;
-    let received = door.receive().await;
+    let received = node.receive().await;
     let data = received[0]["event"]["data_base64"]
         .as_str()
         .expect("base64");
@@ -322,12 +318,12 @@ async fn text_that_would_burst_when_escaped_goes_through_as_bytes() {
 
 #[tokio::test]
 async fn explain_tells_what_each_subscription_did() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let filtered = json!({"filter": {"tags": ["eu"]}, "to": {"queue": "work"}});
-    door.create("/v1/topics/orders/subscriptions/eu", &filtered)
+    node.create("/v1/topics/orders/subscriptions/eu", &filtered)
         .await;
     let path = format!("{TOPIC}?explain=true");
-    let answer = door.submit(&path, &[], "x").await.json();
+    let answer = node.submit(&path, &[], "x").await.json();
     let want = json!([
         {"name": "all", "outcome": "delivered", "to": ["work"]},
         {"name": "eu", "outcome": "filtered", "to": []},
@@ -337,13 +333,16 @@ async fn explain_tells_what_each_subscription_did() {
 
 #[tokio::test]
 async fn a_stale_plan_is_made_again_and_at_last_given_up() {
-    let door = Door::new().with_orders().await;
-    door.ledger.make_stale(3);
-    door.submit(TOPIC, &[], "x").await;
-    door.ledger.make_stale(100);
-    let given_up = door.call("POST", TOPIC, &[], "x").await.expect(503);
+    let node = Node::new().with_orders().await;
+    node.ledger.make_stale(3);
+    node.submit(TOPIC, &[], "x").await;
+    node.ledger.make_stale(100);
+    let given_up = node.call("POST", TOPIC, &[], "x").await.with(503);
     assert_eq!(
-        (given_up.code().as_str(), given_up.header("retry-after")),
+        (
+            given_up.code().as_str(),
+            given_up.header_text("retry-after")
+        ),
         ("not_ready", "1")
     );
 }

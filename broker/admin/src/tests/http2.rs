@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::quotas::limited;
-use super::rig::Door;
+use super::rig::Node;
 use super::sockets::{LIVE, PATIENCE, Server, answer, behind, server};
 use super::strangers::closed;
 
@@ -108,7 +108,7 @@ async fn the_first_bytes_tell_the_protocol_however_they_come() {
 
 #[tokio::test]
 async fn the_head_of_a_stranger_is_bounded() {
-    let server = behind(Door::with(closed()));
+    let server = behind(Node::with(closed()));
     let mut connection = connect(&server).await;
     // `x: yyy…`, as a literal with a new name, in frames of at most 16 KiB.
     let long = [
@@ -159,8 +159,8 @@ async fn whoever_takes_back_all_requests_loses_the_connection() {
 
 #[tokio::test]
 async fn a_connection_past_the_limit_of_its_user_is_told_so_and_closed() {
-    let server = behind(Door::with(closed()));
-    let bearer = limited(&server.door, &json!({"connections": 1})).await;
+    let server = behind(Node::with(closed()));
+    let bearer = limited(&server.node, &json!({"connections": 1})).await;
     // `authorization`, as a literal with the name 23 of the static table.
     let header = [0x0f, 0x08, u8::try_from(bearer.len()).expect("short")];
     let head = [GET, &[6], b"/v1/me", &header, bearer.as_bytes()].concat();

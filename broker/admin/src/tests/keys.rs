@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::moving::{move_to, with_groups};
 use super::plugins::uploaded;
-use super::rig::{Answer, BATCH, Door, EVENT};
+use super::rig::{Answer, BATCH, EVENT, Node};
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 const QUEUE: &str = "/v1/queues/work/messages";
@@ -27,16 +27,16 @@ fn event(n: usize) -> Value {
 }
 
 /// Sends the request once more: one event, or all of them.
-async fn attempt(door: &Door, path: &str, single: Option<usize>) -> Answer {
+async fn attempt(node: &Node, path: &str, single: Option<usize>) -> Answer {
     let key = ("idempotency-key", "k-1");
     match single {
         Some(n) => {
             let body = event(n).to_string();
-            door.call("POST", path, &[key, EVENT[0]], body).await
+            node.call("POST", path, &[key, EVENT[0]], body).await
         }
         None => {
             let body = Value::from_iter((0..EVENTS).map(event)).to_string();
-            door.call("POST", path, &[key, BATCH[0]], body).await
+            node.call("POST", path, &[key, BATCH[0]], body).await
         }
     }
 }
@@ -80,11 +80,11 @@ fn verdicts() -> impl Strategy<Value = Verdicts> {
 }
 
 impl Verdicts {
-    async fn set(&self, door: &Door) {
+    async fn set(&self, node: &Node) {
         let number = json!({"type": "integer", "maximum": self.largest});
         let schema = json!({"type": "object", "properties": {"n": number}});
         let topic = json!({"schema": schema, "max_message_bytes": self.most_bytes});
-        door.update("/v1/topics/orders", &topic).await;
+        node.update("/v1/topics/orders", &topic).await;
         let config = match self.plugin {
             "none" => json!({}),
             plugin => json!({"do": plugin}),
@@ -96,7 +96,7 @@ impl Verdicts {
             "to": {"queue": "work"},
         });
         let path = "/v1/topics/orders/subscriptions/picky";
-        let put = door.put(path, &subscription).await;
+        let put = node.put(path, &subscription).await;
         assert!(matches!(put.status, 200 | 201), "{put:?}");
     }
 }
@@ -128,20 +128,20 @@ fn turn() -> impl Strategy<Value = Turn> {
 }
 
 impl Turn {
-    async fn take(self, door: &Door) {
+    async fn take(self, node: &Node) {
         match self {
             Self::Limits(most, bytes) => {
                 let queue = json!({"max_entries": most, "max_message_bytes": bytes});
-                door.update("/v1/queues/work", &queue).await;
+                node.update("/v1/queues/work", &queue).await;
             }
             Self::Move(to) => {
-                door.ledger.hold_moves(true);
+                node.ledger.hold_moves(true);
                 // One that is under way already goes on.
-                move_to(door, "work", to).await;
+                move_to(node, "work", to).await;
             }
-            Self::Leaves => door.ledger.leave_moves(),
-            Self::Begins => door.ledger.begin_moves(),
-            Self::Arrives => door.ledger.hold_moves(false),
+            Self::Leaves => node.ledger.leave_moves(),
+            Self::Begins => node.ledger.begin_moves(),
+            Self::Arrives => node.ledger.hold_moves(false),
         }
     }
 }
@@ -163,11 +163,11 @@ proptest! {
         single in prop::option::of(0..EVENTS),
     ) {
         run(async {
-            let door = uploaded().await;
+            let node = uploaded().await;
             let mut first = First::default();
             for verdicts in attempts {
-                verdicts.set(&door).await;
-                first.check(&attempt(&door, TOPIC, single).await);
+                verdicts.set(&node).await;
+                first.check(&attempt(&node, TOPIC, single).await);
             }
         });
     }
@@ -178,13 +178,13 @@ proptest! {
         single in prop::option::of(0..EVENTS),
     ) {
         run(async {
-            let door = with_groups().await;
+            let node = with_groups().await;
             let mut first = First::default();
             for turns in turns {
                 for turn in turns {
-                    turn.take(&door).await;
+                    turn.take(&node).await;
                 }
-                let answer = attempt(&door, QUEUE, single).await;
+                let answer = attempt(&node, QUEUE, single).await;
                 // A queue that is in no group for long is told to be on its way.
                 if answer.code() != "queue_moving" {
                     first.check(&answer);
@@ -196,39 +196,39 @@ proptest! {
 
 #[tokio::test]
 async fn an_event_that_was_accepted_is_not_refused_when_the_schema_changes() {
-    let door = uploaded().await;
+    let node = uploaded().await;
     let lax = Verdicts {
         largest: EVENTS,
         most_bytes: 10_000,
         plugin: "none",
         is_paused: false,
     };
-    lax.set(&door).await;
-    let first = attempt(&door, TOPIC, Some(3)).await.expect(200).json();
+    lax.set(&node).await;
+    let first = attempt(&node, TOPIC, Some(3)).await.with(200).json();
     let strict = Verdicts {
         largest: 0,
         ..lax.clone()
     };
-    strict.set(&door).await;
-    let again = attempt(&door, TOPIC, Some(3)).await.expect(200).json();
+    strict.set(&node).await;
+    let again = attempt(&node, TOPIC, Some(3)).await.with(200).json();
     assert_eq!(first, again);
-    door.delete("/v1/topics/orders/subscriptions/picky")
+    node.delete("/v1/topics/orders/subscriptions/picky")
         .await
         .expect(204);
-    assert_eq!(door.receive().await.len(), 1);
+    assert_eq!(node.receive().await.len(), 1);
 }
 
 #[tokio::test]
 async fn a_batch_keeps_who_was_accepted_and_who_was_refused() {
-    let door = uploaded().await;
+    let node = uploaded().await;
     let verdicts = Verdicts {
         largest: 1,
         most_bytes: 10_000,
         plugin: "reject",
         is_paused: false,
     };
-    verdicts.set(&door).await;
-    let first = attempt(&door, TOPIC, None).await.expect(200).json();
+    verdicts.set(&node).await;
+    let first = attempt(&node, TOPIC, None).await.with(200).json();
     let codes: Vec<_> = (0..EVENTS)
         .map(|at| first["messages"][at]["error"]["code"].as_str())
         .collect();
@@ -248,17 +248,17 @@ async fn a_batch_keeps_who_was_accepted_and_who_was_refused() {
         first["messages"][2]["error"]["errors"][0]["pointer"],
         "/data/n"
     );
-    assert_eq!(door.receive().await.len(), 1);
+    assert_eq!(node.receive().await.len(), 1);
     let lax = Verdicts {
         largest: EVENTS,
         plugin: "none",
         ..verdicts
     };
-    lax.set(&door).await;
-    let again = attempt(&door, TOPIC, None).await.expect(200).json();
+    lax.set(&node).await;
+    let again = attempt(&node, TOPIC, None).await.with(200).json();
     assert_eq!(first, again);
     assert_eq!(
-        door.receive().await.len(),
+        node.receive().await.len(),
         0,
         "nothing is accepted twice, or late"
     );
@@ -266,14 +266,14 @@ async fn a_batch_keeps_who_was_accepted_and_who_was_refused() {
 
 #[tokio::test]
 async fn a_request_of_which_nothing_was_accepted_is_tried_anew() {
-    let door = with_groups().await;
-    Turn::Limits(9, 1_000).take(&door).await;
-    let refused = attempt(&door, QUEUE, Some(0)).await;
+    let node = with_groups().await;
+    Turn::Limits(9, 1_000).take(&node).await;
+    let refused = attempt(&node, QUEUE, Some(0)).await;
     refused.fails(413, "message_too_large");
-    Turn::Limits(9, 10_000).take(&door).await;
-    attempt(&door, QUEUE, Some(0)).await.expect(200);
-    Turn::Limits(9, 1_000).take(&door).await;
-    attempt(&door, QUEUE, Some(0)).await.expect(200);
-    let queue = door.read("/v1/queues/work").await;
+    Turn::Limits(9, 10_000).take(&node).await;
+    attempt(&node, QUEUE, Some(0)).await.expect(200);
+    Turn::Limits(9, 1_000).take(&node).await;
+    attempt(&node, QUEUE, Some(0)).await.expect(200);
+    let queue = node.read("/v1/queues/work").await;
     assert_eq!(queue["group"], GroupId(1).0);
 }

@@ -52,7 +52,7 @@ impl Group {
     }
 }
 
-/// What the door sees of a node.
+/// What the node sees of a node.
 pub(super) struct MemoryLedger {
     clock: Clock,
     groups: Mutex<Vec<Group>>,

@@ -7,28 +7,25 @@ use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
 use super::moving::{move_to, with_groups};
-use super::rig::{Door, JSON};
+use super::rig::{JSON, Node};
 
-async fn sent(door: &Door, count: usize) {
+async fn sent(node: &Node, count: usize) {
     for _ in 0..count {
-        let sent = door.call("POST", "/v1/queues/work/messages", JSON, "{}");
+        let sent = node.call("POST", "/v1/queues/work/messages", JSON, "{}");
         sent.await.expect(200);
     }
 }
 
 /// Runs the deletion of idle queues until the supervisor is dropped.
-fn delete_idle_queues(door: &Door) -> Supervisor {
-    let service = door.gateway.state.service();
+fn delete_idle_queues(node: &Node) -> Supervisor {
+    let service = node.gateway.state.service();
     let supervisor = Supervisor::new(service.context(), &mut Registry::default());
     service.jobs().run_idle_deletion(&supervisor);
     supervisor
 }
 
-async fn received(door: &Door, body: Value) -> Vec<Value> {
-    let answer = door
-        .post("/v1/queues/work/receive", &body)
-        .await
-        .expect(200);
+async fn received(node: &Node, body: Value) -> Vec<Value> {
+    let answer = node.post("/v1/queues/work/receive", &body).await.with(200);
     let answer = answer.json();
     answer["messages"].as_array().expect("messages").clone()
 }
@@ -40,64 +37,61 @@ fn receipts(messages: &[Value]) -> Vec<Value> {
 
 #[tokio::test]
 async fn an_ack_that_comes_late_counts_if_it_says_so() {
-    let door = Door::new().with_orders().await;
-    sent(&door, 1).await;
-    let receipts = [received(&door, json!({})).await[0]["receipt"].clone()];
-    door.pass(31_000);
-    let again = received(&door, json!({})).await;
+    let node = Node::new().with_orders().await;
+    sent(&node, 1).await;
+    let receipts = [received(&node, json!({})).await[0]["receipt"].clone()];
+    node.pass(31_000);
+    let again = received(&node, json!({})).await;
     assert_eq!(again[0]["receive_count"], 2);
     let (path, mut body) = ("/v1/queues/work/ack", json!({"receipts": receipts}));
-    let answer = door.post(path, &body).await.expect(200).json();
+    let answer = node.post(path, &body).await.with(200).json();
     assert_eq!(answer["failed"][0]["code"], "receipt_expired");
     body["late"] = json!(true);
     for _ in 0..2 {
-        let answer = door.post(path, &body).await.expect(200).json();
+        let answer = node.post(path, &body).await.with(200).json();
         assert_eq!(answer, json!({"acked": 1, "failed": []}));
     }
-    door.pass(31_000);
-    assert_eq!(received(&door, json!({})).await, [json!(null); 0]);
+    node.pass(31_000);
+    assert_eq!(received(&node, json!({})).await, [json!(null); 0]);
 }
 
 #[tokio::test]
 async fn a_receive_whose_answer_was_lost_can_be_asked_again() {
-    let door = Door::new().with_orders().await;
-    sent(&door, 3).await;
-    let ask = || received(&door, json!({"max": 2, "attempt": "7c9e"}));
+    let node = Node::new().with_orders().await;
+    sent(&node, 3).await;
+    let ask = || received(&node, json!({"max": 2, "attempt": "7c9e"}));
     let first = ask().await;
-    door.pass(20_000);
+    node.pass(20_000);
     let second = ask().await;
     assert_eq!(receipts(&first), receipts(&second));
     assert_eq!(second[0]["event"], first[0]["event"]);
     // The leases begin anew.
-    door.pass(20_000);
-    assert_eq!(received(&door, json!({"max": 9})).await.len(), 1);
-    door.pass(11_000);
+    node.pass(20_000);
+    assert_eq!(received(&node, json!({"max": 9})).await.len(), 1);
+    node.pass(11_000);
     assert_eq!(
         ask().await.len(),
         2,
         "their leases have ended: a new receive"
     );
     let body = json!({"attempt": "x".repeat(129)});
-    let refused = door
-        .post("/v1/queues/work/receive", &body)
-        .await
-        .expect(422);
+    let refused = node.post("/v1/queues/work/receive", &body).await.with(422);
     assert_eq!(refused.json()["pointer"], "/attempt");
 }
 
 #[tokio::test]
 async fn an_attempt_that_is_made_twice_at_once_gets_the_same() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let wait = json!({"max": 1, "wait_seconds": 5, "attempt": "both"});
-    door.post("/v1/queues/work/purge", &json!({}))
+    node.post("/v1/queues/work/purge", &json!({}))
         .await
         .expect(200);
     let (one, other, ()) = tokio::join!(
-        received(&door, wait.clone()),
-        received(&door, wait.clone()),
+        received(&node, wait.clone()),
+        received(&node, wait.clone()),
         async {
             tokio::task::yield_now().await;
-            sent(&door, 2).await;
+            sent(&node, 2).await;
         },
     );
     assert_eq!((one.len(), receipts(&one)), (1, receipts(&other)));
@@ -105,19 +99,19 @@ async fn an_attempt_that_is_made_twice_at_once_gets_the_same() {
 
 #[tokio::test(start_paused = true)]
 async fn no_more_events_pass_in_a_second_than_allowed() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let queue = json!({"max_sent_per_second": 10, "max_received_per_second": 5});
-    door.put("/v1/queues/work", &queue).await.expect(200);
+    node.put("/v1/queues/work", &queue).await.expect(200);
     let topic = json!({"max_published_per_second": 10});
-    door.put("/v1/topics/orders", &topic).await.expect(200);
+    node.put("/v1/topics/orders", &topic).await.expect(200);
     for path in ["/v1/queues/work/messages", "/v1/topics/orders/messages"] {
-        let send = || door.call("POST", path, JSON, "{}");
+        let send = || node.call("POST", path, JSON, "{}");
         for _ in 0..10 {
             send().await.expect(200);
         }
-        let refused = send().await.expect(429);
+        let refused = send().await.with(429);
         assert_eq!(
-            (refused.code(), refused.header("retry-after")),
+            (refused.code(), refused.header_text("retry-after")),
             ("rate_limited".to_owned(), "1")
         );
         tokio::time::advance(Duration::from_secs(1)).await;
@@ -126,7 +120,7 @@ async fn no_more_events_pass_in_a_second_than_allowed() {
     let began = tokio::time::Instant::now();
     let mut count = 0;
     while count < 9 {
-        count += received(&door, json!({"max": 1, "wait_seconds": 5}))
+        count += received(&node, json!({"max": 1, "wait_seconds": 5}))
             .await
             .len();
     }
@@ -136,11 +130,11 @@ async fn no_more_events_pass_in_a_second_than_allowed() {
 
 #[tokio::test]
 async fn a_topic_can_ask_for_a_key() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let topic = json!({"key_required": true});
-    door.put("/v1/topics/orders", &topic).await.expect(200);
+    node.put("/v1/topics/orders", &topic).await.expect(200);
     let path = "/v1/topics/orders/messages";
-    let refused = door.call("POST", path, JSON, "{}").await.expect(422);
+    let refused = node.call("POST", path, JSON, "{}").await.with(422);
     assert_eq!(refused.code(), "missing_partition_key");
     let headers = [JSON[0], ("ce-partitionkey", "k"), ("ce-type", "t")];
     let headers = [
@@ -151,93 +145,90 @@ async fn a_topic_can_ask_for_a_key() {
             ("ce-specversion", "1.0"),
         ],
     ];
-    door.call("POST", path, &headers.concat(), "{}")
+    node.call("POST", path, &headers.concat(), "{}")
         .await
         .expect(200);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
-    door.put("/v1/queues/work", &queue).await.expect(200);
-    let _supervisor = delete_idle_queues(&door);
-    pass(&door, 50).await;
+    node.put("/v1/queues/work", &queue).await.expect(200);
+    let _supervisor = delete_idle_queues(&node);
+    pass(&node, 50).await;
     // Whoever asks uses the queue, also if there is nothing in it.
-    received(&door, json!({})).await;
-    pass(&door, 50).await;
-    door.get("/v1/queues/work").await.expect(200);
-    pass(&door, 20).await;
-    door.get("/v1/queues/work").await.expect(404);
-    let left = door
-        .get("/v1/topics/orders/subscriptions")
-        .await
-        .expect(200);
+    received(&node, json!({})).await;
+    pass(&node, 50).await;
+    node.get("/v1/queues/work").await.expect(200);
+    pass(&node, 20).await;
+    node.get("/v1/queues/work").await.expect(404);
+    let left = node.get("/v1/topics/orders/subscriptions").await.with(200);
     assert_eq!(left.json()["items"], json!([]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_queue_that_takes_dead_letters_keeps_its_subscription() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
-    door.put("/v1/queues/work", &queue).await.expect(200);
+    node.put("/v1/queues/work", &queue).await.expect(200);
     let other = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
-    door.put("/v1/queues/other", &other).await.expect(201);
-    let _supervisor = delete_idle_queues(&door);
-    pass(&door, 70).await;
-    door.get("/v1/queues/work").await.expect(200);
+    node.put("/v1/queues/other", &other).await.expect(201);
+    let _supervisor = delete_idle_queues(&node);
+    pass(&node, 70).await;
+    node.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions";
-    let kept = door.get(path).await.expect(200).json();
+    let kept = node.get(path).await.with(200).json();
     assert_eq!(kept["items"].as_array().map(Vec::len), Some(1), "{kept}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_queue_that_a_notifier_names_keeps_its_subscription() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
-    door.put("/v1/queues/work", &queue).await.expect(200);
+    node.put("/v1/queues/work", &queue).await.expect(200);
     let notifier = json!({"queue": "work"});
-    door.put("/v1/notifiers/log", &notifier).await.expect(201);
-    let _supervisor = delete_idle_queues(&door);
-    pass(&door, 70).await;
-    door.get("/v1/queues/work").await.expect(200);
+    node.put("/v1/notifiers/log", &notifier).await.expect(201);
+    let _supervisor = delete_idle_queues(&node);
+    pass(&node, 70).await;
+    node.get("/v1/queues/work").await.expect(200);
     let path = "/v1/topics/orders/subscriptions/all";
-    door.get(path).await.expect(200);
+    node.get(path).await.expect(200);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_that_was_used_before_its_move_is_not_idle() {
-    let door = with_groups().await;
+    let node = with_groups().await;
     let queue = json!({"idle_seconds": 60});
-    door.put("/v1/queues/work", &queue).await.expect(200);
-    let _supervisor = delete_idle_queues(&door);
-    pass(&door, 50).await;
-    received(&door, json!({})).await;
-    move_to(&door, "work", 2).await.expect(200);
-    pass(&door, 50).await;
-    door.get("/v1/queues/work").await.expect(200);
-    pass(&door, 20).await;
-    door.get("/v1/queues/work").await.expect(404);
+    node.put("/v1/queues/work", &queue).await.expect(200);
+    let _supervisor = delete_idle_queues(&node);
+    pass(&node, 50).await;
+    received(&node, json!({})).await;
+    move_to(&node, "work", 2).await.expect(200);
+    pass(&node, 50).await;
+    node.get("/v1/queues/work").await.expect(200);
+    pass(&node, 20).await;
+    node.get("/v1/queues/work").await.expect(404);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_with_an_endpoint_is_never_idle() {
     for paused in [false, true] {
-        let door = Door::new().with_orders().await;
+        let node = Node::new().with_orders().await;
         // No pusher runs here, so nothing is received, as with an endpoint that asks for a pause.
         let push = json!({"url": "https://example.com/hook", "paused": paused});
         let queue = json!({"idle_seconds": 60, "push": push});
-        door.put("/v1/queues/work", &queue).await.expect(200);
-        let _supervisor = delete_idle_queues(&door);
-        pass(&door, 70).await;
-        door.get("/v1/queues/work").await.expect(200);
+        node.put("/v1/queues/work", &queue).await.expect(200);
+        let _supervisor = delete_idle_queues(&node);
+        pass(&node, 70).await;
+        node.get("/v1/queues/work").await.expect(200);
     }
 }
 
 /// Lets so many seconds pass, for the broker's clock and for its timers.
-async fn pass(door: &Door, seconds: u64) {
+async fn pass(node: &Node, seconds: u64) {
     for _ in 0..seconds {
-        door.pass(1_000);
+        node.pass(1_000);
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

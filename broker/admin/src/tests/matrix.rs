@@ -11,7 +11,7 @@ use millrace_model::auth::access::{AccessRequest, allows, shipped};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::rig::{Answer, Door};
+use super::rig::{Answer, Node};
 use super::strangers::{TOKEN, closed};
 use super::users::{ask, path};
 use crate::routes;
@@ -249,42 +249,42 @@ pub(super) fn may(policies: &[&str], route: &str) -> bool {
 }
 
 /// A node that wants tokens, and has nothing but `probe`, who asks.
-async fn bare() -> Door {
-    let door = Door::with(closed());
-    let probe = operate(&door, "PUT", "/v1/users/probe", "{}").await;
+async fn bare() -> Node {
+    let node = Node::with(closed());
+    let probe = operate(&node, "PUT", "/v1/users/probe", "{}").await;
     probe.expect(201);
-    door
+    node
 }
 
 /// The same with a topic, a queue and a subscription.
-async fn door() -> Door {
-    let door = bare().await;
+async fn node() -> Node {
+    let node = bare().await;
     let to = json!({"to": {"queue": "work"}}).to_string();
     for (path, body) in [
         ("/v1/topics/orders", "{}"),
         ("/v1/queues/work", "{}"),
         ("/v1/topics/orders/subscriptions/all", &to),
     ] {
-        operate(&door, "PUT", path, body).await.expect(201);
+        operate(&node, "PUT", path, body).await.expect(201);
     }
-    door
+    node
 }
 
-pub(super) async fn operate(door: &Door, method: &str, path: &str, body: &str) -> Answer {
+pub(super) async fn operate(node: &Node, method: &str, path: &str, body: &str) -> Answer {
     let bearer = format!("Bearer {TOKEN}");
     let json = ("content-type", "application/json");
     let headers = [("authorization", &*bearer), json];
-    door.call(method, path, &headers, body.to_owned()).await
+    node.call(method, path, &headers, body.to_owned()).await
 }
 
 /// A token of `probe`, who has this policy.
-async fn token(door: &Door, policy: &str, key: &str) -> String {
+async fn token(node: &Node, policy: &str, key: &str) -> String {
     let config = json!({ "policies": [policy] }).to_string();
-    operate(door, "PUT", "/v1/users/probe", &config)
+    operate(node, "PUT", "/v1/users/probe", &config)
         .await
         .expect(200);
-    let made = operate(door, "POST", "/v1/users/probe/keys", key).await;
-    made.expect(201).json()["token"]
+    let made = operate(node, "POST", "/v1/users/probe/keys", key).await;
+    made.with(201).json()["token"]
         .as_str()
         .expect("a token")
         .to_owned()
@@ -302,9 +302,9 @@ fn every_route_and_every_action_is_in_the_table() {
 
 #[tokio::test]
 async fn whoever_has_no_good_token_gets_nothing_but_what_is_open() {
-    let door = door().await;
-    let ended = token(&door, "administrator", r#"{"lifetime_seconds": 1}"#).await;
-    door.pass(2_000);
+    let node = node().await;
+    let ended = token(&node, "administrator", r#"{"lifetime_seconds": 1}"#).await;
+    node.pass(2_000);
     let forged = format!("{ended}0");
     for (token, code) in [
         ("", "unauthenticated"),
@@ -315,15 +315,15 @@ async fn whoever_has_no_good_token_gets_nothing_but_what_is_open() {
         for route in routes::all() {
             let is_open = OPEN.contains(&route.id);
             let expected = if is_open { "" } else { code };
-            let answer = ask(&door, token, route).await;
+            let answer = ask(&node, token, route).await;
             assert_eq!(answer.code(), expected, "{} with {token:?}", route.id);
         }
     }
 }
 
 /// Asks every route with a token, and compares who is refused with what `may` says.
-async fn compare_token(door: &Door, token: &str, whose: &str, may: impl Fn(&str) -> bool) {
-    let ask = async |route: &Route| ask(door, token, route).await;
+async fn compare_token(node: &Node, token: &str, whose: &str, may: impl Fn(&str) -> bool) {
+    let ask = async |route: &Route| ask(node, token, route).await;
     compare(ask, whose, may).await;
 }
 
@@ -366,30 +366,30 @@ pub(super) async fn compare(
 #[tokio::test(start_paused = true)]
 async fn whoever_has_a_policy_may_do_what_it_says_and_no_more() {
     for policy in shipped().keys() {
-        let door = door().await;
-        let token = token(&door, policy, "{}").await;
-        compare_token(&door, &token, policy, |route| may(&[policy], route)).await;
+        let node = node().await;
+        let token = token(&node, policy, "{}").await;
+        compare_token(&node, &token, policy, |route| may(&[policy], route)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_is_not_there_is_refused_like_what_is() {
     for policy in ["consumer", "viewer"] {
-        let door = bare().await;
-        let token = token(&door, policy, "{}").await;
-        compare_token(&door, &token, policy, |route| may(&[policy], route)).await;
+        let node = bare().await;
+        let token = token(&node, policy, "{}").await;
+        compare_token(&node, &token, policy, |route| may(&[policy], route)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_restricted_key_may_do_what_both_allow() {
     for restriction in ["administrator", "viewer", "consumer"] {
-        let door = door().await;
+        let node = node().await;
         let key = json!({ "restriction": shipped()[restriction] }).to_string();
-        let token = token(&door, "operator", &key).await;
+        let token = token(&node, "operator", &key).await;
         let may = |route: &str| may(&["operator", restriction], route) && !RIGHTS.contains(&route);
         let whose = format!("operator within {restriction}");
-        compare_token(&door, &token, &whose, may).await;
+        compare_token(&node, &token, &whose, may).await;
     }
 }
 
@@ -400,14 +400,14 @@ const SHARED: [&str; 10] = [
 
 #[tokio::test(start_paused = true)]
 async fn the_policy_of_a_queue_gives_and_takes_rights_on_this_queue_alone() {
-    let door = door().await;
-    let token = token(&door, "publisher", "{}").await;
+    let node = node().await;
+    let token = token(&node, "publisher", "{}").await;
     let actions = SHARED.map(|action| format!("queue:{action}"));
     let own = json!({ "statements": [
         { "principals": ["user/probe"], "actions": actions },
         { "effect": "deny", "principals": ["*"], "actions": ["queue:send"] }
     ] });
-    operate(&door, "PUT", "/v1/queues/work/policy", &own.to_string())
+    operate(&node, "PUT", "/v1/queues/work/policy", &own.to_string())
         .await
         .expect(201);
     let may_do = |access: &str| match access.split_once(" queue/work") {
@@ -419,5 +419,5 @@ async fn the_policy_of_a_queue_gives_and_takes_rights_on_this_queue_alone() {
         }
     };
     let may = |route: &str| needed(route).iter().all(|access| may_do(access));
-    compare_token(&door, &token, "whom the queue names", may).await;
+    compare_token(&node, &token, "whom the queue names", may).await;
 }

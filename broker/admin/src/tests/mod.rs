@@ -1,5 +1,5 @@
-//! Tests at the door's boundary: requests in, answers out, over the real rules in memory. Every
-//! answer is checked against the served document (`rig::Door::call`).
+//! Tests of the HTTP API on the real service and state machine, in memory. Every response is
+//! checked against the OpenAPI document (`rig::Node::call`).
 
 mod account_client;
 mod accounts;

@@ -1,4 +1,4 @@
-//! A door before queues that move to another group.
+//! A node before queues that move to another group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,50 +7,50 @@ use millrace_gateway::GatewayConfig;
 use millrace_model::{GroupId, ReplicatedLog as _};
 use serde_json::{Value, json};
 
-use super::rig::{Door, EVENT};
+use super::rig::{EVENT, Node};
 
-/// A door before two groups; the queue `work` is in the first.
-pub(super) async fn with_groups() -> Door {
-    let door = Door::on(GatewayConfig::default(), 2);
-    door.create("/v1/queues/work", &json!({})).await;
-    assert_eq!(door.ledger.catalog().queues["work"].group, GroupId(1));
-    door
+/// A node before two groups; the queue `work` is in the first.
+pub(super) async fn with_groups() -> Node {
+    let node = Node::on(GatewayConfig::default(), 2);
+    node.create("/v1/queues/work", &json!({})).await;
+    assert_eq!(node.ledger.catalog().queues["work"].group, GroupId(1));
+    node
 }
 
-pub(super) async fn move_to(door: &Door, queue: &str, group: u32) -> super::rig::Answer {
+pub(super) async fn move_to(node: &Node, queue: &str, group: u32) -> super::rig::Answer {
     let body = json!({"queue": queue, "group": group});
-    door.post("/v1/cluster/move", &body).await
+    node.post("/v1/cluster/move", &body).await
 }
 
-async fn send(door: &Door, text: &str, headers: &[(&str, &str)]) -> Value {
+async fn send(node: &Node, text: &str, headers: &[(&str, &str)]) -> Value {
     let path = "/v1/queues/work/messages";
-    let sent = door.call("POST", path, headers, text.to_owned()).await;
-    sent.expect(200).json()["messages"][0]["sequence"].clone()
+    let sent = node.call("POST", path, headers, text.to_owned()).await;
+    sent.with(200).json()["messages"][0]["sequence"].clone()
 }
 
 #[tokio::test]
 async fn a_queue_moves_with_what_is_in_it() {
-    let door = with_groups().await;
+    let node = with_groups().await;
     for text in ["one", "two", "three"] {
-        send(&door, text, &[]).await;
+        send(&node, text, &[]).await;
     }
-    let leased = &door
+    let leased = &node
         .invoke("/v1/queues/work/receive", &json!({}))
         .await
         .json()["messages"][0];
-    let answer = move_to(&door, "work", 2).await.expect(200).json();
+    let answer = move_to(&node, "work", 2).await.with(200).json();
     let there = json!({"queue": "work", "group": 2, "is_moving": false, "entries_left": 0});
     assert_eq!(answer, there);
-    let shown = door.read("/v1/queues/work").await;
+    let shown = node.read("/v1/queues/work").await;
     assert_eq!(shown["group"], 2);
     assert_eq!(shown["moving"], Value::Null);
     assert_eq!(shown["counters"]["leased"], 1);
     assert_eq!(shown["counters"]["ready"], 2);
-    assert_eq!(send(&door, "four", &[]).await, 4, "sequences go on");
+    assert_eq!(send(&node, "four", &[]).await, 4, "sequences go on");
     let receipts = json!({"receipts": [leased["receipt"]]});
-    let acked = door.post("/v1/queues/work/ack", &receipts).await;
-    assert_eq!(acked.expect(200).json()["acked"], 1, "receipts stay valid");
-    let sequences: Vec<_> = door
+    let acked = node.post("/v1/queues/work/ack", &receipts).await;
+    assert_eq!(acked.with(200).json()["acked"], 1, "receipts stay valid");
+    let sequences: Vec<_> = node
         .receive()
         .await
         .iter()
@@ -58,47 +58,47 @@ async fn a_queue_moves_with_what_is_in_it() {
         .collect();
     assert_eq!(sequences, [2, 3, 4], "and so does the order");
     // Asked again it is there.
-    assert_eq!(move_to(&door, "work", 2).await.expect(200).json(), there);
+    assert_eq!(move_to(&node, "work", 2).await.with(200).json(), there);
 }
 
 #[tokio::test]
 async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
-    let door = with_groups().await;
+    let node = with_groups().await;
     let rule = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
-    door.create("/v1/queues/source", &rule).await;
+    node.create("/v1/queues/source", &rule).await;
     for text in ["one", "two"] {
-        send(&door, text, &[]).await;
+        send(&node, text, &[]).await;
     }
-    door.ledger.hold_moves(true);
+    node.ledger.hold_moves(true);
     let expected = json!({
         "queue": "work", "group": 2, "is_moving": true, "from": 1, "queues": ["source", "work"], "entries_left": 2
     });
     for _ in 0..2 {
-        let answer = move_to(&door, "work", 2).await.expect(202).json();
+        let answer = move_to(&node, "work", 2).await.with(202).json();
         assert_eq!(answer, expected, "asked again it is the same move");
     }
-    door.ledger.leave_moves();
-    let back = move_to(&door, "work", 1).await;
+    node.ledger.leave_moves();
+    let back = move_to(&node, "work", 1).await;
     back.fails(409, "move_in_progress");
-    let untied = door.put("/v1/queues/source", &json!({})).await;
+    let untied = node.put("/v1/queues/source", &json!({})).await;
     untied.fails(409, "move_in_progress");
     let rule =
         json!({"visibility_seconds": 7, "dead_letter": {"queue": "work", "max_receives": 3}});
-    let shown = door.update("/v1/queues/source", &rule).await.json();
+    let shown = node.update("/v1/queues/source", &rule).await.json();
     assert_eq!(shown["moving"], json!({"from": 1, "to": 2}));
-    door.ledger.begin_moves();
-    let shown = door.read("/v1/queues/work").await;
+    node.ledger.begin_moves();
+    let shown = node.read("/v1/queues/work").await;
     assert_eq!(
         shown["moving"],
         json!({"from": 1, "to": 2, "entries_left": 2})
     );
     assert_eq!(shown["counters"]["ready"], 2, "those that come count");
-    door.ledger.hold_moves(false);
+    node.ledger.hold_moves(false);
     assert_eq!(
-        move_to(&door, "work", 2).await.expect(200).json()["entries_left"],
+        move_to(&node, "work", 2).await.with(200).json()["entries_left"],
         0
     );
-    let shown = door.read("/v1/queues/source").await;
+    let shown = node.read("/v1/queues/source").await;
     assert_eq!(
         (&shown["group"], &shown["visibility_seconds"]),
         (&json!(2), &json!(7))
@@ -107,83 +107,83 @@ async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_wait_for_a_queue_that_moves_and_give_up_after_a_while() {
-    let door = Arc::new(with_groups().await);
-    send(&door, "one", &[]).await;
-    let leased = door.receive().await;
-    door.ledger.hold_moves(true);
-    move_to(&door, "work", 2).await.expect(202);
-    door.ledger.leave_moves();
+    let node = Arc::new(with_groups().await);
+    send(&node, "one", &[]).await;
+    let leased = node.receive().await;
+    node.ledger.hold_moves(true);
+    move_to(&node, "work", 2).await.expect(202);
+    node.ledger.leave_moves();
     let paths = ["send", "receive", "ack", "purge", "peek"];
     let receipts = json!({"receipts": [leased[0]["receipt"]]});
     for path in paths {
         let refused = match path {
             "send" => {
-                door.call("POST", "/v1/queues/work/messages", &[], "two")
+                node.call("POST", "/v1/queues/work/messages", &[], "two")
                     .await
             }
-            "peek" => door.get("/v1/queues/work/messages").await,
-            "ack" => door.post("/v1/queues/work/ack", &receipts).await,
+            "peek" => node.get("/v1/queues/work/messages").await,
+            "ack" => node.post("/v1/queues/work/ack", &receipts).await,
             path => {
-                door.post(&format!("/v1/queues/work/{path}"), &json!({}))
+                node.post(&format!("/v1/queues/work/{path}"), &json!({}))
                     .await
             }
         };
-        let refused = refused.expect(503);
+        let refused = refused.with(503);
         assert_eq!(refused.code(), "queue_moving", "{path}");
         let detail = refused.json()["detail"].to_string();
         assert!(detail.contains("work"), "{path}: {detail}");
     }
     // Begun, it serves all but what has not come.
-    door.ledger.begin_moves();
-    assert_eq!(send(&door, "two", &[]).await, 2);
-    assert_eq!(door.receive().await, Vec::<Value>::new(), "the order stays");
-    let late = door.invoke("/v1/queues/work/ack", &receipts).await.json();
+    node.ledger.begin_moves();
+    assert_eq!(send(&node, "two", &[]).await, 2);
+    assert_eq!(node.receive().await, Vec::<Value>::new(), "the order stays");
+    let late = node.invoke("/v1/queues/work/ack", &receipts).await.json();
     assert_eq!(late["failed"][0]["code"], "queue_moving");
-    let waits = Arc::clone(&door);
+    let waits = Arc::clone(&node);
     let waits = tokio::spawn(async move { waits.post("/v1/queues/work/ack", &receipts).await });
-    let polls = Arc::clone(&door);
+    let polls = Arc::clone(&node);
     let polls = tokio::spawn(async move {
         let body = json!({"wait_seconds": 20});
         polls.post("/v1/queues/work/receive", &body).await
     });
     tokio::time::sleep(Duration::from_secs(1)).await;
-    door.ledger.hold_moves(false);
-    assert_eq!(waits.await.unwrap().expect(200).json()["acked"], 1);
-    let got = polls.await.unwrap().expect(200).json();
+    node.ledger.hold_moves(false);
+    assert_eq!(waits.await.unwrap().with(200).json()["acked"], 1);
+    let got = polls.await.unwrap().with(200).json();
     assert_eq!(got["messages"][0]["sequence"], 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_key_is_accepted_once_before_during_and_after_a_move() {
-    let door = with_groups().await;
+    let node = with_groups().await;
     let key = |key| [("idempotency-key", key)];
-    assert_eq!(send(&door, "one", &key("one")).await, 1);
-    door.ledger.hold_moves(true);
-    move_to(&door, "work", 2).await.expect(202);
-    door.ledger.begin_moves();
-    assert_eq!(send(&door, "one", &key("one")).await, 1);
-    assert_eq!(send(&door, "two", &key("two")).await, 2);
-    assert_eq!(send(&door, "two", &key("two")).await, 2);
+    assert_eq!(send(&node, "one", &key("one")).await, 1);
+    node.ledger.hold_moves(true);
+    move_to(&node, "work", 2).await.expect(202);
+    node.ledger.begin_moves();
+    assert_eq!(send(&node, "one", &key("one")).await, 1);
+    assert_eq!(send(&node, "two", &key("two")).await, 2);
+    assert_eq!(send(&node, "two", &key("two")).await, 2);
     let path = "/v1/queues/work/messages";
-    let reused = door.call("POST", path, &key("one"), "other").await;
+    let reused = node.call("POST", path, &key("one"), "other").await;
     reused.fails(422, "idempotency_key_reused");
-    door.ledger.hold_moves(false);
-    assert_eq!(send(&door, "one", &key("one")).await, 1);
-    assert_eq!(send(&door, "two", &key("two")).await, 2);
-    assert_eq!(door.receive().await.len(), 2);
+    node.ledger.hold_moves(false);
+    assert_eq!(send(&node, "one", &key("one")).await, 1);
+    assert_eq!(send(&node, "two", &key("two")).await, 2);
+    assert_eq!(node.receive().await.len(), 2);
 }
 
 #[tokio::test]
 async fn topics_of_both_groups_reach_a_queue_that_moves() {
-    let door = with_groups().await;
+    let node = with_groups().await;
     for topic in ["work-orders", "bills"] {
         let path = format!("/v1/topics/{topic}");
-        door.create(&path, &json!({})).await;
+        node.create(&path, &json!({})).await;
         let to = json!({"to": {"queue": "work"}});
-        door.create(&format!("{path}/subscriptions/work"), &to)
+        node.create(&format!("{path}/subscriptions/work"), &to)
             .await;
     }
-    let catalog = door.ledger.catalog();
+    let catalog = node.ledger.catalog();
     assert_eq!(catalog.topics["work-orders"].topic.group, GroupId(1));
     assert_eq!(catalog.topics["bills"].topic.group, GroupId(2));
     let mut number = 0;
@@ -192,24 +192,24 @@ async fn topics_of_both_groups_reach_a_queue_that_moves() {
             number += 1;
             let event = json!({"specversion": "1.0", "id": number.to_string(), "source": "/t", "type": "t"});
             let path = format!("/v1/topics/{topic}/messages");
-            let answer = door.call("POST", &path, EVENT, event.to_string()).await;
-            assert_eq!(answer.expect(200).json()["messages"][0]["deliveries"], 1);
+            let answer = node.call("POST", &path, EVENT, event.to_string()).await;
+            assert_eq!(answer.with(200).json()["messages"][0]["deliveries"], 1);
         }
     };
     publish_all().await;
     for group in [2, 1, 2] {
-        door.ledger.hold_moves(true);
-        move_to(&door, "work", group).await.expect(202);
+        node.ledger.hold_moves(true);
+        move_to(&node, "work", group).await.expect(202);
         publish_all().await;
-        door.ledger.leave_moves();
+        node.ledger.leave_moves();
         publish_all().await;
-        door.ledger.begin_moves();
+        node.ledger.begin_moves();
         publish_all().await;
-        door.ledger.hold_moves(false);
-        move_to(&door, "work", group).await.expect(200);
+        node.ledger.hold_moves(false);
+        move_to(&node, "work", group).await.expect(200);
         publish_all().await;
     }
-    let ids = door.receive().await;
+    let ids = node.receive().await;
     let mut ids: Vec<u64> = ids
         .iter()
         .map(|message| message["event"]["id"].as_str().unwrap().parse().unwrap())
@@ -220,54 +220,54 @@ async fn topics_of_both_groups_reach_a_queue_that_moves() {
 
 #[tokio::test]
 async fn redriven_messages_find_a_queue_that_moves() {
-    let door = with_groups().await;
-    door.create("/v1/queues/other", &json!({})).await;
-    assert_eq!(door.ledger.catalog().queues["other"].group, GroupId(2));
+    let node = with_groups().await;
+    node.create("/v1/queues/other", &json!({})).await;
+    assert_eq!(node.ledger.catalog().queues["other"].group, GroupId(2));
     for text in ["one", "two", "three"] {
         let path = "/v1/queues/other/messages";
-        door.submit(path, &[], text).await;
+        node.submit(path, &[], text).await;
     }
     let one = json!({"to": "work", "max": 1});
     let redrive = async || {
-        let moved = door.invoke("/v1/queues/other/redrive", &one).await;
+        let moved = node.invoke("/v1/queues/other/redrive", &one).await;
         assert_eq!(moved.json(), json!({"moved": 1}));
     };
-    door.ledger.hold_moves(true);
-    move_to(&door, "work", 2).await.expect(202);
-    door.ledger.begin_moves();
+    node.ledger.hold_moves(true);
+    move_to(&node, "work", 2).await.expect(202);
+    node.ledger.begin_moves();
     redrive().await;
-    door.ledger.hold_moves(false);
+    node.ledger.hold_moves(false);
     redrive().await;
-    door.ledger.hold_moves(true);
-    move_to(&door, "work", 1).await.expect(202);
-    door.ledger.begin_moves();
+    node.ledger.hold_moves(true);
+    move_to(&node, "work", 1).await.expect(202);
+    node.ledger.begin_moves();
     redrive().await;
-    door.ledger.hold_moves(false);
-    assert_eq!(door.receive().await.len(), 3);
+    node.ledger.hold_moves(false);
+    assert_eq!(node.receive().await.len(), 3);
 }
 
 #[tokio::test]
 async fn a_queue_is_served_where_it_is_until_it_leaves_and_may_stay() {
-    let door = with_groups().await;
-    door.ledger.hold_moves(true);
-    move_to(&door, "work", 2).await.expect(202);
-    send(&door, "one", &[]).await;
-    let shown = door.read("/v1/queues/work").await;
+    let node = with_groups().await;
+    node.ledger.hold_moves(true);
+    move_to(&node, "work", 2).await.expect(202);
+    send(&node, "one", &[]).await;
+    let shown = node.read("/v1/queues/work").await;
     assert_eq!(shown["group"], 1);
     assert_eq!(
         shown["moving"],
         json!({"from": 1, "to": 2, "entries_left": 1})
     );
-    let listed = door.read("/v1/queues").await;
+    let listed = node.read("/v1/queues").await;
     assert_eq!(listed["items"][0]["moving"], json!({"from": 1, "to": 2}));
-    let stays = move_to(&door, "work", 1).await.expect(200).json();
+    let stays = move_to(&node, "work", 1).await.with(200).json();
     assert_eq!(
         (&stays["group"], &stays["is_moving"]),
         (&json!(1), &json!(false))
     );
-    door.ledger.hold_moves(false);
-    assert_eq!(door.receive().await.len(), 1);
-    let shown = door.read("/v1/queues/work").await;
+    node.ledger.hold_moves(false);
+    assert_eq!(node.receive().await.len(), 1);
+    let shown = node.read("/v1/queues/work").await;
     assert_eq!(
         (&shown["group"], &shown["moving"]),
         (&json!(1), &Value::Null)
@@ -276,36 +276,36 @@ async fn a_queue_is_served_where_it_is_until_it_leaves_and_may_stay() {
 
 #[tokio::test]
 async fn a_queue_that_moves_can_be_deleted() {
-    let door = with_groups().await;
-    send(&door, "one", &[]).await;
-    door.ledger.hold_moves(true);
-    move_to(&door, "work", 2).await.expect(202);
-    door.ledger.begin_moves();
-    door.delete("/v1/queues/work").await.expect(204);
-    door.ledger.hold_moves(false);
-    let gone = door.post("/v1/queues/work/receive", &json!({})).await;
+    let node = with_groups().await;
+    send(&node, "one", &[]).await;
+    node.ledger.hold_moves(true);
+    move_to(&node, "work", 2).await.expect(202);
+    node.ledger.begin_moves();
+    node.delete("/v1/queues/work").await.expect(204);
+    node.ledger.hold_moves(false);
+    let gone = node.post("/v1/queues/work/receive", &json!({})).await;
     gone.fails(404, "queue_not_found");
-    let refused = move_to(&door, "work", 2).await;
+    let refused = move_to(&node, "work", 2).await;
     refused.fails(404, "queue_not_found");
-    door.create("/v1/queues/work", &json!({})).await;
-    assert_eq!(door.receive().await, Vec::<Value>::new());
+    node.create("/v1/queues/work", &json!({})).await;
+    assert_eq!(node.receive().await, Vec::<Value>::new());
 }
 
 #[tokio::test]
 async fn what_cannot_move_says_why() {
-    let door = Door::on(GatewayConfig::default(), 2);
-    door.create("/v1/queues/work", &json!({})).await;
+    let node = Node::on(GatewayConfig::default(), 2);
+    node.create("/v1/queues/work", &json!({})).await;
     for group in [0, 3, u32::MAX] {
-        let unknown = move_to(&door, "work", group).await.expect(422);
+        let unknown = move_to(&node, "work", group).await.with(422);
         assert_eq!(unknown.code(), "unknown_group");
         assert_eq!(unknown.json()["pointer"], "/group");
     }
     let body = json!({"queue": "work", "group": 2, "now": true});
-    let unknown = door.post("/v1/cluster/move", &body).await;
+    let unknown = node.post("/v1/cluster/move", &body).await;
     unknown.fails(400, "unknown_field");
-    let none = move_to(&door, "none", 2).await;
+    let none = move_to(&node, "none", 2).await;
     none.fails(404, "queue_not_found");
-    let alone = Door::new();
+    let alone = Node::new();
     alone.create("/v1/queues/work", &json!({})).await;
     move_to(&alone, "work", 2).await.fails(409, "single_group");
     move_to(&alone, "work", 1).await.expect(200);

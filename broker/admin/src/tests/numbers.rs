@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door, JSON};
+use super::rig::{Answer, JSON, Node};
 
 /// A schema of the served document, its references followed.
 fn resolved<'a>(document: &'a Value, schema: &'a Value) -> &'a Value {
@@ -60,7 +60,7 @@ fn calls(document: &Value) -> Vec<(String, String, Vec<String>)> {
 async fn a_whole_number_of_any_body_may_have_a_fraction_of_zero() {
     let document: Value =
         serde_json::from_slice(&crate::openapi::text(crate::routes::all())).expect("JSON");
-    let door = Door::new();
+    let node = Node::new();
     let mut seen = 0;
     for (method, path, bodies) in calls(&document) {
         if path.ends_with("/messages") {
@@ -69,7 +69,7 @@ async fn a_whole_number_of_any_body_may_have_a_fraction_of_zero() {
         for body in bodies {
             for (value, is_taken) in [("30.0", true), ("3e1", true), ("30.5", false)] {
                 let text = body.replace("VALUE", value);
-                let answer = door.call(&method, &path, JSON, text.clone()).await;
+                let answer = node.call(&method, &path, JSON, text.clone()).await;
                 let problem = answer.json();
                 let detail = problem["detail"].as_str().unwrap_or("");
                 let is_refused = detail.ends_with(", not 30.5");
@@ -81,14 +81,14 @@ async fn a_whole_number_of_any_body_may_have_a_fraction_of_zero() {
     assert!(seen > 15, "{seen} whole numbers in bodies");
 }
 
-async fn subscription(door: &Door, body: &str) -> Answer {
+async fn subscription(node: &Node, body: &str) -> Answer {
     let path = "/v1/topics/orders/subscriptions/all";
-    door.call("PUT", path, JSON, body.to_owned()).await
+    node.call("PUT", path, JSON, body.to_owned()).await
 }
 
 #[tokio::test]
 async fn a_stored_number_is_the_one_that_was_sent_or_refused_with_its_place() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let policy = |number: &str| {
         format!(
             r#"{{"filter":{{"match":{{"v":[{number}]}},"scope":"data"}},"to":{{"queue":"work"}}}}"#
@@ -100,15 +100,12 @@ async fn a_stored_number_is_the_one_that_was_sent_or_refused_with_its_place() {
         "1e400",
         "0.12345678901234567890123",
     ] {
-        let refused = subscription(&door, &policy(number))
-            .await
-            .expect(400)
-            .json();
+        let refused = subscription(&node, &policy(number)).await.with(400).json();
         assert_eq!(refused["code"], "invalid_value", "{refused}");
         assert_eq!(refused["pointer"], "/filter/match/v/0", "{refused}");
         let topic = format!(r#"{{"schema":{{"properties":{{"a":{{"maximum":{number}}}}}}}}}"#);
-        let refused = door.call("PUT", "/v1/topics/orders", JSON, topic).await;
-        let refused = refused.expect(400).json();
+        let refused = node.call("PUT", "/v1/topics/orders", JSON, topic).await;
+        let refused = refused.with(400).json();
         assert_eq!(
             refused["pointer"], "/schema/properties/a/maximum",
             "{refused}"
@@ -120,10 +117,7 @@ async fn a_stored_number_is_the_one_that_was_sent_or_refused_with_its_place() {
         "1e300",
         "0.1",
     ] {
-        let stored = subscription(&door, &policy(number))
-            .await
-            .expect(200)
-            .json();
+        let stored = subscription(&node, &policy(number)).await.with(200).json();
         let want: Value = serde_json::from_str(number).expect("a number");
         assert_eq!(stored["filter"]["match"]["v"], json!([want]));
     }
@@ -131,7 +125,7 @@ async fn a_stored_number_is_the_one_that_was_sent_or_refused_with_its_place() {
 
 #[tokio::test]
 async fn what_is_json_is_never_called_malformed() {
-    let door = Door::new();
+    let node = Node::new();
     let deep = format!("{{\"schema\":{}{}}}", "[".repeat(200), "]".repeat(200));
     for (body, pointer) in [
         (r#"{"schema":{"maximum":1e400}}"#, "/schema/maximum"),
@@ -139,10 +133,10 @@ async fn what_is_json_is_never_called_malformed() {
         (r#"{"max_message_bytes":1e400}"#, "/max_message_bytes"),
         (deep.as_str(), "/schema/0/0"),
     ] {
-        let refused = door
+        let refused = node
             .call("PUT", "/v1/topics/t", JSON, body.to_owned())
             .await;
-        let problem = refused.expect(400).json();
+        let problem = refused.with(400).json();
         assert_eq!(problem["code"], "invalid_value", "{body}: {problem}");
         let found = problem["pointer"].as_str().expect("a place");
         assert!(found.starts_with(pointer), "{body}: {problem}");

@@ -4,12 +4,12 @@ use millrace_gateway::GatewayConfig;
 use millrace_model::Unavailable;
 use serde_json::json;
 
-use super::rig::Door;
+use super::rig::Node;
 use millrace_service::Limits;
 
 #[tokio::test]
 async fn outages_have_their_status_code_and_retry_after() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let cases = [
         (Unavailable::Overloaded, 429, "overloaded", "1"),
         (Unavailable::NoQuorum, 503, "no_quorum", "1"),
@@ -23,7 +23,7 @@ async fn outages_have_their_status_code_and_retry_after() {
         (Unavailable::StorageFull, 507, "storage_full", ""),
     ];
     for (outage, status, code, retry_after) in cases {
-        door.ledger.fail_with(Some(outage));
+        node.ledger.fail_with(Some(outage));
         for (method, path) in [
             ("POST", "/v1/topics/orders/messages"),
             ("POST", "/v1/queues/work/messages"),
@@ -31,24 +31,24 @@ async fn outages_have_their_status_code_and_retry_after() {
             ("PUT", "/v1/queues/other"),
             ("DELETE", "/v1/queues/work"),
         ] {
-            let answer = door.call(method, path, &[], "").await.expect(status);
+            let answer = node.call(method, path, &[], "").await.with(status);
             assert_eq!(
-                (answer.code().as_str(), answer.header("retry-after")),
+                (answer.code().as_str(), answer.header_text("retry-after")),
                 (code, retry_after)
             );
         }
-        let ready = door.get("/readyz").await.expect(503);
+        let ready = node.get("/readyz").await.with(503);
         assert_eq!(ready.json()["errors"][0]["code"], "not_ready");
     }
-    door.ledger.fail_with(None);
-    door.get("/readyz").await.expect(200);
-    door.get("/livez").await.expect(200);
+    node.ledger.fail_with(None);
+    node.get("/readyz").await.expect(200);
+    node.get("/livez").await.expect(200);
 }
 
 #[tokio::test]
 async fn the_cluster_is_shown() {
-    let door = Door::new();
-    let cluster = door.read("/v1/cluster").await;
+    let node = Node::new();
+    let cluster = node.read("/v1/cluster").await;
     assert_eq!(
         (
             &cluster["node"],
@@ -60,10 +60,10 @@ async fn the_cluster_is_shown() {
 
 #[tokio::test]
 async fn members_are_changed_and_each_refusal_has_its_status() {
-    let door = Door::new();
+    let node = Node::new();
     let members = "/v1/cluster/members";
     let add = |node: u64, address: &str| json!({"node": node, "address": address});
-    door.post(members, &add(2, "b:2")).await.expect(202);
+    node.post(members, &add(2, "b:2")).await.expect(202);
     for (body, status, code) in [
         (add(3, "c:3"), 422, "node_unreachable"),
         (add(3, "c"), 422, "invalid_address"),
@@ -75,38 +75,38 @@ async fn members_are_changed_and_each_refusal_has_its_status() {
             "unknown_field",
         ),
     ] {
-        door.post(members, &body).await.fails(status, code);
+        node.post(members, &body).await.fails(status, code);
     }
-    for (node, status, code) in [
+    for (member, status, code) in [
         ("1", 409, "cluster_conflict"),
         ("7", 404, "node_not_found"),
         ("0", 400, "invalid_node"),
         ("x", 400, "invalid_node"),
     ] {
-        let path = format!("{members}/{node}");
-        let refused = door.call("DELETE", &path, &[], "").await;
+        let path = format!("{members}/{member}");
+        let refused = node.call("DELETE", &path, &[], "").await;
         refused.fails(status, code);
     }
     let transfer = "/v1/cluster/transfer";
-    door.post(transfer, &json!({"node": 1, "group": 0}))
+    node.post(transfer, &json!({"node": 1, "group": 0}))
         .await
         .expect(204);
-    let refused = door.post(transfer, &json!({"node": 2})).await.expect(503);
+    let refused = node.post(transfer, &json!({"node": 2})).await.with(503);
     assert_eq!(
-        (refused.code().as_str(), refused.header("retry-after")),
+        (refused.code().as_str(), refused.header_text("retry-after")),
         ("no_quorum", "1")
     );
 }
 
 #[tokio::test]
 async fn metrics_come_in_the_format_that_the_client_asks_for() {
-    let door = Door::new().with_orders().await;
-    door.submit("/v1/topics/orders/messages", &[], "x").await;
-    door.receive().await;
-    door.get("/v1/queues/nothing").await.expect(404);
-    let classic = scrape(&door, "*/*").await;
+    let node = Node::new().with_orders().await;
+    node.submit("/v1/topics/orders/messages", &[], "x").await;
+    node.receive().await;
+    node.get("/v1/queues/nothing").await.expect(404);
+    let classic = scrape(&node, "*/*").await;
     let open = scrape(
-        &door,
+        &node,
         "application/openmetrics-text; version=1.0.0; q=0.6, text/plain;q=0.2",
     )
     .await;
@@ -130,16 +130,16 @@ async fn metrics_come_in_the_format_that_the_client_asks_for() {
     }
 }
 
-async fn scrape(door: &Door, accept: &str) -> String {
+async fn scrape(node: &Node, accept: &str) -> String {
     let headers = [("accept", accept)];
-    let answer = door.call("GET", "/metrics", &headers, "").await.expect(200);
-    assert_eq!(answer.header("vary"), "accept");
-    String::from_utf8(answer.body.to_vec()).expect("UTF-8")
+    let answer = node.call("GET", "/metrics", &headers, "").await.with(200);
+    assert_eq!(answer.header_text("vary"), "accept");
+    String::from_utf8(answer.body.clone()).expect("UTF-8")
 }
 
 #[tokio::test]
 async fn a_fresh_broker_shows_no_routes_but_every_code_that_alerts_look_at() {
-    let text = scrape(&Door::new(), "*/*").await;
+    let text = scrape(&Node::new(), "*/*").await;
     assert!(!text.contains("route="), "{text}");
     for code in ["internal", "no_quorum", "overloaded", "storage_full"] {
         let line = format!("millrace_http_problems_total{{code=\"{code}\"}} 0");
@@ -150,7 +150,7 @@ async fn a_fresh_broker_shows_no_routes_but_every_code_that_alerts_look_at() {
 
 #[tokio::test]
 async fn every_help_line_is_one_sentence_and_needs_no_escape() {
-    let text = scrape(&Door::new(), "*/*").await;
+    let text = scrape(&Node::new(), "*/*").await;
     let help: Vec<_> = text
         .lines()
         .filter(|line| line.starts_with("# HELP"))
@@ -162,9 +162,9 @@ async fn every_help_line_is_one_sentence_and_needs_no_escape() {
     }
 }
 
-/// A door that shows the front page to browsers, too.
-fn without_console() -> Door {
-    Door::with(GatewayConfig {
+/// A node that shows the front page to browsers, too.
+fn without_console() -> Node {
+    Node::with(GatewayConfig {
         has_console: false,
         ..GatewayConfig::default()
     })
@@ -172,10 +172,10 @@ fn without_console() -> Door {
 
 #[tokio::test]
 async fn the_front_page_speaks_to_curl_to_browsers_and_to_programs() {
-    let door = without_console();
+    let node = without_console();
     let page = async |accept: &str| {
         let headers = [("accept", accept), ("host", "broker.example:7440")];
-        door.call("GET", "/", &headers, "").await.expect(200)
+        node.call("GET", "/", &headers, "").await.with(200)
     };
     let browser = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
     let forms = [
@@ -184,8 +184,8 @@ async fn the_front_page_speaks_to_curl_to_browsers_and_to_programs() {
     ];
     for (accept, media_type) in forms {
         let answer = page(accept).await;
-        assert_eq!(answer.header("content-type"), media_type);
-        let text = String::from_utf8(answer.body.to_vec()).expect("UTF-8");
+        assert_eq!(answer.header_text("content-type"), media_type);
+        let text = String::from_utf8(answer.body.clone()).expect("UTF-8");
         for part in [
             env!("CARGO_PKG_VERSION"),
             "/openapi.json",
@@ -203,11 +203,11 @@ async fn the_front_page_speaks_to_curl_to_browsers_and_to_programs() {
 
 #[tokio::test]
 async fn a_host_that_a_shell_would_read_is_not_written_into_the_front_page() {
-    let door = without_console();
+    let node = without_console();
     for host in ["$(id)", "", "a'b", "a;b", "a&b"] {
         let headers = [("accept", "text/html"), ("host", host)];
-        let answer = door.call("GET", "/", &headers, "").await.expect(200);
-        let text = String::from_utf8(answer.body.to_vec()).expect("UTF-8");
+        let answer = node.call("GET", "/", &headers, "").await.with(200);
+        let text = String::from_utf8(answer.body.clone()).expect("UTF-8");
         assert!(
             text.contains("http://127.0.0.1:7440/v1/queues"),
             "{host}: {text}"
@@ -218,31 +218,31 @@ async fn a_host_that_a_shell_would_read_is_not_written_into_the_front_page() {
 
 #[tokio::test]
 async fn requests_keep_sane_ids_of_their_own() {
-    let door = Door::new();
-    let own = door
+    let node = Node::new();
+    let own = node
         .call("GET", "/livez", &[("x-request-id", "mine-1")], "")
         .await;
-    assert_eq!(own.header("x-request-id"), "mine-1");
+    assert_eq!(own.header_text("x-request-id"), "mine-1");
     let long = "x".repeat(200);
-    let odd = door
+    let odd = node
         .call("GET", "/livez", &[("x-request-id", &long)], "")
         .await;
-    assert_eq!(odd.header("x-request-id").len(), 21);
+    assert_eq!(odd.header_text("x-request-id").len(), 21);
 }
 
 #[tokio::test]
 async fn a_full_door_turns_data_away_but_not_acks() {
-    let door = Door::with(Limits {
+    let node = Node::with(Limits {
         requests: 0,
         ..Limits::default()
     });
-    let put = door.put("/v1/queues/work", &json!({})).await.expect(429);
+    let put = node.put("/v1/queues/work", &json!({})).await.with(429);
     assert_eq!(
-        (put.code().as_str(), put.header("retry-after")),
+        (put.code().as_str(), put.header_text("retry-after")),
         ("overloaded", "1")
     );
-    door.get("/v1/queues").await.expect(200);
-    let ack = door
+    node.get("/v1/queues").await.expect(200);
+    let ack = node
         .post("/v1/queues/work/ack", &json!({"receipts": []}))
         .await;
     ack.fails(404, "queue_not_found");

@@ -2,57 +2,57 @@
 
 use millrace_gateway::GatewayConfig;
 
-use super::rig::{Answer, Door};
+use super::rig::{Answer, Node};
 use super::strangers::closed;
 
 const MESSAGES: &str = "/v1/topics/orders/messages";
 
-async fn options(door: &Door, path: &str, headers: &[(&str, &str)]) -> Answer {
-    door.call("OPTIONS", path, headers, "").await
+async fn options(node: &Node, path: &str, headers: &[(&str, &str)]) -> Answer {
+    node.call("OPTIONS", path, headers, "").await
 }
 
 #[tokio::test]
 async fn every_path_tells_its_methods() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for (path, allow) in [
         (MESSAGES, "POST, OPTIONS"),
         ("/v1/queues/work/messages", "GET, POST, HEAD, OPTIONS"),
         ("/v1/topics/none", "GET, PUT, DELETE, HEAD, OPTIONS"),
         ("*", "GET, HEAD, PUT, POST, DELETE, OPTIONS"),
     ] {
-        let answer = options(&door, path, &[]).await.expect(204);
-        assert_eq!(answer.header("allow"), allow, "{path}");
+        let answer = options(&node, path, &[]).await.with(204);
+        assert_eq!(answer.header_text("allow"), allow, "{path}");
         assert!(answer.body.is_empty());
-        assert_eq!(answer.header("access-control-allow-origin"), "");
-        assert_eq!(answer.header("webhook-allowed-origin"), "");
+        assert_eq!(answer.header_text("access-control-allow-origin"), "");
+        assert_eq!(answer.header_text("webhook-allowed-origin"), "");
     }
-    options(&door, "/nowhere", &[]).await.expect(404);
-    let refused = door.call("PATCH", MESSAGES, &[], "").await.expect(405);
-    assert_eq!(refused.header("allow"), "POST, OPTIONS");
+    options(&node, "/nowhere", &[]).await.expect(404);
+    let refused = node.call("PATCH", MESSAGES, &[], "").await.with(405);
+    assert_eq!(refused.header_text("allow"), "POST, OPTIONS");
 }
 
 #[tokio::test]
 async fn a_webhook_may_deliver_where_events_are_taken() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let asks = [
         ("webhook-request-origin", "eventemitter.example.com"),
         ("webhook-request-rate", "120"),
     ];
     for path in [MESSAGES, "/v1/queues/work/messages"] {
-        let answer = options(&door, path, &asks).await.expect(200);
+        let answer = options(&node, path, &asks).await.with(200);
         assert_eq!(
-            answer.header("webhook-allowed-origin"),
+            answer.header_text("webhook-allowed-origin"),
             "eventemitter.example.com"
         );
-        assert_eq!(answer.header("webhook-allowed-rate"), "*");
-        assert!(answer.header("allow").contains("POST"));
+        assert_eq!(answer.header_text("webhook-allowed-rate"), "*");
+        assert!(answer.header_text("allow").contains("POST"));
     }
-    let answer = options(&door, "/v1/queues/work", &asks).await.expect(204);
-    assert_eq!(answer.header("webhook-allowed-origin"), "");
+    let answer = options(&node, "/v1/queues/work", &asks).await.with(204);
+    assert_eq!(answer.header_text("webhook-allowed-origin"), "");
 }
 
-fn door_for(origins: &[&str]) -> Door {
-    Door::with(GatewayConfig {
+fn door_for(origins: &[&str]) -> Node {
+    Node::with(GatewayConfig {
         cors_origins: origins.iter().map(|&it| it.to_owned()).collect(),
         ..GatewayConfig::default()
     })
@@ -60,7 +60,7 @@ fn door_for(origins: &[&str]) -> Door {
 
 #[tokio::test]
 async fn web_pages_of_the_origins_allowed_may_ask_and_no_others() {
-    let door = door_for(&["https://a.example", "http://localhost:3000"])
+    let node = door_for(&["https://a.example", "http://localhost:3000"])
         .with_orders()
         .await;
     let asks = |origin| {
@@ -70,29 +70,29 @@ async fn web_pages_of_the_origins_allowed_may_ask_and_no_others() {
             ("access-control-request-headers", "content-type, ce-id"),
         ]
     };
-    let allowed = options(&door, MESSAGES, &asks("https://a.example"))
+    let allowed = options(&node, MESSAGES, &asks("https://a.example"))
         .await
-        .expect(204);
+        .with(204);
     assert_eq!(
-        allowed.header("access-control-allow-origin"),
+        allowed.header_text("access-control-allow-origin"),
         "https://a.example"
     );
     assert_eq!(
-        allowed.header("access-control-allow-methods"),
+        allowed.header_text("access-control-allow-methods"),
         "POST, OPTIONS"
     );
     assert_eq!(
-        allowed.header("access-control-allow-headers"),
+        allowed.header_text("access-control-allow-headers"),
         "content-type, ce-id"
     );
-    assert_eq!(allowed.header("access-control-max-age"), "600");
-    assert_eq!(allowed.header("vary"), "origin");
-    let other = options(&door, MESSAGES, &asks("https://b.example"))
+    assert_eq!(allowed.header_text("access-control-max-age"), "600");
+    assert_eq!(allowed.header_text("vary"), "origin");
+    let other = options(&node, MESSAGES, &asks("https://b.example"))
         .await
-        .expect(204);
-    assert_eq!(other.header("access-control-allow-origin"), "");
-    assert_eq!(other.header("access-control-allow-methods"), "");
-    assert_eq!(other.header("vary"), "origin");
+        .with(204);
+    assert_eq!(other.header_text("access-control-allow-origin"), "");
+    assert_eq!(other.header_text("access-control-allow-methods"), "");
+    assert_eq!(other.header_text("vary"), "origin");
     // Answers and refusals alike.
     let page = [("origin", "http://localhost:3000")];
     for (path, status) in [
@@ -100,14 +100,14 @@ async fn web_pages_of_the_origins_allowed_may_ask_and_no_others() {
         ("/v1/queues/none", 404),
         ("/nowhere", 404),
     ] {
-        let answer = door.call("GET", path, &page, "").await.expect(status);
+        let answer = node.call("GET", path, &page, "").await.with(status);
         assert_eq!(
-            answer.header("access-control-allow-origin"),
+            answer.header_text("access-control-allow-origin"),
             "http://localhost:3000"
         );
         assert!(
             answer
-                .header("access-control-expose-headers")
+                .header_text("access-control-expose-headers")
                 .contains("ETag")
         );
     }
@@ -115,14 +115,14 @@ async fn web_pages_of_the_origins_allowed_may_ask_and_no_others() {
 
 #[tokio::test]
 async fn any_origin_is_a_star() {
-    let door = door_for(&["*"]);
-    let answer = door
+    let node = door_for(&["*"]);
+    let answer = node
         .call("GET", "/livez", &[("origin", "https://x.example")], "")
         .await;
-    assert_eq!(answer.header("access-control-allow-origin"), "*");
-    assert_eq!(answer.header("vary"), "");
-    let answer = door.get("/livez").await;
-    assert_eq!(answer.header("access-control-allow-origin"), "");
+    assert_eq!(answer.header_text("access-control-allow-origin"), "*");
+    assert_eq!(answer.header_text("vary"), "");
+    let answer = node.get("/livez").await;
+    assert_eq!(answer.header_text("access-control-allow-origin"), "");
 }
 
 #[tokio::test]
@@ -131,9 +131,9 @@ async fn a_page_of_another_site_cannot_purge_a_queue() {
         is_local: true,
         ..GatewayConfig::default()
     };
-    let door = Door::with(config).with_orders().await;
+    let node = Node::with(config).with_orders().await;
     let purge = |headers: &'static [(&'static str, &'static str)]| {
-        door.call("POST", "/v1/queues/work/purge", headers, "")
+        node.call("POST", "/v1/queues/work/purge", headers, "")
     };
     let foreign: [&[(&str, &str)]; 5] = [
         &[("origin", "https://evil.example")],
@@ -172,13 +172,13 @@ async fn a_page_whose_name_leads_to_this_machine_reads_nothing() {
         tokens,
         ..GatewayConfig::default()
     };
-    let door = Door::with(config(None)).with_orders().await;
-    let read = async |door: &Door, host, path| {
-        let answer = door.call("GET", path, &[("host", host)], "").await;
+    let node = Node::with(config(None)).with_orders().await;
+    let read = async |node: &Node, host, path| {
+        let answer = node.call("GET", path, &[("host", host)], "").await;
         (answer.status, answer.code())
     };
     for path in ["/v1/queues/work/messages", "/metrics"] {
-        let refused = read(&door, "evil.example:7440", path).await;
+        let refused = read(&node, "evil.example:7440", path).await;
         assert_eq!(refused, (403, "foreign_page".to_owned()), "{path}");
     }
     for host in [
@@ -188,13 +188,13 @@ async fn a_page_whose_name_leads_to_this_machine_reads_nothing() {
         "[::1]:7440",
         "broker.internal:7440",
     ] {
-        let status = read(&door, host, "/v1/queues/work/messages").await.0;
+        let status = read(&node, host, "/v1/queues/work/messages").await.0;
         assert_eq!(status, 200, "{host}");
     }
-    assert_eq!(read(&door, "evil.example", "/livez").await.0, 200);
+    assert_eq!(read(&node, "evil.example", "/livez").await.0, 200);
     // No page has a token.
-    let door = Door::with(config(closed().tokens));
-    let refused = read(&door, "evil.example", "/v1/queues").await;
+    let node = Node::with(config(closed().tokens));
+    let refused = read(&node, "evil.example", "/v1/queues").await;
     assert_eq!(refused, (401, "unauthenticated".to_owned()));
 }
 
@@ -205,7 +205,7 @@ async fn the_public_url_is_the_own_origin() {
         public_url: Some("https://queues.example:443".to_owned()),
         ..GatewayConfig::default()
     };
-    let door = Door::with(config).with_orders().await;
+    let node = Node::with(config).with_orders().await;
     for host in ["127.0.0.1:7440", "queues.example"] {
         for (origin, status) in [
             ("https://queues.example", 200),
@@ -214,7 +214,7 @@ async fn the_public_url_is_the_own_origin() {
             ("https://queues.example.other.example", 403),
         ] {
             let headers = [("host", host), ("origin", origin)];
-            let response = door
+            let response = node
                 .call("POST", "/v1/queues/work/purge", &headers, "")
                 .await;
             assert_eq!(response.status, status, "{host} {origin}");
@@ -229,7 +229,7 @@ async fn the_public_url_is_the_own_origin() {
     ] {
         let mut headers = vec![("host", host)];
         headers.extend(site.map(|site| ("sec-fetch-site", site)));
-        let response = door.call("GET", "/v1/queues", &headers, "").await;
+        let response = node.call("GET", "/v1/queues", &headers, "").await;
         assert_eq!(response.status, status, "{host} {site:?}");
     }
 }

@@ -2,74 +2,74 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door};
-use super::users::{EVENT, as_user, door, token};
+use super::rig::{Answer, Node};
+use super::users::{EVENT, as_user, node, token};
 
 /// Sets the policy of a queue or topic to one statement.
-async fn share(door: &Door, thing: &str, statement: Value) -> Answer {
+async fn share(node: &Node, thing: &str, statement: Value) -> Answer {
     let policy = json!({ "statements": [statement] });
-    door.put(&format!("/v1/{thing}/policy"), &policy).await
+    node.put(&format!("/v1/{thing}/policy"), &policy).await
 }
 
 #[tokio::test]
 async fn a_queue_lets_in_whom_its_policy_names() {
-    let door = door().await;
-    let token = token(&door, &[]).await;
-    let receive = || as_user(&door, &token, "POST", "/v1/queues/work/receive", "{}");
+    let node = node().await;
+    let token = token(&node, &[]).await;
+    let receive = || as_user(&node, &token, "POST", "/v1/queues/work/receive", "{}");
     receive().await.expect(403);
     let others = json!({ "principals": ["user/bob", "team/ann"], "actions": ["queue:*"] });
-    share(&door, "queues/work", others).await.expect(201);
+    share(&node, "queues/work", others).await.expect(201);
     receive().await.expect(403);
     let ann = json!({ "principals": ["user/a*"], "actions": ["queue:receive"] });
-    share(&door, "queues/work", ann).await.expect(200);
+    share(&node, "queues/work", ann).await.expect(200);
     receive().await.expect(200);
-    let purge = as_user(&door, &token, "POST", "/v1/queues/work/purge", "");
+    let purge = as_user(&node, &token, "POST", "/v1/queues/work/purge", "");
     purge.await.expect(403);
     let may = "/v1/users/ann/access?action=queue:receive&resource=queue/work";
-    assert_eq!(door.read(may).await["allowed"], true);
-    let shown = door.read("/v1/queues/work").await;
+    assert_eq!(node.read(may).await["allowed"], true);
+    let shown = node.read("/v1/queues/work").await;
     assert_eq!(shown["has_policy"], true);
-    door.delete("/v1/queues/work/policy").await.expect(204);
+    node.delete("/v1/queues/work/policy").await.expect(204);
     receive().await.expect(403);
-    let missing = door.get("/v1/queues/work/policy").await;
+    let missing = node.get("/v1/queues/work/policy").await;
     missing.fails(404, "policy_not_found");
 }
 
 #[tokio::test]
 async fn what_the_policy_of_a_queue_denies_no_user_may_do() {
-    let door = door().await;
-    let token = token(&door, &["administrator"]).await;
-    let purge = || as_user(&door, &token, "POST", "/v1/queues/work/purge", "");
+    let node = node().await;
+    let token = token(&node, &["administrator"]).await;
+    let purge = || as_user(&node, &token, "POST", "/v1/queues/work/purge", "");
     purge().await.expect(200);
     let denial = json!({ "effect": "deny", "principals": ["*"], "actions": ["queue:purge"] });
-    share(&door, "queues/work", denial).await.expect(201);
+    share(&node, "queues/work", denial).await.expect(201);
     purge().await.expect(403);
     // Whoever needs no token is not asked.
-    door.invoke("/v1/queues/work/purge", &json!({})).await;
+    node.invoke("/v1/queues/work/purge", &json!({})).await;
 }
 
 #[tokio::test]
 async fn a_queue_lets_in_a_topic_whoever_subscribes_it() {
-    let door = door().await;
+    let node = node().await;
     let own = json!({ "principals": ["user/ann"], "actions": ["subscription:*"] });
-    share(&door, "topics/orders", own).await.expect(201);
-    let token = token(&door, &[]).await;
+    share(&node, "topics/orders", own).await.expect(201);
+    let token = token(&node, &[]).await;
     let (path, to) = (
         "/v1/topics/orders/subscriptions/mine",
         r#"{"to": {"queue": "work"}}"#,
     );
-    let subscribe = || as_user(&door, &token, "PUT", path, to);
+    let subscribe = || as_user(&node, &token, "PUT", path, to);
     assert_eq!(subscribe().await.code(), "forbidden");
     let topic = json!({ "principals": ["topic/orders"], "actions": ["queue:send"] });
-    share(&door, "queues/work", topic).await.expect(201);
+    share(&node, "queues/work", topic).await.expect(201);
     subscribe().await.expect(201);
-    let send = as_user(&door, &token, "POST", "/v1/queues/work/messages", EVENT);
+    let send = as_user(&node, &token, "POST", "/v1/queues/work/messages", EVENT);
     send.await.expect(403);
 }
 
 #[tokio::test]
 async fn policies_and_users_that_cannot_be_are_refused() {
-    let door = door().await;
+    let node = node().await;
     let (policy, any) = ("/v1/policies/p", json!(["*"]));
     let all = json!({ "actions": any, "resources": any });
     let only = |statement: Value| json!({ "statements": [statement] });
@@ -106,16 +106,16 @@ async fn policies_and_users_that_cannot_be_are_refused() {
             "policy_not_found",
         ),
     ] {
-        let refused = door.put(path, &body).await.expect(status);
+        let refused = node.put(path, &body).await.with(status);
         assert_eq!(refused.code(), code, "{path} {body}");
     }
-    door.create(policy, &json!({ "statements": vec![all; 64] }))
+    node.create(policy, &json!({ "statements": vec![all; 64] }))
         .await;
 }
 
 #[tokio::test]
 async fn a_policy_that_means_nothing_is_refused() {
-    let door = door().await;
+    let node = node().await;
     for (statement, code) in [
         (
             json!({ "principals": ["*"], "actions": ["topic:publish"] }),
@@ -139,12 +139,12 @@ async fn a_policy_that_means_nothing_is_refused() {
         ),
         (json!({ "actions": ["*"] }), "missing_field"),
     ] {
-        let refused = share(&door, "queues/work", statement.clone()).await;
+        let refused = share(&node, "queues/work", statement.clone()).await;
         assert_eq!(refused.code(), code, "{statement}");
     }
     let good = json!({ "principals": ["*"], "actions": ["*"] });
-    let missing = share(&door, "queues/none", good.clone()).await;
+    let missing = share(&node, "queues/none", good.clone()).await;
     assert_eq!(missing.code(), "queue_not_found");
-    let missing = share(&door, "topics/none", good).await;
+    let missing = share(&node, "topics/none", good).await;
     assert_eq!(missing.code(), "topic_not_found");
 }

@@ -1,4 +1,4 @@
-//! The door with everything behind it, and a client that holds it to its own description.
+//! A node in this process, whose responses are checked against its OpenAPI document.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use http::{HeaderMap, Request, StatusCode};
+use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body;
 use jsonschema::Validator;
@@ -16,25 +16,26 @@ use millrace_gateway::server::request;
 use millrace_gateway::{Gateway, GatewayConfig};
 use millrace_model::{Data, Event, Timestamp};
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
+pub(super) use millrace_tests::Answer;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
 use super::ledger::MemoryLedger;
 use super::planner::TestPlanner;
 
-/// What every door serves as its description.
+/// The OpenAPI document.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     serde_json::from_slice(&crate::openapi::text(crate::routes::all())).expect("JSON")
 });
 
-/// A door with its ledger and its clock.
-pub(super) struct Door {
+/// A gateway and a service on a log in memory, with a clock that tests advance.
+pub(super) struct Node {
     pub(super) gateway: Gateway,
     pub(super) ledger: Arc<MemoryLedger>,
     now: Arc<AtomicU64>,
 }
 
-/// What a node may do, and what HTTP may.
+/// The limits of the service and the gateway.
 #[derive(Default)]
 pub(super) struct Setting {
     pub(super) limits: Limits,
@@ -55,67 +56,36 @@ impl From<Limits> for Setting {
     }
 }
 
-/// An answer, read whole.
-#[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) headers: HeaderMap,
-    pub(super) body: Bytes,
+/// Reads responses that the harness's [`Answer`] cannot.
+pub(super) trait Lenient {
+    /// The same without its content coding.
+    fn decoded(&self) -> Answer;
+
+    /// The body as the broker reads the data of events; null if it is not JSON.
+    fn data(&self) -> Value;
 }
 
-impl Answer {
-    /// The same without the coding of its content.
-    pub(super) fn decoded(&self) -> Self {
-        let mut body = Vec::new();
-        if self.header("content-encoding") == "gzip" {
+impl Lenient for Answer {
+    fn decoded(&self) -> Answer {
+        let mut decoded = self.clone();
+        if self.header("content-encoding") == Some("gzip") {
+            decoded.body.clear();
             let mut decoder = GzDecoder::new(&self.body[..]);
-            decoder.read_to_end(&mut body).expect("gzip");
-        } else {
-            body.extend(&self.body);
+            decoder.read_to_end(&mut decoded.body).expect("gzip");
         }
-        Self {
-            status: self.status,
-            headers: self.headers.clone(),
-            body: body.into(),
-        }
+        decoded
     }
 
-    /// The body as JSON, read as data of events is; null when there is none.
-    pub(super) fn json(&self) -> Value {
+    fn data(&self) -> Value {
         let body = Event {
-            data: Data::Json(self.body.clone()),
+            data: Data::Json(self.body.clone().into()),
             ..Event::default()
         };
         body.json_data().unwrap_or(Value::Null)
     }
-
-    /// The code of a refusal.
-    pub(super) fn code(&self) -> String {
-        self.json()["code"].as_str().unwrap_or("").to_owned()
-    }
-
-    pub(super) fn header(&self, name: &str) -> &str {
-        self.headers
-            .get(name)
-            .map_or("", |value| value.to_str().unwrap())
-    }
-
-    /// The same, whose status must be `status`.
-    pub(super) fn expect(self, status: u16) -> Self {
-        let text = String::from_utf8_lossy(&self.body);
-        assert_eq!(self.status, status, "{text}");
-        self
-    }
-
-    /// The same, which must be an error with this status and code.
-    #[track_caller]
-    pub(super) fn fails(self, status: u16, code: &str) -> Self {
-        assert_eq!((self.status, &*self.code()), (status, code), "{self:?}");
-        self
-    }
 }
 
-impl Door {
+impl Node {
     pub(super) fn new() -> Self {
         Self::with(Setting::default())
     }
@@ -124,7 +94,7 @@ impl Door {
         Self::on(setting, 1)
     }
 
-    /// A door before so many data groups.
+    /// A node with this many data groups.
     pub(super) fn on(setting: impl Into<Setting>, data_groups: u32) -> Self {
         let Setting { limits, config } = setting.into();
         let now = Arc::new(AtomicU64::new(1_763_000_000_000));
@@ -187,22 +157,22 @@ impl Door {
 
     /// The body of a `GET` that must succeed.
     pub(super) async fn read(&self, path: &str) -> Value {
-        self.get(path).await.expect(200).json()
+        self.get(path).await.with(200).json()
     }
 
     /// A `PUT` that must create the resource.
     pub(super) async fn create(&self, path: &str, config: &Value) -> Answer {
-        self.put(path, config).await.expect(201)
+        self.put(path, config).await.with(201)
     }
 
     /// A `PUT` that must change or confirm an existing resource.
     pub(super) async fn update(&self, path: &str, config: &Value) -> Answer {
-        self.put(path, config).await.expect(200)
+        self.put(path, config).await.with(200)
     }
 
     /// A `POST` of JSON that must succeed.
     pub(super) async fn invoke(&self, path: &str, body: &Value) -> Answer {
-        self.post(path, body).await.expect(200)
+        self.post(path, body).await.with(200)
     }
 
     /// A `POST` of any body that must succeed.
@@ -212,7 +182,7 @@ impl Door {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Answer {
-        self.call("POST", path, headers, body).await.expect(200)
+        self.call("POST", path, headers, body).await.with(200)
     }
 
     /// Sends a request, and checks the answer against the served document.
@@ -248,12 +218,13 @@ impl Door {
         let response = request::answer(&self.gateway, exchange, request).await;
         let (head, body) = response.into_parts();
         let answer = Answer {
+            request: format!("{method} {path}"),
             status: head.status.as_u16(),
             headers: head.headers,
-            body: body.collect().await.expect("in memory").to_bytes(),
+            body: body.collect().await.expect("in memory").to_bytes().into(),
         };
         assert!(
-            !answer.header("x-request-id").is_empty(),
+            !answer.header_text("x-request-id").is_empty(),
             "every answer has an id"
         );
         if head.status.is_client_error() || head.status.is_server_error() {
@@ -282,7 +253,7 @@ impl Door {
     /// Receives up to a thousand messages of a queue.
     pub(super) async fn receive_of(&self, queue: &str) -> Vec<Value> {
         let path = format!("/v1/queues/{queue}/receive");
-        let answer = self.post(&path, &json!({"max": 1000})).await.expect(200);
+        let answer = self.post(&path, &json!({"max": 1000})).await.with(200);
         answer.json()["messages"]
             .as_array()
             .expect("messages")
@@ -291,7 +262,10 @@ impl Door {
 }
 
 fn check_problem(answer: &Answer, status: StatusCode) {
-    assert_eq!(answer.header("content-type"), "application/problem+json");
+    assert_eq!(
+        answer.header_text("content-type"),
+        "application/problem+json"
+    );
     assert_eq!(answer.json()["status"], status.as_u16());
     validate("#/components/schemas/ProblemDocument", answer);
 }
@@ -315,7 +289,7 @@ fn check(method: &str, path: &str, answer: &Answer) {
         None => place,
     };
     let response = DOCUMENT.pointer(&place).expect("a response");
-    let media_type = answer.header("content-type");
+    let media_type = answer.header_text("content-type");
     if response.get("content").is_none() {
         return assert!(
             answer.body.is_empty(),
@@ -350,13 +324,13 @@ fn documented(path: &str) -> Option<(&'static str, &'static Value)> {
 
 /// The body has the form that the document has in this place.
 fn validate(place: &str, answer: &Answer) {
-    let body = answer.json();
+    let body = answer.data();
     if let Err(error) = validator(place).validate(&body) {
         panic!("{place}: {error} at {} of {body}", error.instance_path());
     }
 }
 
-/// Made once for all doors: that takes longer than many requests.
+/// Made once for all nodes: that takes longer than many requests.
 fn validator(place: &str) -> Arc<Validator> {
     static MADE: Mutex<BTreeMap<String, Arc<Validator>>> = Mutex::new(BTreeMap::new());
     let made = MADE.lock().unwrap().get(place).cloned();

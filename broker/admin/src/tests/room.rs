@@ -4,42 +4,42 @@ use futures::poll;
 use millrace_service::Limits;
 use serde_json::{Map, json};
 
-use super::rig::Door;
+use super::rig::Node;
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 const SEND: &str = "/v1/queues/work/messages";
 const TEXT: &[(&str, &str)] = &[("content-type", "text/plain")];
 
-/// A door whose topic leads to so many queues, with room for so many bytes of requests.
-async fn fan_out(queues: usize, bytes: usize) -> Door {
-    let door = Door::with(Limits {
+/// A node whose topic leads to so many queues, with room for so many bytes of requests.
+async fn fan_out(queues: usize, bytes: usize) -> Node {
+    let node = Node::with(Limits {
         request_bytes: bytes,
         ..Limits::default()
     });
-    door.create("/v1/topics/orders", &json!({})).await;
+    node.create("/v1/topics/orders", &json!({})).await;
     let mut destinations = Map::new();
     for at in 0..queues {
         let (name, path) = (format!("q{at}"), format!("/v1/queues/q{at}"));
-        door.create(&path, &json!({})).await;
+        node.create(&path, &json!({})).await;
         destinations.insert(name.clone(), json!({ "queue": name }));
     }
     let subscription = json!({"to": {"destinations": destinations}});
-    door.create("/v1/topics/orders/subscriptions/all", &subscription)
+    node.create("/v1/topics/orders/subscriptions/all", &subscription)
         .await;
-    door
+    node
 }
 
 #[tokio::test]
 async fn a_small_event_for_many_queues_takes_the_memory_of_its_deliveries() {
-    let door = fan_out(20, 3_072).await;
-    door.submit(TOPIC, TEXT, "x").await;
+    let node = fan_out(20, 3_072).await;
+    node.submit(TOPIC, TEXT, "x").await;
     // Each request has what it took back: they add up only while they are in flight.
-    door.submit(TOPIC, TEXT, "x").await;
-    let door = fan_out(20, 640).await;
-    let refused = door.call("POST", TOPIC, TEXT, "x").await.expect(429);
+    node.submit(TOPIC, TEXT, "x").await;
+    let node = fan_out(20, 640).await;
+    let refused = node.call("POST", TOPIC, TEXT, "x").await.with(429);
     assert_eq!(refused.code(), "overloaded");
-    assert_eq!(refused.header("retry-after"), "1");
-    assert!(door.receive_of("q7").await.is_empty());
+    assert_eq!(refused.header_text("retry-after"), "1");
+    assert!(node.receive_of("q7").await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,11 +48,11 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
         answer_bytes: 2 << 20,
         ..Limits::default()
     };
-    let door = Door::with(limits).with_orders().await;
+    let node = Node::with(limits).with_orders().await;
     let large = vec![b'x'; 1 << 19];
-    door.submit(SEND, TEXT, large).await;
+    node.submit(SEND, TEXT, large).await;
     let all = (2 << 20) - 1024;
-    let taken = door
+    let taken = node
         .service()
         .context()
         .responses()
@@ -62,12 +62,12 @@ async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back(
         )
         .expect("room");
     let body = json!({});
-    let mut receive = Box::pin(door.post("/v1/queues/work/receive", &body));
+    let mut receive = Box::pin(node.post("/v1/queues/work/receive", &body));
     assert!(poll!(&mut receive).is_pending(), "it waits for room");
     drop(receive);
     drop(taken);
     tokio::task::yield_now().await;
-    let messages = door.receive().await;
+    let messages = node.receive().await;
     assert_eq!(messages.len(), 1);
     assert_eq!(messages[0]["receive_count"], 1, "nobody saw it");
 }

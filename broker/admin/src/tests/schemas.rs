@@ -2,24 +2,24 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Door, JSON};
+use super::rig::{Answer, JSON, Node};
 
-async fn topic(door: &Door, schema: &Value) -> Answer {
-    door.put("/v1/topics/orders", &json!({ "schema": schema }))
+async fn topic(node: &Node, schema: &Value) -> Answer {
+    node.put("/v1/topics/orders", &json!({ "schema": schema }))
         .await
 }
 
 /// Publishes data under a schema: what came of it.
-async fn publish(door: &Door, data: &Value) -> u16 {
+async fn publish(node: &Node, data: &Value) -> u16 {
     let path = "/v1/topics/orders/messages";
-    let answer = door.call("POST", path, JSON, data.to_string()).await;
+    let answer = node.call("POST", path, JSON, data.to_string()).await;
     assert!([200, 422].contains(&answer.status), "{answer:?}");
     answer.status
 }
 
 #[tokio::test]
 async fn a_schema_is_read_by_the_draft_that_it_names() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let draft = |uri: &str, rest: Value| {
         let mut schema = rest;
         schema["$schema"] = json!(uri);
@@ -69,15 +69,15 @@ async fn a_schema_is_read_by_the_draft_that_it_names() {
             json!(3),
         ),
     ] {
-        topic(&door, &schema).await.expect(200);
-        assert_eq!(publish(&door, &good).await, 200, "{good} under {schema}");
-        assert_eq!(publish(&door, &bad).await, 422, "{bad} under {schema}");
+        topic(&node, &schema).await.expect(200);
+        assert_eq!(publish(&node, &good).await, 200, "{good} under {schema}");
+        assert_eq!(publish(&node, &bad).await, 422, "{bad} under {schema}");
     }
 }
 
 #[tokio::test]
 async fn a_draft_that_is_not_known_is_refused_with_its_place() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let unknown = json!({"$schema": "http://json-schema.org/draft-05/schema#"});
     let inner = json!({"$id": "urn:a", "$schema": "urn:mine", "maximum": 1});
     for (schema, pointer) in [
@@ -88,52 +88,52 @@ async fn a_draft_that_is_not_known_is_refused_with_its_place() {
             "/schema/$defs/a~1b/$schema",
         ),
     ] {
-        let problem = topic(&door, &schema).await.expect(422).json();
+        let problem = topic(&node, &schema).await.with(422).json();
         assert_eq!(problem["code"], "invalid_schema", "{schema}");
         assert_eq!(problem["pointer"], pointer, "{schema}");
     }
     let data = json!({"const": {"$schema": "urn:data"}});
-    topic(&door, &data).await.expect(200);
-    assert_eq!(publish(&door, &json!({"$schema": "urn:data"})).await, 200);
+    topic(&node, &data).await.expect(200);
+    assert_eq!(publish(&node, &json!({"$schema": "urn:data"})).await, 200);
 }
 
 #[tokio::test]
 async fn patterns_look_around_and_back() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     for (pattern, good, bad) in [
         (r"^(?=.*\d)(?=.*[A-Z]).{8,}$", "Passw0rdX", "password1"),
         (r"^(?!internal-)", "public-1", "internal-1"),
         (r"^(\w+) \1$", "again again", "again and"),
         (r"(?<=EUR )\d+", "EUR 12", "USD 12"),
     ] {
-        topic(&door, &json!({ "pattern": pattern }))
+        topic(&node, &json!({ "pattern": pattern }))
             .await
             .expect(200);
         assert_eq!(
-            publish(&door, &json!(good)).await,
+            publish(&node, &json!(good)).await,
             200,
             "{good} under {pattern}"
         );
         assert_eq!(
-            publish(&door, &json!(bad)).await,
+            publish(&node, &json!(bad)).await,
             422,
             "{bad} under {pattern}"
         );
     }
-    let wrong = topic(&door, &json!({"properties": {"a": {"pattern": "("}}})).await;
+    let wrong = topic(&node, &json!({"properties": {"a": {"pattern": "("}}})).await;
     assert_eq!(
-        wrong.expect(422).json()["pointer"],
+        wrong.with(422).json()["pointer"],
         "/schema/properties/a/pattern"
     );
 }
 
 #[tokio::test]
 async fn a_pattern_that_backtracks_without_end_is_cut_off() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let schema = json!({"items": {"pattern": r"^(a|a|b)*\1$"}});
-    topic(&door, &schema).await.expect(200);
+    topic(&node, &schema).await.expect(200);
     let hostile = json!([format!("{}!", "a".repeat(60))]);
-    assert_eq!(publish(&door, &hostile).await, 422);
+    assert_eq!(publish(&node, &hostile).await, 422);
 }
 
 /// Data in so many arrays.
@@ -153,7 +153,7 @@ fn chained(count: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
 
 #[tokio::test]
 async fn a_schema_can_refer_to_itself() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let tree = json!({"type": "object", "additionalProperties": {"$ref": "#"}});
     let either = json!({"anyOf": [{"type": "number"}, {"type": "array", "items": {"$ref": "#"}}]});
     let named = json!({"definitions": {"List<a/b>": {"type": "array"}},
@@ -163,15 +163,15 @@ async fn a_schema_can_refer_to_itself() {
         (either, nested(100, json!(1)), nested(100, json!("x"))),
         (named, json!([]), json!(1)),
     ] {
-        topic(&door, &schema).await.expect(200);
-        assert_eq!(publish(&door, &good).await, 200, "{good} under {schema}");
-        assert_eq!(publish(&door, &bad).await, 422, "{bad} under {schema}");
+        topic(&node, &schema).await.expect(200);
+        assert_eq!(publish(&node, &good).await, 200, "{good} under {schema}");
+        assert_eq!(publish(&node, &bad).await, 422, "{bad} under {schema}");
     }
 }
 
 #[tokio::test]
 async fn references_hold_up_nobody_and_leave_room_on_the_stack() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let items = json!({"items": {"$ref": "#"}});
     let kinds = json!({"type": ["array", "number"], "anyOf": [items, items]});
     let twice = |next: Value| json!({"allOf": [{"items": next}, {"items": next}]});
@@ -188,29 +188,29 @@ async fn references_hold_up_nobody_and_leave_room_on_the_stack() {
             nested(100, json!(1)),
         ),
     ] {
-        topic(&door, &schema).await.expect(200);
-        assert_eq!(publish(&door, &data).await, 422, "{schema}");
+        topic(&node, &schema).await.expect(200);
+        assert_eq!(publish(&node, &data).await, 422, "{schema}");
     }
 }
 
 #[tokio::test]
 async fn references_are_followed_where_no_connection_waits() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let items = json!({"items": {"$ref": "#"}});
     let schema = json!({"type": ["array", "number"], "anyOf": [items, items]});
-    topic(&door, &schema).await.expect(200);
-    assert_eq!(publish(&door, &json!([1])).await, 200, "it is compiled now");
+    topic(&node, &schema).await.expect(200);
+    assert_eq!(publish(&node, &json!([1])).await, 200, "it is compiled now");
     let slow = nested(18, json!("x"));
     tokio::select! {
         biased;
-        _ = publish(&door, &slow) => panic!("the only thread was held up"),
-        answer = door.get("/v1/topics/orders") => drop(answer.expect(200)),
+        _ = publish(&node, &slow) => panic!("the only thread was held up"),
+        answer = node.get("/v1/topics/orders") => drop(answer.with(200)),
     }
 }
 
 #[tokio::test]
 async fn wrong_data_takes_little_time_and_memory_however_much_is_wrong() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let names: Vec<_> = (0..2_000).map(|name| name.to_string()).collect();
     let note = "x".repeat(50_000);
     for (items, item) in [
@@ -224,17 +224,17 @@ async fn wrong_data_takes_little_time_and_memory_however_much_is_wrong() {
             json!(1),
         ),
     ] {
-        topic(&door, &json!({ "items": items })).await.expect(200);
+        topic(&node, &json!({ "items": items })).await.expect(200);
         let data = json!(vec![item; 20_000]);
         let refused =
-            tokio::time::timeout(std::time::Duration::from_secs(60), publish(&door, &data));
+            tokio::time::timeout(std::time::Duration::from_secs(60), publish(&node, &data));
         assert_eq!(refused.await.expect("the validation is cut off"), 422);
     }
 }
 
 #[tokio::test]
 async fn references_that_cannot_be_followed_are_refused_with_their_place() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let both = |next: Value| json!({"allOf": [next, next]});
     let inner = json!({"$id": "urn:a", "$ref": "#/$defs/b"});
     for (schema, pointer) in [
@@ -247,10 +247,10 @@ async fn references_that_cannot_be_followed_are_refused_with_their_place() {
             "/schema/$defs/default/$ref",
         ),
     ] {
-        let problem = topic(&door, &schema).await.expect(422).json();
+        let problem = topic(&node, &schema).await.with(422).json();
         assert_eq!(problem["code"], "invalid_schema", "{schema}");
         assert_eq!(problem["pointer"], pointer, "{schema}");
     }
     let alone = json!({"properties": {"a": {"$id": "urn:a", "type": "string"}}});
-    topic(&door, &alone).await.expect(200);
+    topic(&node, &alone).await.expect(200);
 }

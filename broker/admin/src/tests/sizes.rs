@@ -9,7 +9,7 @@ use http_body_util::StreamBody;
 use hyper::body::{Body, Frame};
 use serde_json::json;
 
-use super::rig::{BATCH, Door, EVENT, JSON};
+use super::rig::{BATCH, EVENT, JSON, Node};
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 const QUEUE: &str = "/v1/queues/work/messages";
@@ -37,7 +37,7 @@ fn chunked(
 
 #[tokio::test]
 async fn oversize_bodies_are_refused_with_and_without_a_length() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let (event, batch) = (
         "application/cloudevents+json",
         "application/cloudevents-batch+json",
@@ -48,35 +48,35 @@ async fn oversize_bodies_are_refused_with_and_without_a_length() {
         (batch, "batch_too_large"),
     ] {
         let long = vec![b'x'; 4 * 1024 * 1024 + 1];
-        let known = door
+        let known = node
             .call("POST", TOPIC, &[("content-type", content_type)], long)
             .await;
         known.fails(413, code);
-        let unknown = door.send(chunked(TOPIC, content_type, 100)).await;
+        let unknown = node.send(chunked(TOPIC, content_type, 100)).await;
         unknown.fails(413, code);
     }
     let event = vec![b'x'; 1024 * 1024 + 1];
-    let refused = door.call("POST", TOPIC, NONE, event.clone()).await;
+    let refused = node.call("POST", TOPIC, NONE, event.clone()).await;
     refused.fails(413, "message_too_large");
-    let refused = door.call("POST", QUEUE, NONE, event).await;
+    let refused = node.call("POST", QUEUE, NONE, event).await;
     refused.fails(413, "message_too_large");
-    door.update("/v1/queues/work", &json!({"max_message_bytes": 100}))
+    node.update("/v1/queues/work", &json!({"max_message_bytes": 100}))
         .await;
-    let refused = door.call("POST", QUEUE, NONE, vec![b'x'; 101]).await;
+    let refused = node.call("POST", QUEUE, NONE, vec![b'x'; 101]).await;
     refused.fails(413, "message_too_large");
-    assert!(door.receive().await.is_empty());
+    assert!(node.receive().await.is_empty());
 }
 
 #[tokio::test]
 async fn oversize_documents_and_components_are_refused() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let config = vec![b' '; 512 * 1024 + 1];
-    let refused = door.call("PUT", "/v1/queues/work", JSON, config).await;
+    let refused = node.call("PUT", "/v1/queues/work", JSON, config).await;
     refused.fails(413, "body_too_large");
     let component = vec![0; 64 * 1024 * 1024 + 1];
-    let refused = door.call("PUT", VERSION, NONE, component).await;
+    let refused = node.call("PUT", VERSION, NONE, component).await;
     refused.fails(413, "component_too_large");
-    let refused = door
+    let refused = node
         .send(chunked("/v1/plugins/check", "application/wasm", 1_100))
         .await;
     refused.fails(413, "component_too_large");
@@ -84,49 +84,49 @@ async fn oversize_documents_and_components_are_refused() {
 
 #[tokio::test]
 async fn a_batch_of_a_thousand_is_taken_and_one_more_is_not() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let event =
         |at: usize| json!({"specversion": "1.0", "id": at.to_string(), "source": "s", "type": "t"});
     let batch = |events: usize| {
         serde_json::to_vec(&(0..events).map(event).collect::<Vec<_>>()).expect("JSON")
     };
-    let refused = door.call("POST", TOPIC, BATCH, batch(1_001)).await;
+    let refused = node.call("POST", TOPIC, BATCH, batch(1_001)).await;
     refused.fails(413, "batch_too_large");
     let flood = format!("[{}0]", "0,".repeat(2_000_000));
-    let refused = door.call("POST", TOPIC, BATCH, flood).await;
+    let refused = node.call("POST", TOPIC, BATCH, flood).await;
     refused.fails(413, "batch_too_large");
-    door.submit(TOPIC, BATCH, batch(1_000)).await;
-    let messages = door.receive().await;
+    node.submit(TOPIC, BATCH, batch(1_000)).await;
+    let messages = node.receive().await;
     let receipts: Vec<_> = messages.iter().map(|message| &message["receipt"]).collect();
     assert_eq!(receipts.len(), 1_000);
-    let acked = door.invoke(ACK, &json!({"receipts": receipts})).await;
+    let acked = node.invoke(ACK, &json!({"receipts": receipts})).await;
     assert_eq!(acked.json()["acked"], 1_000);
     let many = vec!["x"; 1_001];
-    let refused = door.post(ACK, &json!({"receipts": many})).await;
+    let refused = node.post(ACK, &json!({"receipts": many})).await;
     refused.fails(413, "batch_too_large");
 }
 
 #[tokio::test]
 async fn nesting_and_numbers_without_end_do_no_harm() {
-    let door = Door::new().with_orders().await;
+    let node = Node::new().with_orders().await;
     let deep = "[".repeat(400_000);
-    door.submit(TOPIC, JSON, deep.clone()).await;
-    let refused = door.call("PUT", "/v1/topics/t", JSON, deep).await;
+    node.submit(TOPIC, JSON, deep.clone()).await;
+    let refused = node.call("PUT", "/v1/topics/t", JSON, deep).await;
     refused.fails(400, "malformed_json");
     let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     let event =
         format!(r#"{{"specversion":"1.0","id":"1","source":"s","type":"t","data":{nested}}}"#);
-    let refused = door.call("POST", TOPIC, EVENT, event).await;
+    let refused = node.call("POST", TOPIC, EVENT, event).await;
     refused.fails(400, "invalid_data");
-    let refused = door.call("POST", TOPIC, JSON, nested).await;
+    let refused = node.call("POST", TOPIC, JSON, nested).await;
     refused.fails(400, "invalid_data");
     let number = format!("1{}", "0".repeat(100_000));
-    door.submit(TOPIC, JSON, number).await;
+    node.submit(TOPIC, JSON, number).await;
     let config = format!(r#"{{"visibility_seconds":{}}}"#, "9".repeat(1_000));
-    door.call("PUT", "/v1/queues/q", JSON, config)
+    node.call("PUT", "/v1/queues/q", JSON, config)
         .await
         .expect(400);
-    let answer = door.invoke(RECEIVE, &json!({"max": 1})).await;
+    let answer = node.invoke(RECEIVE, &json!({"max": 1})).await;
     let bytes = &answer.json()["messages"][0]["event"]["data_base64"];
     assert_eq!(
         bytes.as_str().map(str::len),

@@ -1,4 +1,4 @@
-//! The door on a real socket: what a client could hold open is bounded, and a bad request costs one
+//! The node on a real socket: what a client could hold open is bounded, and a bad request costs one
 //! answer.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,24 +13,24 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::rig::{Door, Setting};
+use super::rig::{Node, Setting};
 
 /// Longest wait for the server. A long poll of 30 seconds does not end within it by itself.
 pub(super) const PATIENCE: Duration = Duration::from_secs(25);
 
 pub(super) struct Server {
-    pub(super) door: Door,
+    pub(super) node: Node,
     pub(super) address: SocketAddr,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<std::io::Result<()>>,
 }
 
 pub(super) async fn server(setting: impl Into<Setting>) -> Server {
-    behind(Door::with(setting).with_orders().await)
+    behind(Node::with(setting).with_orders().await)
 }
 
-/// Listens for a door.
-pub(super) fn behind(door: Door) -> Server {
+/// Listens for a node.
+pub(super) fn behind(node: Node) -> Server {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let listener = listen(any).expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -38,10 +38,10 @@ pub(super) fn behind(door: Door) -> Server {
     let stopped = Box::pin(async {
         let _ = stopped.await;
     });
-    let task = tokio::spawn(serve(listener, door.gateway.clone(), stopped));
+    let task = tokio::spawn(serve(listener, node.gateway.clone(), stopped));
     let stop = Some(stop);
     Server {
-        door,
+        node,
         address,
         stop,
         task,
@@ -52,7 +52,7 @@ impl Server {
     /// Waits until exactly `count` receives are under way.
     pub(super) async fn await_receives(&self, count: usize) {
         let reached = async {
-            while Arc::strong_count(&self.door.ledger.receiving) != count + 1 {
+            while Arc::strong_count(&self.node.ledger.receiving) != count + 1 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -99,7 +99,7 @@ async fn requests_may_be_pipelined() {
 /// on its connection.
 async fn is_refused(server: &Server, request: &[u8], status: u16, code: &str) {
     let mut stream = server.connect().await;
-    stream.write_all(request).await.expect("the door reads on");
+    stream.write_all(request).await.expect("the node reads on");
     let text = answer(&mut stream).await;
     let (head, body) = text.split_once("\r\n\r\n").expect("a head");
     assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{text}");
@@ -188,7 +188,7 @@ async fn an_oversize_chunked_body_is_413_on_a_sane_connection() {
     stream.write_all(head.as_bytes()).await.expect("sent");
     let chunk = [b"10000\r\n".as_slice(), &[b'x'; 65_536], b"\r\n"].concat();
     for _ in 0..100 {
-        stream.write_all(&chunk).await.expect("the door reads on");
+        stream.write_all(&chunk).await.expect("the node reads on");
     }
     stream.write_all(b"0\r\n\r\n").await.expect("sent");
     let text = answer(&mut stream).await;

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::docs;
-use super::rig::Door;
+use super::rig::Node;
 use super::sockets::{LIVE, Server, answer, behind};
 
 pub(super) const TOKEN: &str = "0123456789abcdef";
@@ -39,7 +39,7 @@ pub(super) fn closed() -> GatewayConfig {
 }
 
 /// Asks for the queues with a token, from an address; the status.
-async fn ask(door: &Door, from: &str, token: &str) -> u16 {
+async fn ask(node: &Node, from: &str, token: &str) -> u16 {
     let request = Request::get("/v1/queues").header("host", "x");
     let request = request.header("authorization", format!("Bearer {token}"));
     let client = Client {
@@ -48,33 +48,33 @@ async fn ask(door: &Door, from: &str, token: &str) -> u16 {
     };
     let exchange = Arc::new(Exchange::with(client));
     let request = request.body(Full::default()).expect("a request");
-    let answer = request::answer(&door.gateway, exchange, request).await;
+    let answer = request::answer(&node.gateway, exchange, request).await;
     answer.status().as_u16()
 }
 
 #[tokio::test(start_paused = true)]
 async fn whoever_guesses_too_much_is_not_listened_to_and_keeps_nobody_out() {
-    let door = Door::with(closed());
+    let node = Node::with(closed());
     let key = "mrt_7_0000000000000000000000000000000000000000000";
     for wrong in ["wrong", key].repeat(10) {
-        assert_eq!(ask(&door, "10.0.0.1", wrong).await, 401);
+        assert_eq!(ask(&node, "10.0.0.1", wrong).await, 401);
     }
     let began = Instant::now();
-    assert_eq!(ask(&door, "10.0.0.1", "wrong").await, 429);
+    assert_eq!(ask(&node, "10.0.0.1", "wrong").await, 429);
     assert_eq!(began.elapsed().as_secs(), 1, "and waits");
-    assert_eq!(ask(&door, "10.0.0.1", TOKEN).await, 200);
-    assert_eq!(ask(&door, "10.0.0.2", "wrong").await, 401);
+    assert_eq!(ask(&node, "10.0.0.1", TOKEN).await, 200);
+    assert_eq!(ask(&node, "10.0.0.2", "wrong").await, 401);
     tokio::time::advance(Duration::from_secs(60)).await;
-    assert_eq!(ask(&door, "10.0.0.1", "wrong").await, 401);
+    assert_eq!(ask(&node, "10.0.0.1", "wrong").await, 401);
 }
 
 #[tokio::test]
 async fn nothing_of_a_stranger_is_decoded() {
-    let door = Door::with(closed());
+    let node = Node::with(closed());
     for (coding, token) in [("gzip", "wrong"), ("zstd", "wrong"), ("gzip", TOKEN)] {
         let bearer = format!("Bearer {token}");
         let headers = [("authorization", &*bearer), ("content-encoding", coding)];
-        let answer = door.call("PUT", "/v1/topics/t", &headers, "no such thing");
+        let answer = node.call("PUT", "/v1/topics/t", &headers, "no such thing");
         let answer = answer.await;
         let expected = match token {
             TOKEN => "malformed_encoding",
@@ -98,7 +98,7 @@ async fn exchange(stream: &mut TcpStream, request: &str) -> String {
 
 #[tokio::test]
 async fn the_first_head_of_a_connection_may_be_less_large_than_others() {
-    let server = behind(Door::with(closed()));
+    let server = behind(Node::with(closed()));
     let bearer = format!("authorization: Bearer {TOKEN}\r\n");
     let mut stream = server.connect().await;
     let text = exchange(&mut stream, &head(&bearer, 40_000)).await;
@@ -131,7 +131,7 @@ async fn patience(server: &Server, first: &str) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn the_first_head_of_a_connection_may_take_less_time_than_others() {
-    let server = behind(Door::with(closed()));
+    let server = behind(Node::with(closed()));
     assert_eq!(patience(&server, "").await, 10);
     let good = format!("authorization: Bearer {TOKEN}\r\n");
     assert_eq!(patience(&server, &head(&good, 1)).await, 60);
@@ -139,7 +139,7 @@ async fn the_first_head_of_a_connection_may_take_less_time_than_others() {
 
 #[tokio::test]
 async fn strangers_get_so_many_answers_at_once_and_others_all() {
-    let server = behind(Door::with(closed()));
+    let server = behind(Node::with(closed()));
     let ask = async |stream: &mut TcpStream, count: usize| {
         let began = Instant::now();
         stream.write_all(&LIVE.repeat(count)).await.expect("sent");
@@ -163,7 +163,7 @@ async fn strangers_make_room_for_those_who_come_later() {
         connections_max: 6,
         ..closed()
     };
-    let server = behind(Door::with(config));
+    let server = behind(Node::with(config));
     let good = format!("authorization: Bearer {TOKEN}\r\n");
     let mut known = server.connect().await;
     exchange(&mut known, &head(&good, 1)).await;

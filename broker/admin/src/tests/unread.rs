@@ -23,7 +23,7 @@ async fn write_all_then_read(server: &Server, head: &str, bytes: usize) -> (TcpS
     let mut stream = server.connect().await;
     stream.write_all(head.as_bytes()).await.expect("sent");
     let body = vec![b'x'; bytes];
-    stream.write_all(&body).await.expect("the door reads on");
+    stream.write_all(&body).await.expect("the node reads on");
     let text = timeout(PATIENCE, answer(&mut stream)).await;
     (stream, text.expect("answered"))
 }
@@ -195,8 +195,8 @@ async fn a_long_poll_ends_when_its_client_leaves_and_takes_nothing_along() {
         }
         server.await_receives(0).await;
         let path = "/v1/queues/work/messages";
-        server.door.invoke(path, &json!("event")).await;
-        let messages = server.door.receive().await;
+        server.node.invoke(path, &json!("event")).await;
+        let messages = server.node.receive().await;
         assert_eq!(messages.len(), 1);
         assert_eq!(messages[0]["receive_count"], 1, "nobody had it before");
     }

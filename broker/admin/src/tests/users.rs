@@ -6,7 +6,7 @@ use millrace_gateway::http::route::Route;
 use serde_json::{Value, json};
 
 use super::docs;
-use super::rig::{Answer, Door};
+use super::rig::{Answer, Node};
 use crate::routes;
 
 /// What everybody may ask.
@@ -106,28 +106,28 @@ const BODIES: &[(&str, &str)] = &[
 ];
 
 /// A broker with a topic, a queue, a subscription and a user.
-pub(super) async fn door() -> Door {
-    let door = Door::with(docs::served());
-    door.share_secret("that of all nodes");
-    let door = door.with_orders().await;
-    door.create("/v1/users/ann", &json!({})).await;
-    door
+pub(super) async fn node() -> Node {
+    let node = Node::with(docs::served());
+    node.share_secret("that of all nodes");
+    let node = node.with_orders().await;
+    node.create("/v1/users/ann", &json!({})).await;
+    node
 }
 
 /// A token of ann, who has these policies.
-pub(super) async fn token(door: &Door, policies: &[&str]) -> String {
+pub(super) async fn token(node: &Node, policies: &[&str]) -> String {
     let config = json!({ "policies": policies });
-    door.update("/v1/users/ann", &config).await;
-    token_with(door, &json!({})).await
+    node.update("/v1/users/ann", &config).await;
+    token_with(node, &json!({})).await
 }
 
-async fn token_with(door: &Door, config: &Value) -> String {
-    let made = door.post("/v1/users/ann/keys", config).await.expect(201);
+async fn token_with(node: &Node, config: &Value) -> String {
+    let made = node.post("/v1/users/ann/keys", config).await.with(201);
     made.json()["token"].as_str().expect("a token").to_owned()
 }
 
 pub(super) async fn as_user(
-    door: &Door,
+    node: &Node,
     token: &str,
     method: &str,
     path: &str,
@@ -139,7 +139,7 @@ pub(super) async fn as_user(
         headers.push(("authorization", &*bearer));
     }
     headers.extend(kind(body));
-    door.call(method, path, &headers, body.to_owned()).await
+    node.call(method, path, &headers, body.to_owned()).await
 }
 
 /// The header that says what a body is, if there is one.
@@ -194,19 +194,19 @@ pub(super) fn body(route: &Route) -> &'static str {
 }
 
 /// Sends a good request to a route, with a token or without.
-pub(super) async fn ask(door: &Door, token: &str, route: &Route) -> Answer {
+pub(super) async fn ask(node: &Node, token: &str, route: &Route) -> Answer {
     let (method, body) = (route.method.as_str(), body(route));
-    as_user(door, token, method, &path(route), body).await
+    as_user(node, token, method, &path(route), body).await
 }
 
 /// Sends a request to every route, and gives the code of each refusal.
-async fn codes(door: &Door, token: &str) -> Vec<(&'static str, String)> {
+async fn codes(node: &Node, token: &str) -> Vec<(&'static str, String)> {
     let mut codes = Vec::new();
     for route in routes::all() {
         let response = match route.id {
             // The stream of an existing queue would never end.
-            "stream" => as_user(door, token, "GET", "/v1/queues/missing/stream", "").await,
-            _ => ask(door, token, route).await,
+            "stream" => as_user(node, token, "GET", "/v1/queues/missing/stream", "").await,
+            _ => ask(node, token, route).await,
         };
         codes.push((route.id, response.code()));
     }
@@ -215,9 +215,9 @@ async fn codes(door: &Door, token: &str) -> Vec<(&'static str, String)> {
 
 #[tokio::test]
 async fn a_user_without_policies_gets_nothing_from_any_route() {
-    let door = door().await;
-    let token = token(&door, &[]).await;
-    let mut others = codes(&door, &token).await;
+    let node = node().await;
+    let token = token(&node, &[]).await;
+    let mut others = codes(&node, &token).await;
     others.retain(|(id, code)| {
         let expected = if OPEN.contains(id) { "" } else { "forbidden" };
         code != expected
@@ -227,10 +227,10 @@ async fn a_user_without_policies_gets_nothing_from_any_route() {
 
 #[tokio::test]
 async fn an_administrator_is_refused_nothing_for_lack_of_rights() {
-    let door = door().await;
-    let token = token(&door, &["administrator"]).await;
+    let node = node().await;
+    let token = token(&node, &["administrator"]).await;
     let refused = ["forbidden", "unauthenticated"];
-    let codes = codes(&door, &token).await;
+    let codes = codes(&node, &token).await;
     // The user deletes herself half-way.
     let before = codes.iter().take_while(|(id, _)| *id != "delete_user");
     let before: Vec<_> = before.collect();
@@ -242,40 +242,40 @@ async fn an_administrator_is_refused_nothing_for_lack_of_rights() {
 
 #[tokio::test]
 async fn whoever_may_consume_may_do_that_and_no_more() {
-    let door = door().await;
-    let token = token(&door, &["consumer"]).await;
-    let receive = as_user(&door, &token, "POST", "/v1/queues/work/receive", "{}");
+    let node = node().await;
+    let token = token(&node, &["consumer"]).await;
+    let receive = as_user(&node, &token, "POST", "/v1/queues/work/receive", "{}");
     receive.await.expect(200);
-    let purge = as_user(&door, &token, "POST", "/v1/queues/work/purge", "");
-    let refused = purge.await.expect(403).json();
+    let purge = as_user(&node, &token, "POST", "/v1/queues/work/purge", "");
+    let refused = purge.await.with(403).json();
     let detail = r#"user "ann" lacks permission: it needs queue:purge on queue/work"#;
     assert_eq!(refused["detail"], detail);
     let may = |action: &str| format!("/v1/users/ann/access?action={action}&resource=queue/work");
     let ask = |action| {
         let path = may(action);
-        let door = &door;
-        async move { door.read(&path).await["allowed"].clone() }
+        let node = &node;
+        async move { node.read(&path).await["allowed"].clone() }
     };
     assert_eq!(ask("queue:ack").await, true);
     assert_eq!(ask("queue:purge").await, false);
-    door.get(&may("queue:fly")).await.expect(400);
+    node.get(&may("queue:fly")).await.expect(400);
 }
 
 #[tokio::test]
 async fn a_subscription_needs_the_right_to_send_where_it_leads() {
-    let door = door().await;
+    let node = node().await;
     let policy = json!({"statements": [
         {"actions": ["subscription:put"], "resources": ["subscription/orders/*"]},
         {"actions": ["queue:send"], "resources": ["queue/orders-*"]}
     ]});
-    door.create("/v1/policies/own", &policy).await;
-    let token = token(&door, &["own"]).await;
+    node.create("/v1/policies/own", &policy).await;
+    let token = token(&node, &["own"]).await;
     let path = "/v1/topics/orders/subscriptions/mine";
-    let to_work = as_user(&door, &token, "PUT", path, r#"{"to": {"queue": "work"}}"#);
+    let to_work = as_user(&node, &token, "PUT", path, r#"{"to": {"queue": "work"}}"#);
     assert_eq!(to_work.await.code(), "forbidden");
-    door.create("/v1/queues/orders-1", &json!({})).await;
+    node.create("/v1/queues/orders-1", &json!({})).await;
     let own = as_user(
-        &door,
+        &node,
         &token,
         "PUT",
         path,
@@ -286,80 +286,80 @@ async fn a_subscription_needs_the_right_to_send_where_it_leads() {
 
 #[tokio::test]
 async fn a_team_gives_its_policies_to_its_users() {
-    let door = door().await;
-    let token = token(&door, &[]).await;
+    let node = node().await;
+    let token = token(&node, &[]).await;
     let team = json!({"policies": ["consumer"]});
-    door.create("/v1/teams/shop", &team).await;
-    let receive = || as_user(&door, &token, "POST", "/v1/queues/work/receive", "{}");
+    node.create("/v1/teams/shop", &team).await;
+    let receive = || as_user(&node, &token, "POST", "/v1/queues/work/receive", "{}");
     receive().await.expect(403);
     let member = json!({"teams": ["shop"]});
-    door.update("/v1/users/ann", &member).await;
+    node.update("/v1/users/ann", &member).await;
     receive().await.expect(200);
-    door.delete("/v1/teams/shop").await.fails(409, "in_use");
-    door.update("/v1/teams/shop", &json!({})).await;
+    node.delete("/v1/teams/shop").await.fails(409, "in_use");
+    node.update("/v1/teams/shop", &json!({})).await;
     receive().await.expect(403);
     let missing = json!({"teams": ["none"]});
-    let refused = door.put("/v1/users/ann", &missing).await;
+    let refused = node.put("/v1/users/ann", &missing).await;
     refused.fails(404, "team_not_found");
     let many = json!({"teams": vec!["shop"; 11]});
-    door.put("/v1/users/ann", &many).await.expect(422);
+    node.put("/v1/users/ann", &many).await.expect(422);
 }
 
 #[tokio::test]
 async fn a_key_can_do_less_than_its_user_and_never_make_one_that_does_more() {
-    let door = door().await;
-    token(&door, &["administrator"]).await;
+    let node = node().await;
+    token(&node, &["administrator"]).await;
     let only = json!({"restriction": {"statements": [
         {"effect": "allow", "actions": ["queue:*", "user:*"], "resources": ["*"]},
         {"effect": "deny", "actions": ["queue:purge"], "resources": ["*"]}
     ]}});
-    let token = token_with(&door, &only).await;
-    let ask = |method, path| as_user(&door, &token, method, path, "");
+    let token = token_with(&node, &only).await;
+    let ask = |method, path| as_user(&node, &token, method, path, "");
     ask("GET", "/v1/queues/work").await.expect(200);
     ask("GET", "/v1/topics/orders").await.expect(403);
     ask("POST", "/v1/queues/work/purge").await.expect(403);
     ask("POST", "/v1/users/ann/keys").await.expect(403);
-    let me = ask("GET", "/v1/me").await.expect(200).json();
+    let me = ask("GET", "/v1/me").await.with(200).json();
     assert_eq!(me["user"]["name"], "ann");
     assert_eq!(me["key"]["restriction"], only["restriction"]);
 }
 
 #[tokio::test]
 async fn a_token_is_good_until_its_key_ends_or_is_deleted_or_the_user_is_disabled() {
-    let door = door().await;
-    let first = token(&door, &["viewer"]).await;
-    let short = token_with(&door, &json!({"lifetime_seconds": 60})).await;
+    let node = node().await;
+    let first = token(&node, &["viewer"]).await;
+    let short = token_with(&node, &json!({"lifetime_seconds": 60})).await;
     let status = |token: &str| {
         let token = token.to_owned();
-        let door = &door;
-        async move { as_user(door, &token, "GET", "/v1/queues", "").await.status }
+        let node = &node;
+        async move { as_user(node, &token, "GET", "/v1/queues", "").await.status }
     };
     assert_eq!((status(&first).await, status(&short).await), (200, 200));
-    door.pass(60_000);
+    node.pass(60_000);
     assert_eq!((status(&first).await, status(&short).await), (200, 401));
     let forged = format!("{first}0");
     assert_eq!(status(&forged).await, 401);
     let disabled = json!({"policies": ["viewer"], "disabled": true});
-    door.update("/v1/users/ann", &disabled).await;
+    node.update("/v1/users/ann", &disabled).await;
     assert_eq!(status(&first).await, 401);
     let enabled = json!({"policies": ["viewer"]});
-    door.update("/v1/users/ann", &enabled).await;
+    node.update("/v1/users/ann", &enabled).await;
     assert_eq!(status(&first).await, 200);
-    let keys = door.read("/v1/users/ann/keys").await;
+    let keys = node.read("/v1/users/ann/keys").await;
     let text = keys.to_string();
     assert!(!text.contains(first.rsplit_once('_').expect("a token").1));
     let path = format!("/v1/users/ann/keys/{}", keys["items"][0]["id"]);
-    door.delete(&path).await.expect(204);
+    node.delete(&path).await.expect(204);
     assert_eq!(status(&first).await, 401);
-    door.delete(&path).await.expect(404);
+    node.delete(&path).await.expect(404);
 }
 
 #[tokio::test(start_paused = true)]
 async fn whoever_waits_for_messages_gets_none_after_the_right_is_gone() {
-    let door = door().await;
-    let token = token(&door, &["consumer"]).await;
+    let node = node().await;
+    let token = token(&node, &["consumer"]).await;
     let waits = as_user(
-        &door,
+        &node,
         &token,
         "POST",
         "/v1/queues/work/receive",
@@ -367,37 +367,37 @@ async fn whoever_waits_for_messages_gets_none_after_the_right_is_gone() {
     );
     let withdrawn = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        door.update("/v1/users/ann", &json!({})).await;
-        let sent = door.call("POST", "/v1/queues/work/messages", super::rig::EVENT, EVENT);
+        node.update("/v1/users/ann", &json!({})).await;
+        let sent = node.call("POST", "/v1/queues/work/messages", super::rig::EVENT, EVENT);
         sent.await.expect(200);
     };
     let (answer, ()) = tokio::join!(waits, withdrawn);
-    assert_eq!(answer.expect(200).json()["messages"], json!([]));
+    assert_eq!(answer.with(200).json()["messages"], json!([]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn whoever_waits_for_messages_gets_none_after_the_end_of_the_key() {
-    let door = door().await;
-    token(&door, &["consumer"]).await;
-    let token = token_with(&door, &json!({"lifetime_seconds": 2})).await;
+    let node = node().await;
+    token(&node, &["consumer"]).await;
+    let token = token_with(&node, &json!({"lifetime_seconds": 2})).await;
     let (path, wait) = ("/v1/queues/work/receive", r#"{"wait_seconds": 20}"#);
-    let waits = as_user(&door, &token, "POST", path, wait);
+    let waits = as_user(&node, &token, "POST", path, wait);
     let sent = async {
         tokio::time::sleep(Duration::from_secs(3)).await;
-        let sent = door.call("POST", "/v1/queues/work/messages", super::rig::EVENT, EVENT);
+        let sent = node.call("POST", "/v1/queues/work/messages", super::rig::EVENT, EVENT);
         sent.await.expect(200);
     };
     let (answer, ()) = tokio::join!(waits, sent);
-    assert_eq!(answer.expect(200).json()["messages"], json!([]));
+    assert_eq!(answer.with(200).json()["messages"], json!([]));
 }
 
 #[tokio::test]
 async fn whoever_may_not_receive_cannot_have_messages_pushed() {
-    let door = door().await;
+    let node = node().await;
     let policy = json!({"statements": [{"actions": ["queue:put"], "resources": ["queue/*"]}]});
-    door.create("/v1/policies/own", &policy).await;
-    let token = token(&door, &["own"]).await;
-    let put = |body| as_user(&door, &token, "PUT", "/v1/queues/work", body);
+    node.create("/v1/policies/own", &policy).await;
+    let token = token(&node, &["own"]).await;
+    let put = |body| as_user(&node, &token, "PUT", "/v1/queues/work", body);
     put("{}").await.expect(200);
     let push = r#"{"push": {"url": "https://example.com/"}}"#;
     assert_eq!(put(push).await.code(), "forbidden");
@@ -405,15 +405,15 @@ async fn whoever_may_not_receive_cannot_have_messages_pushed() {
 
 #[tokio::test]
 async fn whoever_may_not_receive_cannot_have_messages_moved_to_a_queue_of_his_own() {
-    let door = door().await;
+    let node = node().await;
     let policy = json!({"statements": [
         {"actions": ["queue:put", "queue:redrive"], "resources": ["queue/*"]},
         {"actions": ["queue:*"], "resources": ["queue/mine"]}
     ]});
-    door.create("/v1/policies/own", &policy).await;
-    let token = token(&door, &["own"]).await;
+    node.create("/v1/policies/own", &policy).await;
+    let token = token(&node, &["own"]).await;
     let ask = async |method, path, body| {
-        let answer = as_user(&door, &token, method, path, body).await;
+        let answer = as_user(&node, &token, method, path, body).await;
         answer.code()
     };
     assert_eq!(ask("PUT", "/v1/queues/mine", "{}").await, "");

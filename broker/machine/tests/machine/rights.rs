@@ -20,51 +20,6 @@ pub(crate) fn actor(line: &Line<'_>) -> Actor {
 /// The command about users, keys and policies that a line is, if it is one.
 pub(crate) fn command(line: &Line<'_>) -> Option<CatalogCommand> {
     Some(match line.verb {
-        "put-user" => CatalogCommand::PutUser {
-            name: line.name(0),
-            config: line.config(),
-            expect: line.expect(),
-        },
-        "delete-user" => CatalogCommand::DeleteUser {
-            name: line.name(0),
-            expect: line.expect(),
-        },
-        "put-team" => CatalogCommand::PutTeam {
-            name: line.name(0),
-            config: line.config(),
-            expect: line.expect(),
-        },
-        "delete-team" => CatalogCommand::DeleteTeam {
-            name: line.name(0),
-            expect: line.expect(),
-        },
-        "put-policy" => CatalogCommand::PutPolicy {
-            name: line.name(0),
-            config: line.config(),
-            expect: line.expect(),
-        },
-        "delete-policy" => CatalogCommand::DeletePolicy {
-            name: line.name(0),
-            expect: line.expect(),
-        },
-        "put-account" => CatalogCommand::PutAccount {
-            name: line.name(0),
-            config: line.config(),
-            expect: line.expect(),
-        },
-        "delete-account" => CatalogCommand::DeleteAccount {
-            name: line.name(0),
-            expect: line.expect(),
-        },
-        "put-collaborator" => CatalogCommand::PutCollaborator {
-            name: line.name(0),
-            config: line.config(),
-            expect: line.expect(),
-        },
-        "delete-collaborator" => CatalogCommand::DeleteCollaborator {
-            name: line.name(0),
-            expect: line.expect(),
-        },
         "put-queue-policy" => put_policy(PolicyOwner::Queue(line.name(0)), line),
         "delete-queue-policy" => delete_policy(PolicyOwner::Queue(line.name(0)), line),
         "put-topic-policy" => put_policy(PolicyOwner::Topic(line.name(0)), line),

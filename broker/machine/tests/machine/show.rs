@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 
 use millrace_machine::Applied;
+use millrace_model::NamedConfig;
 use millrace_model::auth::audit::{ChainedRecord, Record};
+use millrace_model::catalog::Named;
 use millrace_model::jobs::redrive::RedriveTask;
 use millrace_model::log::command::{Adopt, Change};
 use millrace_model::log::outcome::{Lease, Settled, Taken};
@@ -70,47 +72,20 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
             let (at, digest) = (version.uploaded_at.0, &version.digest);
             format!("plugin {} {digest} uploaded at {at}", made(*created))
         }
-        Outcome::Schedule { schedule, created } => {
-            let (name, version) = (&schedule.name, schedule.settings.version);
-            format!("schedule {name} {} version {version}", made(*created))
-        }
+        Outcome::Schedule { schedule, created } => named(schedule, *created),
         Outcome::Link { link, created } => format!("link {} {}", link.name, made(*created)),
-        Outcome::Alarm { alarm, created } => {
-            let (name, version) = (&alarm.name, alarm.settings.version);
-            format!("alarm {name} {} version {version}", made(*created))
-        }
-        Outcome::Notifier { notifier, created } => {
-            let (name, version) = (&notifier.name, notifier.settings.version);
-            format!("notifier {name} {} version {version}", made(*created))
-        }
-        Outcome::Silence { silence, created } => {
-            let (name, version) = (&silence.name, silence.settings.version);
-            format!("silence {name} {} version {version}", made(*created))
-        }
+        Outcome::Alarm { alarm, created } => named(alarm, *created),
+        Outcome::Notifier { notifier, created } => named(notifier, *created),
+        Outcome::Silence { silence, created } => named(silence, *created),
         Outcome::AlarmNoted(number) => format!("noted {number}"),
-        Outcome::User { user, created } => {
-            let (name, version) = (&user.name, user.settings.version);
-            format!("user {name} {} version {version}", made(*created))
-        }
-        Outcome::Team { team, created } => {
-            let (name, version) = (&team.name, team.settings.version);
-            format!("team {name} {} version {version}", made(*created))
-        }
-        Outcome::Policy { policy, created } => {
-            let (name, version) = (&policy.name, policy.settings.version);
-            format!("policy {name} {} version {version}", made(*created))
-        }
-        Outcome::Account { account, created } => {
-            let (name, version) = (&account.name, account.settings.version);
-            format!("account {name} {} version {version}", made(*created))
-        }
+        Outcome::User { user, created } => named(user, *created),
+        Outcome::Team { team, created } => named(team, *created),
+        Outcome::Policy { policy, created } => named(policy, *created),
+        Outcome::Account { account, created } => named(account, *created),
         Outcome::Collaborator {
             collaborator,
             created,
-        } => {
-            let (name, version) = (&collaborator.name, collaborator.settings.version);
-            format!("collaborator {name} {} version {version}", made(*created))
-        }
+        } => named(collaborator, *created),
         Outcome::ResourcePolicy { policy, created } => {
             let (name, version) = (&policy.name, policy.settings.version);
             format!("policy of {name} {} version {version}", made(*created))
@@ -470,4 +445,9 @@ fn record(linked: &ChainedRecord) -> String {
     } = &linked.record;
     let user = actor.user.as_ref().map_or("somebody", |name| name.as_str());
     format!("record {sequence}: {user} {action} {resource} version {revision}")
+}
+
+fn named<C: NamedConfig>(resource: &Named<C>, created: bool) -> String {
+    let (name, version) = (&resource.name, resource.settings.version);
+    format!("{} {name} {} version {version}", C::KIND, made(created))
 }

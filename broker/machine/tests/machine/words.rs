@@ -15,8 +15,8 @@ use millrace_model::log::command::{
 };
 use millrace_model::rollout::deployment::{Cause, OldState};
 use millrace_model::{
-    Command, Declined, DeduplicationKey, FormatVersion, GroupId, Name, PluginVersion, Proposal,
-    QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId,
+    Command, Declined, DeduplicationKey, FormatVersion, GroupId, Name, NamedConfig, PluginVersion,
+    Proposal, QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId, for_each_named,
 };
 use serde::de::DeserializeOwned;
 
@@ -304,15 +304,6 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
             name: line.name(0),
             expect: line.expect(),
         },
-        "put-schedule" => CatalogCommand::PutSchedule {
-            name: line.name(0),
-            config: line.config(),
-            expect: line.expect(),
-        },
-        "delete-schedule" => CatalogCommand::DeleteSchedule {
-            name: line.name(0),
-            expect: line.expect(),
-        },
         "put-part" => {
             payloads.push(line.word(2).to_owned().into());
             CatalogCommand::PutPart {
@@ -346,7 +337,8 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         },
         "start-at-version" => CatalogCommand::StartAtVersion { to: format() },
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
-        _ => rights::command(line)
+        _ => named(line)
+            .or_else(|| rights::command(line))
             .or_else(|| alarms::command(line))
             .or_else(|| links::catalog(line))?,
     };
@@ -496,4 +488,14 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
     };
     let command = links::wrap(line, keyed::wrap(line, command));
     Some(Proposal { command, payloads })
+}
+
+/// The put or delete of a named resource, such as `put-team`.
+fn named(line: &Line<'_>) -> Option<CatalogCommand> {
+    let commands = for_each_named!(C => match line.verb.split_once('-') {
+        Some(("put", C::KIND)) => Some(line.config::<C>().put(line.name(0), line.expect())),
+        Some(("delete", C::KIND)) => Some(C::delete(line.name(0), line.expect())),
+        _ => None,
+    });
+    commands.into_iter().flatten().next()
 }
