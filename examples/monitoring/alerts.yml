@@ -47,7 +47,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reaches no majority of the nodes"
+          summary: "{{ $labels.instance }} reaches no majority of a group's replicas"
           description: "Look at the network between the nodes, and at `millrace cluster status`."
 
       - alert: MillraceBug

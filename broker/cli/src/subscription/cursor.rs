@@ -19,7 +19,8 @@ pub(super) struct RunArgs {
     /// When the subscription processes events
     #[arg(long, value_name = "WHEN", value_enum)]
     run: Option<Run>,
-    /// Sequence number or time at which a from-events subscription starts [default: the next event]
+    /// Sequence number or time at which an asynchronous subscription starts [default: the next
+    /// event]
     #[arg(long, value_name = "SEQUENCE|TIME")]
     start: Option<Start>,
 }

@@ -324,8 +324,8 @@ pub const CODES: &[Code] = &[
         .fix("Nothing was stored. `detail` has the reason, and `millrace plugin logs NAME@VERSION` shows the plugin's log. Set another version on the topic, and publish the event again."),
     code(503, "deferred_by_plugin", "A plugin reported a temporary failure.")
         .fix("Nothing was stored: publish the event again later."),
-    code(503, "no_quorum", "No majority of the nodes can be reached.")
-        .fix("Check `millrace cluster status`: more than half of the nodes of each group must be running and able to reach each other. If a majority is lost for good, the manual's page Disaster recovery saves the data with `millrace backup --data`."),
+    code(503, "no_quorum", "No majority of a group's replicas can be reached.")
+        .fix("Check `millrace cluster status`: more than half of the nodes that hold a group must be running and able to reach each other. If a majority is lost for good, the manual's page Disaster recovery saves the data with `millrace backup --data`."),
     code(503, "not_ready", "The node is starting, stopping, or behind the others.")
         .fix("Retry shortly; `GET /readyz` gives the reasons."),
     code(503, "plugin_unavailable", "A plugin cannot be loaded now.")

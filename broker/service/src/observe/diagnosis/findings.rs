@@ -64,8 +64,8 @@ pub(super) fn no_leader(queue: &Queue) -> Finding {
         code: Cause::NoLeader,
         severity: Severity::Bad,
         text: format!(
-            "Group {group}, which holds the queue, is unavailable: a majority of its nodes cannot \
-             be reached. Messages can be neither sent nor received."
+            "Group {group}, which holds the queue, is unavailable: a majority of its replicas \
+             cannot be reached. Messages can be neither sent nor received."
         ),
         evidence: Evidence {
             names: vec![group.to_string()],
