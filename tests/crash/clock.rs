@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, Load, Setting, faketime};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, Load, Setting, Wait, faketime};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -65,7 +65,7 @@ fn a_clock_of_the_leader_that_jumps_or_runs_fast_moves_no_lease() {
 fn a_notifier_that_fails_for_a_day_is_given_up_and_the_log_says_why() {
     let _alone = alone();
     let clocks = Clocks::set();
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.0/8");
     for (name, value) in clocks.variables(1) {
         broker.set(&name, &value);
@@ -78,18 +78,14 @@ fn a_notifier_that_fails_for_a_day_is_given_up_and_the_log_says_why() {
         "period_seconds": 10, "notify": ["ops"]});
     client.put("/v1/alarms/gap", &rule).expect(201);
     let told = |state: &str| {
-        let began = Instant::now();
-        loop {
+        let wait = Wait::at_most(TOLD_MAX).every_ms(200);
+        wait.value(state, || {
             let log = client.get("/v1/alarm-log?alarm=gap").with(200).json();
             // The newest record comes first.
             let items = log["items"].as_array().expect("a list");
             let first = items.last().map(|record| record["notified"][0].clone());
-            if let Some(first) = first.filter(|first| first["state"] == state) {
-                return first;
-            }
-            assert!(began.elapsed() < TOLD_MAX, "never {state}: {log}");
-            std::thread::sleep(Duration::from_millis(200));
-        }
+            first.filter(|first| first["state"] == state).ok_or(log)
+        })
     };
     told("waiting");
     clocks.show(1, "+86500");
@@ -119,26 +115,18 @@ fn lease(load: &Load, doors: &[String], what: &str, happens: impl FnOnce()) {
 
 /// Asks the nodes in turn for the message, until it comes: when the one was asked that gave it, and
 /// its receipt.
-fn receive(doors: &[String]) -> (Instant, Value) {
-    let began = Instant::now();
+fn receive(urls: &[String]) -> (Instant, Value) {
     let body = json!({"max": 1, "wait_seconds": 1, "visibility_seconds": LEASE.as_secs()});
-    for door in doors.iter().cycle() {
+    let mut urls = urls.iter().cycle();
+    Wait::at_most(10 * LATE_MAX).value("the message", || {
         let asked = Instant::now();
-        let answer = Client::new(door).post("/v1/queues/leased/receive", &body);
-        if answer.status == 200 {
-            let receipt = &answer.json()["messages"][0]["receipt"];
-            if !receipt.is_null() {
-                return (asked, receipt.clone());
-            }
+        let response = Client::new(urls.next().unwrap()).post("/v1/queues/leased/receive", &body);
+        let body = (response.status == 200).then(|| response.json());
+        match body.unwrap_or_default()["messages"][0]["receipt"].clone() {
+            Value::Null => Err(response.text()),
+            receipt => Ok((asked, receipt)),
         }
-        assert!(
-            began.elapsed() < 10 * LATE_MAX,
-            "the message does not come: {}",
-            answer.text()
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    unreachable!("the nodes are asked again and again")
+    })
 }
 
 /// What the clock of a node shows, up to the hour.

@@ -3,10 +3,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, millrace};
+use millrace_tests::{Broker, Cli, Client, Cluster, cli, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -220,24 +220,17 @@ fn reason(log: &str) -> String {
 
 /// Whether `millrace check` lets it pass, and what it says.
 fn checked(data: &Path) -> (bool, String) {
-    let mut check = Command::new(millrace());
-    let output = check.args(["check", "--output", "json"]).arg(data).output();
-    let output = output.expect("the binary can be run");
-    if output.status.success() {
+    let output = cli("check --output json").arg(data).run();
+    if output.is_ok() {
         return (true, "it passes".to_owned());
     }
-    let said = String::from_utf8_lossy(&output.stdout);
-    let audit: Value = serde_json::from_str(&said).unwrap_or_default();
+    let audit: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
     let groups = audit["groups"].as_array().cloned().unwrap_or_default();
     let mut violations = groups
         .iter()
         .flat_map(|group| group["violations"].as_array().cloned());
     let violation = violations.find_map(|list| list.first().map(Value::to_string));
-    let errors = String::from_utf8_lossy(&output.stderr);
-    (
-        false,
-        reason(&violation.unwrap_or_else(|| errors.into_owned())),
-    )
+    (false, reason(&violation.unwrap_or(output.stderr)))
 }
 
 /// The node takes on so much in its absence that it gets a snapshot.
@@ -257,18 +250,11 @@ fn install_snapshot(trial: &mut Trial, node: u64) {
     }
     trial.cluster.node(node).restart();
     let broker = trial.cluster.node(node);
-    let began = std::time::Instant::now();
-    while !broker
-        .log()
-        .contains("installed a snapshot from the leader")
-    {
-        assert!(
-            began.elapsed() < KNOWN_WITHIN,
-            "no snapshot came: {}",
-            broker.log()
-        );
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually("the snapshot", KNOWN_WITHIN, || {
+        broker
+            .log()
+            .contains("installed a snapshot from the leader")
+    });
 }
 
 /// Whether this node has made a snapshot of the data: it forgets the log before that.
@@ -337,11 +323,8 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
 /// Makes `to` the same as `from`.
 fn mirror(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
-    let mut copy = Command::new("cp");
-    let copied = copy
-        .args(["-a", "--sparse=always"])
-        .arg(from)
-        .arg(to)
-        .status();
-    assert!(copied.expect("cp is there").success());
+    Cli::program("cp")
+        .line("-a --sparse=always")
+        .args([from, to])
+        .ok();
 }

@@ -2,11 +2,12 @@
 //!
 //! A power loss, a failed sync and damaged files all end the node, so a kill stands for them.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Certificates, Client, Cluster, Load, LoopDisk, Setting, SlowDisk};
-use millrace_tests::{millrace, scene};
+use millrace_tests::scene;
+use millrace_tests::{
+    Broker, Certificates, Client, Cluster, Load, LoopDisk, Setting, SlowDisk, Wait, cli,
+};
 use serde_json::{Value, json};
 
 use crate::clock::{self, Clocks};
@@ -20,26 +21,21 @@ const DISK_MEBIBYTES: u32 = 1024;
 #[track_caller]
 fn wait_for_first(url: &str, is_expected: impl Fn(&str, &str) -> bool) {
     let (client, began) = (Client::patient(url, PATIENCE), Instant::now());
-    loop {
+    let is_first = |all: &Value| {
+        let field = |name| all["findings"][0][name].as_str().unwrap_or_default();
+        is_expected(field("code"), field("text"))
+    };
+    let wait = Wait::at_most(PATIENCE).every_ms(500);
+    let text = wait.value("the finding", || {
         let own = client.get("/v1/diagnosis").json();
-        let doctor = Command::new(millrace())
-            .args(["doctor", "--output", "json", "--server", url])
-            .output();
-        let doctor: Value = serde_json::from_slice(&doctor.unwrap().stdout).unwrap_or_default();
-        let is_first = |all: &Value| {
-            let field = |name| all["findings"][0][name].as_str().unwrap_or_default();
-            is_expected(field("code"), field("text"))
-        };
-        if is_first(&own) && is_first(&doctor) {
-            return println!(
-                "after {:.0?}: {}",
-                began.elapsed(),
-                own["findings"][0]["text"]
-            );
+        let doctor = cli("doctor --output json").server(url).run().stdout;
+        let doctor: Value = serde_json::from_str(&doctor).unwrap_or_default();
+        match is_first(&own) && is_first(&doctor) {
+            true => Ok(own["findings"][0]["text"].clone()),
+            false => Err(format!("{own}\n{doctor}")),
         }
-        assert!(began.elapsed() < PATIENCE, "{own}\n{doctor}");
-        std::thread::sleep(Duration::from_millis(500));
-    }
+    });
+    println!("after {:.0?}: {text}", began.elapsed());
 }
 
 /// Waits until the first finding has one of these codes, and names `node`.

@@ -1,8 +1,8 @@
 //! Certificates of nodes that expire under load, and are replaced while the nodes run.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::{Certificates, Cluster, Setting};
+use millrace_tests::{Certificates, Cluster, Setting, eventually};
 
 use crate::trial::Trial;
 use crate::{alone, clock, seed};
@@ -52,12 +52,7 @@ fn certificates_of_all_nodes_expire_under_load_and_are_replaced_without_a_loss()
 
 /// Waits until the log of a node has these words.
 fn says(trial: &mut Trial, node: u64, words: &str) {
-    let began = Instant::now();
-    while !trial.cluster.node(node).log().contains(words) {
-        assert!(
-            began.elapsed() < SAID_MAX,
-            "node {node} never says: {words}"
-        );
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually(&format!("node {node} logs: {words}"), SAID_MAX, || {
+        trial.cluster.node(node).log().contains(words)
+    });
 }

@@ -143,9 +143,8 @@ fn is_unharmed(calm: &mut [Duration], wet: &mut [Duration]) -> bool {
 fn closed(folder: &Path, bearer: &str) -> Broker {
     let file = folder.join("tokens");
     std::fs::write(&file, TOKEN).expect("written");
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let tokens = ["--operator-tokens", file.to_str().expect("text")];
-    let mut broker = Broker::idle(&[&local[..], &tokens].concat());
+    let mut broker = Broker::with_flags(&tokens);
     broker.keep_data_in(folder.join("data"));
     broker.restart();
     let headers = [("authorization", bearer)];

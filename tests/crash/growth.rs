@@ -1,9 +1,7 @@
 //! Clusters that grow, shrink and repair themselves under load. The controller evens out replicas
 //! only if 30 % or 32 GiB of the disk are free.
 
-use std::process::Command;
-
-use millrace_tests::{Cluster, Groups, LoopDisk, Setting, millrace};
+use millrace_tests::{Cli, Cluster, Groups, LoopDisk, Setting, millrace};
 use serde_json::{Value, json};
 
 use crate::trial::Trial;
@@ -26,7 +24,7 @@ pub(crate) fn zoned() -> Setting {
 
 pub(crate) fn run(cluster: &Cluster, node: u64, args: &[&str]) {
     cluster.wait(&args.join(" "), |it| {
-        it.command(node, args).status.success().then_some(())
+        it.command(node, args).is_ok().then_some(())
     });
 }
 
@@ -162,11 +160,7 @@ fn a_dead_node_is_replaced_and_a_second_loss_is_survived() {
 
 fn leave_250_mb(disk: &LoopDisk) {
     let fill = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 250000000)) ballast";
-    let status = Command::new("sh")
-        .args(["-c", fill])
-        .current_dir(disk.path())
-        .status();
-    assert!(status.unwrap().success());
+    Cli::program("sh").args(["-c", fill]).dir(disk.path()).ok();
 }
 
 #[test]

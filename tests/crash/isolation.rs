@@ -4,10 +4,9 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use millrace_tests::scene::{
-    eventually, moody_text, padded, publish, queue, queue_with, send, shipped, subscribe, topic,
-    upload,
+    moody_text, padded, publish, queue, queue_with, send, shipped, subscribe, topic, upload,
 };
-use millrace_tests::{Broker, Client, Endpoint, Machine, Stall};
+use millrace_tests::{Broker, Client, Endpoint, Machine, Stall, eventually};
 use serde_json::json;
 
 use crate::alone;

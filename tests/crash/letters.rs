@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::{Client, Cluster};
+use millrace_tests::{Client, Cluster, Wait};
 use serde_json::{Value, json};
 
 use crate::switches::{Going, drain, repeat};
@@ -123,16 +123,12 @@ fn there_and_back(urls: &[String]) {
 /// Does something again and again until all messages are in this queue.
 fn until_all_are_in(queue: &str, urls: &[String], act: impl Fn()) {
     let path = format!("/v1/queues/{queue}");
-    let end = Instant::now() + BACK_MAX;
-    loop {
+    Wait::at_most(BACK_MAX).every_ms(100).value(&path, || {
         act();
         let shown = repeat(urls, 0, |client| client.call("GET", &path, &[], None));
-        if shown["counters"]["ready"] == LETTERS {
-            return;
-        }
-        assert!(Instant::now() < end, "not within {BACK_MAX:?}: {shown}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        let is_complete = shown["counters"]["ready"] == LETTERS;
+        is_complete.then_some(()).ok_or(shown)
+    });
 }
 
 /// Prepares transactions with a message for each of two queues, and ends them, every third one by a

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Certificates, Client, Cluster, Hosts, Line, Setting};
+use millrace_tests::{Certificates, Client, Cluster, Hosts, Line, Setting, Wait};
 use serde_json::{Value, json};
 
 use crate::{DATA_GROUP, alone, long, seed};
@@ -198,19 +198,15 @@ fn each_event_crosses_once_and_in_order_in_both_directions() {
         producers.map(|it| it.join().unwrap())
     });
     let began = Instant::now();
-    // Twice, since what arrives in one region passes its own link.
-    for region in regions.iter().chain(&regions) {
-        while region.get("links/out")["counters"]["lag"] != 0
-            || region.get("queues/jobs")["counters"]["bytes"] != 0
-        {
-            assert!(
-                began.elapsed() < Duration::from_secs(300),
-                "{}",
-                region.get("links?usage=true")
-            );
-            sleep(Duration::from_millis(200));
-        }
-    }
+    let wait = Wait::at_most(Duration::from_secs(300)).every_ms(200);
+    wait.value("the links to catch up", || {
+        // Twice, since what arrives in one region passes its own link.
+        let behind = regions.iter().chain(&regions).find(|region| {
+            region.get("links/out")["counters"]["lag"] != 0
+                || region.get("queues/jobs")["counters"]["bytes"] != 0
+        });
+        behind.map_or(Ok(()), |region| Err(region.get("links?usage=true")))
+    });
     for (side, region) in regions.iter().enumerate() {
         for (queue, from) in [("q", 0), ("q", 1), ("pulled", 1 - side)] {
             assert!(

@@ -1,11 +1,10 @@
 //! Three nodes with two data groups, and queues that move back and forth between them while nodes
 //! are killed.
 
-use std::process::{Command, Output};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Client, Cluster, Setting, millrace};
+use millrace_tests::{Client, Cluster, Finished, Setting, cli, eventually};
 use serde_json::{Value, json};
 
 use crate::trial::Trial;
@@ -38,9 +37,9 @@ fn queues_move_back_and_forth_under_kills_and_lose_nothing() {
         let victim = trial
             .cluster
             .wait("a leader", |cluster| cluster.leader(group));
-        let door = trial.cluster.url(trial.others(&[victim])[0]);
+        let url = trial.cluster.url(trial.others(&[victim])[0]);
         let began = Instant::now();
-        let moves = [BACKLOG, USED].map(|queue| begin_move(&door, queue, to));
+        let moves = [BACKLOG, USED].map(|queue| begin_move(&url, queue, to));
         std::thread::sleep(Duration::from_millis(random.u64(0..400)));
         trial.cluster.node(victim).kill();
         std::thread::sleep(Duration::from_millis(random.u64(0..3_000)));
@@ -88,28 +87,24 @@ fn fill(cluster: &Cluster) {
 }
 
 /// The command, as an operator would type it: it waits until the queue is there.
-fn begin_move(door: &str, queue: &str, to: u32) -> JoinHandle<Output> {
-    let mut command = Command::new(millrace());
-    command
-        .args(["cluster", "move", queue, &to.to_string(), "--wait", "60"])
-        .args(["--output", "json", "--server", door]);
-    std::thread::spawn(move || command.output().expect("the binary can be run"))
+fn begin_move(url: &str, queue: &str, to: u32) -> JoinHandle<Finished> {
+    let line = format!("cluster move {queue} {to} --wait 60 --output json");
+    let command = cli(&line).server(url);
+    std::thread::spawn(move || command.run())
 }
 
 /// The move comes to its end. A command that was told something else by a node that had just lost
 /// its leader is given again.
-fn ends(cluster: &Cluster, queue: &str, to: u32, mover: JoinHandle<Output>) {
-    let first = mover.join().expect("no panic");
-    let mut last = first;
-    let end = Instant::now() + Duration::from_secs(60);
-    while !last.status.success() && Instant::now() < end {
-        last = begin_move(&cluster.url(1), queue, to)
-            .join()
-            .expect("no panic");
-    }
-    let errors = String::from_utf8_lossy(&last.stderr);
-    assert!(last.status.success(), "{queue} to {to}: {errors}");
-    let said: Value = serde_json::from_slice(&last.stdout).expect("JSON");
+fn ends(cluster: &Cluster, queue: &str, to: u32, mover: JoinHandle<Finished>) {
+    let mut last = mover.join().expect("no panic");
+    eventually(&format!("{queue} to {to}"), Duration::from_secs(60), || {
+        if !last.is_ok() {
+            eprint!("{}", last.stderr);
+            last = begin_move(&cluster.url(1), queue, to).join().unwrap();
+        }
+        last.is_ok()
+    });
+    let said = last.json();
     assert_eq!(
         (&said["group"], &said["is_moving"]),
         (&json!(to), &json!(false))

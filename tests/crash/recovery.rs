@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
@@ -10,7 +9,7 @@ use std::{fs, thread};
 use millrace_model::log::command::{Adopt, Change};
 use millrace_model::{Batch, GroupId, Name, Proposal, QueueConfig, QueueId, Revision, Timestamp};
 use millrace_store::log::{Log, LogEntry, LogOptions};
-use millrace_tests::{Broker, Client, Cluster, millrace};
+use millrace_tests::{Broker, Client, Cluster, cli};
 use serde_json::{Value, json};
 
 use crate::growth::{run, zoned};
@@ -237,12 +236,7 @@ fn five_nodes_lose_three_and_the_report_accounts_for_every_event() {
         on_disk.len()
     );
     book.stop();
-    let check = Command::new(millrace())
-        .arg("check")
-        .arg(book.path("node-1"))
-        .output()
-        .unwrap();
-    assert!(check.status.success(), "{check:?}");
+    cli("check").arg(book.path("node-1")).ok();
 }
 
 #[test]

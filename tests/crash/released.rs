@@ -3,11 +3,10 @@
 //! `tests/run --long upgrade` builds each release, and runs these tests with it.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use millrace_model::FormatVersion;
-use millrace_tests::{Client, Cluster, Session, Setting, millrace, repository};
+use millrace_tests::{Cli, Client, Cluster, Session, Setting, millrace, repository};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -96,14 +95,8 @@ impl Upgrade {
     fn begin(name: &'static str) -> Self {
         let files = TempDir::new().unwrap();
         let archive = release().join("fixtures.tar.xz");
-        let mut tar = Command::new("tar");
-        tar.arg("-xJf").arg(archive).current_dir(files.path());
-        assert!(
-            tar.args(["components", "data/shared-secrets"])
-                .status()
-                .unwrap()
-                .success()
-        );
+        let tar = Cli::program("tar").arg("-xJf").arg(archive);
+        tar.line("components data/shared-secrets").dir(&files).ok();
         let secrets = files.path().join("data/shared-secrets");
         let variables = [
             ("MILLRACE_GROUPS", (GROUPS - 1).to_string()),

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::scene::eventually;
-use millrace_tests::{Client, Cluster, millrace, repository};
+use millrace_tests::{Client, Cluster, Wait, eventually, millrace, repository};
 use tempfile::TempDir;
 
 const HOSTS: [&str; 4] = ["one", "two", "three", "four"];
@@ -139,25 +138,18 @@ impl Runbook {
                 .spawn()
                 .unwrap(),
         );
-        let (client, began) = (Client::new(&format!("http://{address}")), Instant::now());
-        while !client
-            .call("GET", "/readyz", &[], None)
-            .is_ok_and(|it| it.status == 200)
-        {
-            let is_running = self
-                .brokers
-                .last_mut()
-                .unwrap()
-                .try_wait()
-                .unwrap()
-                .is_none();
-            assert!(
-                is_running && began.elapsed().as_secs() < 90,
-                "{}",
-                fs::read_to_string(self.path(address)).unwrap()
-            );
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let client = Client::new(&format!("http://{address}"));
+        let wait = Wait::at_most(Duration::from_secs(90)).every_ms(100);
+        wait.value("a ready broker", || {
+            let response = client.call("GET", "/readyz", &[], None);
+            if response.is_ok_and(|it| it.status == 200) {
+                return Ok(());
+            }
+            let log = fs::read_to_string(self.path(address)).unwrap();
+            let end = self.brokers.last_mut().unwrap().try_wait().unwrap();
+            assert!(end.is_none(), "{log}");
+            Err(log)
+        });
     }
 
     pub(crate) fn stop(&mut self) {

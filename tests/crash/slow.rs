@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Broker, Client, Cluster, LoopDisk, Setting, SlowDisk};
+use millrace_tests::{Answer, Broker, Client, Cluster, LoopDisk, Setting, SlowDisk, Wait};
 use serde_json::{Value, json};
 
 use crate::trial::Trial;
@@ -117,11 +117,8 @@ fn a_node_alone_whose_disk_hangs_says_what_became_of_each() {
     assert!(took < QUICK, "refused only after {took:?}");
     drop(frozen);
 
-    let began = Instant::now();
-    while send(&client, "after").status != 200 {
-        assert!(began.elapsed() < HANGS, "it does not go on");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let wait = Wait::at_most(HANGS).every_ms(100);
+    wait.until("a send", || send(&client, "after").status == 200);
     // The outcome of the second was unknown; it came to pass.
     assert_eq!(received(&client), ["before", "under way", "after"]);
     drop(broker);

@@ -4,7 +4,7 @@
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Client, Cluster, Load, counter};
+use millrace_tests::{Answer, Client, Cluster, Load, Wait, counter};
 use serde_json::json;
 
 use crate::table::Run;
@@ -121,22 +121,16 @@ fn empty(others: &[String]) {
 
 /// Asks the nodes in turn until one does it.
 fn insist(what: &str, others: &[String], ask: impl Fn(&Client) -> Answer) -> Answer {
-    let began = Instant::now();
-    for url in others.iter().cycle() {
-        let answer = ask(&Client::new(url));
+    let mut urls = others.iter().cycle();
+    let wait = Wait::at_most(Duration::from_secs(30)).every_ms(50);
+    wait.value(what, || {
+        let answer = ask(&Client::new(urls.next().unwrap()));
         match answer.status {
-            200 | 201 => return answer,
-            429 | 503 | 504 => {}
+            200 | 201 => Ok(answer),
+            429 | 503 | 504 => Err(answer.text()),
             _ => panic!("{what}: {}: {}", answer.status, answer.text()),
         }
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{what}: {}",
-            answer.text()
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    unreachable!("the nodes are asked again and again")
+    })
 }
 
 /// What the revived node is asked. Each may be refused for now (503, 504), but never answered from

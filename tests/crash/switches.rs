@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::{Client, Cluster, repository};
+use millrace_tests::{Client, Cluster, Wait, repository};
 use serde_json::{Value, json};
 
 use crate::{DATA_GROUP, alone, long, seed};
@@ -158,11 +158,9 @@ fn change(urls: &[String], first: usize, way: Way, to: (&str, &str)) {
             ask("POST", &format!("{latest}/promote"), &json!({}));
         }
         Way::RollBack => {
-            let end = Instant::now() + WORKS_MAX;
-            while ask("GET", &latest, &json!({}))["state"] == "running" {
-                assert!(Instant::now() < end, "the canary goes on");
-                std::thread::sleep(Duration::from_millis(100));
-            }
+            let has_ended = || ask("GET", &latest, &json!({}))["state"] != "running";
+            let wait = Wait::at_most(WORKS_MAX).every_ms(100);
+            wait.until("the end of the canary", has_ended);
         }
     }
 }
@@ -194,20 +192,16 @@ pub(crate) fn repeat<E>(
     first: usize,
     ask: impl Fn(&Client) -> Result<millrace_tests::Answer, E>,
 ) -> Value {
-    let end = Instant::now() + WORKS_MAX;
-    let mut said = String::new();
-    for url in urls.iter().cycle().skip(first) {
-        let client = Client::patient(url, ANSWER_MAX);
-        match ask(&client) {
-            Ok(answer) if answer.status == 204 => return Value::Null,
-            Ok(answer) if [200, 201, 202, 409].contains(&answer.status) => return answer.json(),
+    let (mut urls, mut said) = (urls.iter().cycle().skip(first), String::new());
+    Wait::at_most(WORKS_MAX).value("a response", || {
+        match ask(&Client::patient(urls.next().unwrap(), ANSWER_MAX)) {
+            Ok(answer) if answer.status == 204 => return Ok(Value::Null),
+            Ok(answer) if [200, 201, 202, 409].contains(&answer.status) => return Ok(answer.json()),
             Ok(answer) => said = answer.text(),
             Err(_) => {}
         }
-        assert!(Instant::now() < end, "not within {WORKS_MAX:?}: {said}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    unreachable!("the list goes on for ever")
+        Err(said.clone())
+    })
 }
 
 /// Each event is in one queue, once, and it is the queue of a version that was in force.

@@ -119,8 +119,7 @@ fn says_so(cluster: &Cluster) {
             "address": cluster.member(node).split_once('=').unwrap().1})
     };
     assert_eq!(nodes, json!([one(1), one(2), one(3)]));
-    let output = cluster.command(1, &["status", "--output", "json"]);
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let said = cluster.command(1, &["status", "--output", "json"]).stdout;
     assert!(
         said.contains(&format!("\"format_version\": {NEWEST}"))
             || said.contains(&format!("\"format_version\":{NEWEST}")),

@@ -1,9 +1,8 @@
 //! What must hold at the end of every crash test.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use millrace_tests::{Broker, Cluster, Figures, Load, millrace};
+use millrace_tests::{Broker, Cluster, Figures, Load, cli};
 use serde_json::Value;
 
 /// Checks the history of the load, stops the broker, and audits what it left on disk.
@@ -64,15 +63,7 @@ struct GroupLeft {
 
 /// The offline audit finds every invariant kept, and the tables equal to a replay of the log.
 fn audit(data: &Path) -> Vec<GroupLeft> {
-    let output = Command::new(millrace())
-        .args(["check", "--output", "json"])
-        .arg(data)
-        .output()
-        .expect("the binary can be run");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}{errors}");
-    let audit: Value = serde_json::from_str(&said).expect("JSON");
+    let audit = cli("check --output json").arg(data).run().json();
     let groups = audit["groups"].as_array().expect("groups");
     assert!(groups.len() >= 2, "the catalog and the data: {audit}");
     groups.iter().map(audited).collect()

@@ -103,9 +103,7 @@ fn another_cluster(trial: &Trial) {
     let queue = serde_json::json!({});
     other.client().put("/v1/queues/theirs", &queue).expect(201);
     let added = trial.cluster.command(1, &["add", &alone, "--wait", "3"]);
-    let said = String::from_utf8_lossy(&added.stderr);
-    assert!(!added.status.success(), "a node with other data was added");
-    println!("a node of another cluster: {}", said.trim());
+    println!("a node of another cluster: {}", added.failed().trim());
     other.client().get("/v1/queues/theirs").expect(200);
     other.kill();
 }

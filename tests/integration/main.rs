@@ -1,4 +1,4 @@
-//! Integration tests: a real broker process for each test, spoken to over HTTP as a client would.
+//! Integration tests. Each starts a real broker process and uses it over HTTP.
 #![allow(
     clippy::panic,
     clippy::unwrap_used,

@@ -1,41 +1,30 @@
-//! Backups of a cluster that is used, and new clusters made of them.
+//! Backups under load, and clusters that are restored from them.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, Setting, millrace};
+use millrace_tests::{Broker, Cli, Client, Cluster, Setting, cli, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, eventually, publish, queue, send, subscribe, topic};
+use crate::scene::{drain, publish, queue, send, subscribe, topic};
 
 /// How many backups are taken under load: each at another moment.
 const BACKUPS: usize = 3;
 
-/// Runs `millrace` with these words.
-fn run(words: &[&str]) -> Output {
-    let mut command = Command::new(millrace());
-    command.args(words).output().expect("the binary can be run")
-}
-
 #[track_caller]
 fn done(words: &[&str]) -> String {
-    let output = run(words);
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    Cli::new(words).ok()
 }
 
 /// The command is refused with this code.
 #[track_caller]
 fn refused(words: &[&str], code: &str) {
-    let output = run(words);
-    assert_eq!(output.status.code(), Some(1), "{words:?}: {output:?}");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let said = Cli::new(words).run().exits(1).stderr;
     assert!(said.contains(&format!("({code})")), "{words:?}: {said}");
 }
 
@@ -190,9 +179,7 @@ fn survives_under_load(clients: &[Client], asked: &str) {
 
 #[test]
 fn a_backup_under_load_has_each_event_once() {
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--groups", "2"]);
     set_up(&broker.client());
     survives_under_load(&[broker.client()], broker.url());
 }
@@ -222,10 +209,7 @@ fn any_node_of_a_cluster_gives_a_backup_of_all() {
 fn back_up_soon(url: &str, folder: &Path) -> PathBuf {
     for number in 0..100 {
         let to = folder.join(number.to_string());
-        if run(&["backup", "--server", url, "--to", text(&to)])
-            .status
-            .success()
-        {
+        if cli("backup --to").arg(&to).server(url).run().is_ok() {
             done(&["backup", "verify", text(&to)]);
             return to;
         }
@@ -254,10 +238,7 @@ fn a_backup_while_a_leader_dies_is_whole_or_refused() {
             }
             let before = published.acknowledged_so_far();
             let mut to = folder.path().join("first");
-            let mut command = Command::new(millrace());
-            command.args(["backup", "--server", &asked, "--to", text(&to)]);
-            command.stdout(Stdio::null()).stderr(Stdio::null());
-            let mut taking = command.spawn().expect("the binary can be run");
+            let mut taking = cli("backup --to").arg(&to).server(&asked).spawn();
             thread::sleep(Duration::from_millis(fastrand::u64(0..200)));
             cluster.node(leader).kill();
             if taking.wait().expect("it ends").success() {
@@ -276,9 +257,7 @@ fn a_backup_while_a_leader_dies_is_whole_or_refused() {
 
 #[test]
 fn what_is_restored_has_the_same_digests() {
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
-    broker.restart();
+    let mut broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     set_up(&client);
     for number in 0..200 {
@@ -308,12 +287,12 @@ fn restore_takes_a_node_that_can_start_and_tells_how_to_start_it() {
     let (backup, data) = (folder.path().join("backup"), folder.path().join("data"));
     back_up(broker.url(), &backup);
     let (from, to) = (text(&backup), text(&data));
-    let restore = |node: &str| run(&["restore", from, "--data", to, "--node", node]);
+    let restore = |node: &str| Cli::new(&["restore", from, "--data", to, "--node", node]).run();
     for wrong in ["0", "2147483648"] {
-        assert!(!restore(wrong).status.success(), "{wrong}");
+        restore(wrong).failed();
         assert!(!data.exists(), "{wrong}");
     }
-    let said = String::from_utf8(restore("2").stderr).expect("text");
+    let said = restore("2").stderr;
     let start = format!("`millrace serve --data {to} --node 2`");
     assert!(said.contains(&start), "{said}");
 }

@@ -1,12 +1,11 @@
 //! A broker in a container: the drain period, and data on a file system that does not keep it.
 
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, cli, eventually};
 use serde_json::json;
 
-use crate::scene::{counter, eventually, queue, send};
+use crate::scene::{counter, queue, send};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -43,8 +42,6 @@ fn data_on_tmpfs_is_named_by_the_log_and_the_doctor() {
     let broker = Broker::start_in(data.path());
     let log = broker.log();
     assert!(log.contains("the data directory is on tmpfs"), "{log}");
-    let mut doctor = Command::new(millrace());
-    let output = doctor.args(["doctor", "--server", broker.url()]).output();
-    let findings = String::from_utf8(output.unwrap().stdout).unwrap();
+    let findings = cli("doctor").server(broker.url()).run().stdout;
     assert!(findings.contains("stores its data on tmpfs"), "{findings}");
 }

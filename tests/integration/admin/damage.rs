@@ -1,12 +1,12 @@
-//! Damage on disk: the broker says what is damaged and does not start; it never starts empty, and
-//! never serves what is wrong.
+//! A broker with damaged files names the damage and refuses to start. It never starts empty or
+//! serves wrong data.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, cli};
 use serde_json::json;
 
 use crate::scene::{counter, queue, send};
@@ -162,19 +162,13 @@ fn a_log_cut_short_is_found() {
 #[test]
 fn the_audit_passes_on_what_is_whole_and_fails_on_what_is_not() {
     let broker = stopped();
-    let check = || {
-        let mut check = std::process::Command::new(millrace_tests::millrace());
-        check.args(["check", "--output", "json"]).arg(broker.data());
-        check.output().expect("the binary can be run")
-    };
-    let whole = check();
-    assert!(whole.status.success(), "{whole:?}");
+    let check = || cli("check --output json").arg(broker.data()).run();
+    check().ok();
     let (path, at) = marked(broker.data());
     let mut bytes = fs::read(&path).expect("readable");
     bytes[at] ^= 0x80;
     fs::write(&path, bytes).expect("writable");
-    let damaged = check();
-    assert_eq!(damaged.status.code(), Some(1), "{damaged:?}");
+    check().exits(1);
 }
 
 #[test]
@@ -182,18 +176,7 @@ fn two_brokers_never_share_a_data_directory() {
     let broker = Broker::start();
     let client: Client = broker.client();
     queue(&client, "q");
-    let output = std::process::Command::new(millrace_tests::millrace())
-        .args([
-            "serve",
-            "--listen",
-            "127.0.0.1:0",
-            "--peer-listen",
-            "127.0.0.1:0",
-            "--data",
-        ])
-        .arg(broker.data())
-        .output()
-        .expect("the binary can be run");
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let serve = cli("serve --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --data");
+    serve.arg(broker.data()).run().exits(1);
     client.get("/v1/queues/q").expect(200);
 }

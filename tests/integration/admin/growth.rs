@@ -9,14 +9,13 @@ mod partitions;
 mod raises;
 mod topics;
 
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Certificates, Client, Cluster, Setting, millrace};
+use millrace_tests::{Broker, Certificates, Cli, Client, Cluster, Setting};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::scene::{eventually, receive_with, settle};
+use crate::scene::{get, ready};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const BALANCING: &str = "/v1/cluster/balancing";
@@ -32,11 +31,8 @@ fn assert_join_fails(mut broker: Broker, reason: &str) {
 fn run(cluster: &Cluster, node: u64, args: &[&str]) -> String {
     cluster.wait(&args.join(" "), |cluster| {
         let output = cluster.command(node, args);
-        eprint!("{}", String::from_utf8_lossy(&output.stderr));
-        output
-            .status
-            .success()
-            .then(|| String::from_utf8(output.stdout).unwrap())
+        eprint!("{}", output.stderr);
+        output.is_ok().then_some(output.stdout)
     })
 }
 
@@ -53,110 +49,6 @@ fn publish(client: &Client) {
             event.to_string().as_bytes(),
         )
         .expect(200);
-}
-
-/// A node with three data groups.
-pub(crate) fn three_groups() -> Broker {
-    let mut broker = Broker::idle(&[
-        "--listen",
-        "127.0.0.1:0",
-        "--groups",
-        "3",
-        "--push-allow",
-        "127.0.0.0/8",
-    ]);
-    broker.restart();
-    broker
-}
-
-pub(crate) fn get(client: &Client, path: &str) -> Value {
-    client.get(&format!("/v1/{path}")).with(200).json()
-}
-
-pub(crate) fn relocate(client: &Client, request: &Value) {
-    eventually("the move", PATIENCE, || {
-        let response = client.post("/v1/cluster/move", request);
-        assert!(
-            response.status < 300 || response.status > 500,
-            "{}",
-            response.text()
-        );
-        response.status == 200
-    });
-}
-
-/// An event with one of 16 keys.
-pub(crate) fn numbered(number: u64) -> Value {
-    json!({"specversion": "1.0", "id": number.to_string(), "source": "/", "type": "t",
-        "partitionkey": (number % 16).to_string(), "data": number})
-}
-
-/// Posts a batch to `queues/NAME` or `topics/NAME`, and returns the result of each event.
-pub(crate) fn post_all(
-    client: &Client,
-    to: &str,
-    key: Option<&str>,
-    events: impl IntoIterator<Item = Value>,
-) -> Value {
-    let mut headers = vec![("content-type", "application/cloudevents-batch+json")];
-    headers.extend(key.map(|key| ("idempotency-key", key)));
-    let body = Value::from_iter(events).to_string();
-    client
-        .send(
-            "POST",
-            &format!("/v1/{to}/messages"),
-            &headers,
-            body.as_bytes(),
-        )
-        .with(200)
-        .json()["messages"]
-        .take()
-}
-
-/// Receives and acks `count` messages, and checks that no other is left.
-pub(crate) fn consume(client: &Client, queue: &str, count: usize) -> Vec<Value> {
-    let mut all = Vec::new();
-    while all.len() < count {
-        let messages = receive_with(client, queue, &json!({"max": 1000, "wait_seconds": 20}));
-        assert!(!messages.is_empty(), "{} of {count}", all.len());
-        assert_eq!(
-            settle(client, queue, "ack", &messages, json!({})).json()["acked"],
-            messages.len()
-        );
-        all.extend(messages);
-    }
-    assert_eq!((all.len(), ready(client, queue)), (count, json!(0)));
-    all
-}
-
-pub(crate) fn numbers(messages: &[Value]) -> Vec<u64> {
-    messages
-        .iter()
-        .map(|it| it["event"]["data"].as_u64().unwrap())
-        .collect()
-}
-
-/// Checks that these are the numbers from 0 on, each once and in the order of its key.
-pub(crate) fn assert_in_key_order(mut numbers: Vec<u64>) {
-    let mut expected = Vec::from_iter(0..numbers.len() as u64);
-    expected.sort_by_key(|it| it % 16);
-    numbers.sort_by_key(|it| it % 16);
-    assert_eq!(numbers, expected);
-}
-
-/// Stops the broker, and audits its data.
-pub(crate) fn audit(broker: &mut Broker) {
-    assert!(broker.stop().success());
-    let output = Command::new(millrace())
-        .arg("check")
-        .arg(broker.data())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-}
-
-pub(crate) fn ready(client: &Client, queue: &str) -> Value {
-    client.get(&format!("/v1/queues/{queue}")).with(200).json()["counters"]["ready"].take()
 }
 
 #[test]
@@ -351,14 +243,7 @@ fn every_node_serves_statistics_backtests_and_backups_without_the_data() {
     }
 
     let folder = TempDir::new().unwrap();
-    let cli = |args: &[&str]| {
-        let output = Command::new(millrace())
-            .args(args)
-            .current_dir(&folder)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
+    let cli = |args: &[&str]| Cli::new(args).dir(&folder).ok();
     cli(&["backup", "--to", "backup", "--server", &cluster.url(2)]);
     cli(&["restore", "backup", "--data", "restored"]);
     let restored = Broker::start_in(&folder.path().join("restored"));

@@ -5,56 +5,27 @@ mod cloud;
 mod releases;
 mod routes;
 
-use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, millrace};
+use millrace_tests::{Broker, Cli, Client, Endpoint, cli, eventually};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::limits::probe::BATCH;
 use crate::scene::{
-    counter, drain, eventually, publish, queue, queue_with, receive, receive_with, send, settle,
-    subscribe, topic,
+    BATCH, assert_in_key_order, consume, counter, drain, numbered, numbers, post_all, publish,
+    queue, queue_with, receive, receive_with, send, settle, subscribe, topic,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn with_flags(flags: &[&str]) -> Broker {
-    let free = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    Broker::idle(&[&free[..], flags].concat())
-}
-
-fn started(flags: &[&str]) -> Broker {
-    let mut broker = with_flags(flags);
-    broker.restart();
-    broker
-}
-
-fn command(from: &str, to: &Broker) -> Command {
-    let mut command = Command::new(millrace());
-    command.args(["import", "--from", from, "--server", to.url()]);
-    command.env_remove("MILLRACE_TOKEN");
-    command
-}
-
-/// The standard output and the standard error of a command that must exit with `code`.
-#[track_caller]
-fn ended(command: &mut Command, code: i32) -> (String, String) {
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = command.output().expect("the binary runs");
-    let [out, errors] = [stdout, stderr].map(|it| String::from_utf8(it).expect("text"));
-    assert_eq!(status.code(), Some(code), "{out}\n{errors}");
-    (out, errors)
+fn command(from: &str, to: &Broker) -> Cli {
+    cli("import --from").arg(from).server(to.url())
 }
 
 /// Imports, and returns the report.
 #[track_caller]
 fn import(from: &Broker, to: &Broker, code: i32) -> String {
-    ended(&mut command(from.url(), to), code).0
+    command(from.url(), to).run().exits(code).stdout
 }
 
 /// All items of a list of messages or parked events, each with the text of its event.
@@ -118,13 +89,12 @@ fn everything_is_copied_from_a_current_broker() {
 
 #[test]
 fn an_interrupted_import_continues_after_a_restart_a_move_and_a_purge() {
-    let (source, mut target) = (Broker::start(), started(&["--groups", "2"]));
+    let source = Broker::start();
+    let mut target = Broker::start_with_flags(&["--groups", "2"]);
     let from = source.client();
     queue_with(&from, "q", &json!({"deduplication_seconds": 0}));
     send_numbers(&from, "q", 0..4_000, &json!({}));
-    let mut first = command(source.url(), &target);
-    let first = first.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut first = first.spawn().unwrap();
+    let mut first = command(source.url(), &target).spawn();
     eventually("the first messages arrive", PATIENCE, || {
         let ready = target.client().get("/v1/queues/q").json()["counters"]["ready"].as_u64();
         ready.is_some_and(|ready| ready > 0)
@@ -142,16 +112,15 @@ fn an_interrupted_import_continues_after_a_restart_a_move_and_a_purge() {
         move_queue(&to, "q");
         send_numbers(&from, "q", number..number + 1, &json!({}));
         let by_name = source.url().replace("127.0.0.1", "localhost");
-        ended(&mut command(&by_name, &target), 0);
+        command(&by_name, &target).ok();
         assert_eq!(drain(&to, "q"), [json!(number)]);
     }
     assert!(target.stop().success());
-    ended(Command::new(millrace()).arg("check").arg(target.data()), 0);
+    cli("check").arg(target.data()).ok();
 }
 
 #[test]
 fn a_partitioned_queue_is_copied_once_and_in_the_order_of_its_keys() {
-    use crate::admin::growth::{assert_in_key_order, consume, numbered, numbers, post_all};
     let (old, new) = (Broker::start(), Broker::start());
     let mut config = json!({"kind": "fifo", "partitions": 4, "deduplication_by_key": true});
     old.client().put("/v1/queues/q", &config).expect(201);
@@ -183,7 +152,7 @@ fn the_backlog_of_a_link_fails_the_import_and_its_parked_events_are_copied() {
         client.post("/v1/topics/t/messages", &data).expect(200);
     }
     let parked = "/v1/topics/t/subscriptions/link.l/parked";
-    crate::scene::eventually("a parked event", std::time::Duration::from_secs(60), || {
+    eventually("a parked event", std::time::Duration::from_secs(60), || {
         listed(&client, parked).len() == 1
     });
     assert!(import(&old, &new, 1).contains("not yet sent"));
@@ -195,8 +164,7 @@ fn dead_letters_of_a_link_do_not_pass_to_another_link_of_its_name() {
     let (old, new) = (Broker::start(), Broker::start());
     let letter = json!({"queue": "link.l", "sequence": 1, "reason": "rejected", "receives": 1,
         "dead_at": "2026-01-01T00:00:00Z"});
-    let item =
-        json!({"sequence": 1, "event": crate::admin::growth::numbered(1), "dead_letter": letter});
+    let item = json!({"sequence": 1, "event": numbered(1), "dead_letter": letter});
     for (client, topic) in [(old.client(), "a"), (new.client(), "b")] {
         client
             .put(&format!("/v1/topics/{topic}"), &json!({}))
@@ -210,7 +178,7 @@ fn dead_letters_of_a_link_do_not_pass_to_another_link_of_its_name() {
     old.client()
         .post("/v1/queues/dead/import", &batch)
         .expect(200);
-    ended(command(old.url(), &new).arg("--keep-existing"), 0);
+    command(old.url(), &new).arg("--keep-existing").ok();
     for (broker, left) in [(old, 0), (new, 1)] {
         broker
             .client()
@@ -253,7 +221,7 @@ fn a_conflict_stops_the_first_import_before_any_change() {
     queue(&from, "q");
     send(&from, "q", &json!(1));
     queue_with(&to, "q", &json!({"visibility_seconds": 5, "kind": "fair"}));
-    let (_, errors) = ended(&mut command(source.url(), &target), 1);
+    let errors = command(source.url(), &target).run().exits(1).stderr;
     assert!(
         errors.contains("queue q: kind, visibility_seconds"),
         "{errors}"
@@ -261,7 +229,7 @@ fn a_conflict_stops_the_first_import_before_any_change() {
     to.get("/v1/queues/new").expect(404);
     assert_eq!(counter(&to, "q", "ready"), 0);
 
-    ended(command(source.url(), &target).arg("--keep-existing"), 0);
+    command(source.url(), &target).arg("--keep-existing").ok();
     send(&from, "q", &json!(2));
     let report = import(&source, &target, 0);
     assert!(report.contains("the target keeps its own kind"), "{report}");
@@ -272,12 +240,12 @@ fn a_conflict_stops_the_first_import_before_any_change() {
 #[test]
 fn a_source_that_is_the_target_is_refused_under_any_address() {
     let broker = Broker::start();
-    let (_, errors) = ended(&mut command(broker.url(), &broker), 2);
+    let errors = command(broker.url(), &broker).run().exits(2).stderr;
     assert!(errors.contains("the source is the target"), "{errors}");
     queue(&broker.client(), "q");
     send(&broker.client(), "q", &json!(1));
     let by_name = broker.url().replace("127.0.0.1", "localhost");
-    ended(&mut command(&by_name, &broker), 2);
+    command(&by_name, &broker).run().exits(2);
     assert_eq!(counter(&broker.client(), "q", "ready"), 1);
 }
 
@@ -321,8 +289,8 @@ fn a_message_whose_last_lease_ends_in_the_source_is_not_copied_again() {
 #[test]
 fn pushes_and_schedules_do_not_run_in_both_brokers() {
     let (source, target) = (
-        started(&["--push-allow", "127.0.0.0/8"]),
-        started(&["--push-allow", "127.0.0.0/8"]),
+        Broker::start_with_flags(&["--push-allow", "127.0.0.0/8"]),
+        Broker::start_with_flags(&["--push-allow", "127.0.0.0/8"]),
     );
     let (from, to) = (source.client(), target.client());
     let endpoint = Endpoint::answering(200);
@@ -375,8 +343,9 @@ fn what_stays_in_the_source_is_named() {
 
 #[test]
 fn a_target_at_the_first_format_asks_for_its_upgrade() {
-    let (source, target) = (Broker::start(), started(&["--format-version-max", "1"]));
+    let source = Broker::start();
+    let target = Broker::start_with_flags(&["--format-version-max", "1"]);
     queue(&source.client(), "q");
-    let (_, errors) = ended(&mut command(source.url(), &target), 1);
+    let errors = command(source.url(), &target).run().exits(1).stderr;
     assert!(errors.contains("upgrade_first"), "{errors}");
 }

@@ -1,18 +1,11 @@
-//! The process: how it starts, what it says, and how it ends.
+//! Startup, output, exit codes and shutdown of the process.
 
-use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, closed_address, millrace, raw};
+use millrace_tests::{Broker, Cli, Client, cli, closed_address, eventually, raw};
 use serde_json::json;
 
-use crate::scene::{counter, eventually, queue, receive, receive_with};
-
-fn run(arguments: &[&str]) -> Output {
-    let mut command = Command::new(millrace());
-    command.args(arguments).env_remove("MILLRACE_SERVER");
-    command.output().expect("the binary can be run")
-}
+use crate::scene::{counter, queue, receive, receive_with};
 
 #[test]
 fn sigterm_finishes_what_is_in_flight_and_exits_with_0() {
@@ -111,29 +104,14 @@ fn an_idle_or_silent_connection_holds_up_nobody() {
 
 #[test]
 fn wrong_usage_exits_with_2_and_failure_with_1() {
-    let usage = run(&["serve", "--listen", "nonsense"]);
-    assert_eq!(usage.status.code(), Some(2), "{usage:?}");
-    let usage = run(&["frobnicate"]);
-    assert_eq!(usage.status.code(), Some(2), "{usage:?}");
-    let failed = run(&["queue", "list", "--server", closed_address()]);
-    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
+    cli("serve --listen nonsense").run().exits(2);
+    cli("frobnicate").run().exits(2);
+    cli("queue list").server(closed_address()).run().exits(1);
     let broker = Broker::start();
-    let taken = run(&[
-        "serve",
-        "--data",
-        "/proc/nowhere",
-        "--listen",
-        "127.0.0.1:0",
-        "--peer-listen",
-        "127.0.0.1:0",
-    ]);
-    assert_eq!(taken.status.code(), Some(1), "{taken:?}");
-    let failed = run(&["queue", "show", "none", "--server", broker.url()]);
-    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
-    assert!(
-        String::from_utf8_lossy(&failed.stderr).contains("queue_not_found"),
-        "{failed:?}"
-    );
+    let serve = "serve --data /proc/nowhere --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0";
+    cli(serve).run().exits(1);
+    let failed = cli("queue show none").server(broker.url()).run().exits(1);
+    assert!(failed.stderr.contains("queue_not_found"), "{failed:?}");
 }
 
 #[test]
@@ -170,9 +148,8 @@ fn apis_of_other_services_can_have_an_address_of_their_own() {
 fn the_command_line_does_what_the_http_interface_does() {
     let broker = Broker::start();
     let millrace = |arguments: &[&str]| {
-        let output = run(&[arguments, &["--server", broker.url(), "--output", "json"]].concat());
-        assert!(output.status.success(), "{arguments:?}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
+        let command = Cli::new(arguments).server(broker.url());
+        command.line("--output json").ok()
     };
     millrace(&["topic", "create", "t"]);
     millrace(&["queue", "create", "q", "--visibility-seconds", "60"]);
@@ -211,6 +188,6 @@ fn the_command_line_does_what_the_http_interface_does() {
     assert!(receive_with(&broker.client(), "q", &json!({"max": 10})).is_empty());
     assert_eq!(counter(&broker.client(), "q", "leased"), 0, "acked");
     for shell in ["bash", "zsh", "fish"] {
-        assert!(run(&["completions", shell]).stdout.len() > 1000);
+        assert!(Cli::new(&["completions", shell]).run().stdout.len() > 1000);
     }
 }

@@ -7,12 +7,12 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::{Broker, repository};
+use millrace_tests::{Broker, Cli, eventually, repository};
 use serde_json::{Value, json};
 
-use crate::auth::tokens::{TOKEN, file_of_tokens};
+use crate::scene::{TOKEN, file_of_tokens};
 
 /// Has a port, which a proxy may drop from `Host`.
 const PUBLIC_URL: &str = "https://queues.test:8443";
@@ -39,11 +39,9 @@ impl Proxy {
     /// Starts nginx with these lines in its `http` block, pointed at the broker.
     fn start(folder: PathBuf, http: &str, broker: &Broker) -> Self {
         fs::create_dir(&folder).unwrap();
-        let mut openssl = Command::new("openssl");
         let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
                        -subj /CN=queues.test -keyout key.pem -out certificate.pem";
-        openssl.args(request.split(' ')).current_dir(&folder);
-        assert!(openssl.output().unwrap().status.success());
+        Cli::program("openssl").line(request).dir(&folder).ok();
         let at = folder.display();
         let http = http
             .replace("127.0.0.1:7440", broker.address())
@@ -61,7 +59,7 @@ impl Proxy {
         let mut nginx = Command::new("nginx");
         nginx.args(["-e", "stderr", "-c", &format!("{at}/nginx.conf")]);
         let mut nginx = Process(nginx.spawn().expect("nginx can be run"));
-        wait_until("nginx listens", || {
+        eventually("nginx listens", Duration::from_secs(60), || {
             assert_eq!(nginx.0.try_wait().unwrap(), None, "nginx ended");
             UnixStream::connect(folder.join("socket")).is_ok()
         });
@@ -100,14 +98,6 @@ impl Proxy {
     }
 }
 
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
 fn documented_configuration() -> String {
     let page = fs::read_to_string(repository().join("broker/docs/operate/proxy.md")).unwrap();
     let (_, block) = page.split_once("```nginx\n").unwrap();
@@ -115,7 +105,7 @@ fn documented_configuration() -> String {
 }
 
 fn broker_with_public_url(tokens: &Path) -> Broker {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_OPERATOR_TOKENS", tokens.to_str().unwrap());
     broker.set("MILLRACE_PUBLIC_URL", PUBLIC_URL);
     broker.restart();
@@ -211,7 +201,7 @@ fn long_poll(proxy: &Proxy) {
     let received = thread::scope(|scope| {
         let wait = ["-d", r#"{"wait_seconds": 30}"#];
         let poll = scope.spawn(move || proxy.operator(200, "/v1/queues/poll/receive", &wait));
-        wait_until("the receive waits", || {
+        eventually("the receive waits", Duration::from_secs(60), || {
             let metrics = proxy.request(200, "/metrics", &["--oauth2-bearer", TOKEN]);
             metrics.contains("\nmillrace_waiting_receives 1")
         });

@@ -1,16 +1,17 @@
-//! What a restored broker keeps, what it holds back, and what a damaged directory still yields.
+//! Restored brokers, their hold, and salvaging a damaged data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, millrace};
+use millrace_tests::{Broker, Cli, Client, Endpoint, Finished, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::admin::growth::{get, numbered, post_all, ready};
-use crate::scene::{drain, eventually, queue, queue_with, receive, send, settle, subscribe, topic};
+use crate::scene::{
+    drain, get, numbered, post_all, queue, queue_with, ready, receive, send, settle, subscribe,
+    topic,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -21,17 +22,14 @@ impl Folder {
         Self(TempDir::new().unwrap())
     }
 
-    fn attempt(&self, args: &[&str]) -> Output {
-        let mut command = Command::new(millrace());
-        command.args(args).current_dir(&self.0).output().unwrap()
+    fn attempt(&self, args: &[&str]) -> Finished {
+        Cli::new(args).dir(&self.0).run()
     }
 
     /// Returns both outputs of a command that must succeed.
     #[track_caller]
     fn run(&self, args: &[&str]) -> String {
-        let output = self.attempt(args);
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+        self.attempt(args).exits(0).text()
     }
 
     fn back_up(&self, broker: &Broker) {
@@ -160,10 +158,10 @@ fn an_interrupted_restore_cannot_be_served_but_can_be_repeated() {
     folder.restore();
     let data = folder.0.path().join("restored");
     fs::remove_file(data.join("identity")).unwrap();
-    assert!(!folder.attempt(&["check", "restored"]).status.success());
+    folder.attempt(&["check", "restored"]).failed();
     fs::write(data.join("restoring"), "").unwrap();
     let output = folder.attempt(&["serve", "--data", "restored", "--listen", "127.0.0.1:0"]);
-    let error = String::from_utf8_lossy(&output.stderr);
+    let error = output.stderr;
     assert!(error.contains("millrace restore"), "{error}");
     folder.restore();
     folder.run(&["check", "restored"]);
@@ -223,7 +221,7 @@ fn a_salvage_saves_what_a_damaged_directory_still_has() {
         damage(broker.data());
         let data = broker.data().to_str().unwrap();
         let strict = folder.attempt(&["backup", "--data", data, "--to", "strict"]);
-        let error = String::from_utf8_lossy(&strict.stderr);
+        let error = strict.stderr;
         assert!(error.contains("--salvage"), "{finding}: {error}");
         let report = folder.run(&["backup", "--data", data, "--to", "backup", "--salvage"]);
         assert!(report.contains(finding), "{report}");

@@ -1,15 +1,11 @@
-//! Several accounts in one broker, as operators make them and programs use them.
+//! Several accounts in one broker.
 
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, millrace};
+use millrace_tests::{Answer, Broker, cli, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::eventually;
-
-pub(crate) const SHOP: &str = "123456789012";
-pub(crate) const BANK: &str = "222222222222";
+use crate::scene::{BANK, SHOP};
 
 /// Whoever has a token, or does without.
 pub(crate) struct Person<'a> {
@@ -20,16 +16,8 @@ pub(crate) struct Person<'a> {
 impl Person<'_> {
     /// Runs a command, which must succeed.
     pub(crate) fn run(&self, line: &str) -> String {
-        let mut command = Command::new(millrace());
-        let server = ["--server", self.broker.url()];
-        command.args(line.split(' ')).args(server);
-        command.env_remove("MILLRACE_TOKEN");
-        let token = self.token.as_ref();
-        token.map(|token| command.env("MILLRACE_TOKEN", token));
-        let output = command.output().expect("the binary can be run");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{line}: {said}");
-        String::from_utf8(output.stdout).expect("text")
+        let command = cli(line).server(self.broker.url());
+        command.token(self.token.as_deref()).ok()
     }
 
     pub(crate) fn shown(&self, line: &str) -> Value {

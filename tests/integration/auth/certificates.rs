@@ -1,27 +1,20 @@
-//! `millrace cert`, and nodes that want certificates.
+//! `millrace cert`, and nodes that require certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Command, Output};
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, Cli, Finished, cli};
 use serde_json::Value;
 use tempfile::TempDir;
 
-fn cert(arguments: &str, folder: &Path) -> Output {
-    let mut command = Command::new(millrace());
-    let command = command.arg("cert").args(arguments.split(' '));
-    let output = command.current_dir(folder).output();
-    output.expect("the binary can be run")
+fn cert(arguments: &str, folder: &Path) -> Finished {
+    cli("cert").line(arguments).dir(folder).run()
 }
 
 #[track_caller]
 fn made(arguments: &str, folder: &Path) -> String {
-    let output = cert(arguments, folder);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    cert(arguments, folder).ok()
 }
 
 /// What the files of a folder hold.
@@ -104,8 +97,7 @@ fn a_certificate_is_shown_with_the_names_of_its_node() {
         assert!(names.contains(&format!("\"{name}\"")), "{name}: {names}");
     }
     for wrong in ["one", "0=one", "1=one:7441", "1="] {
-        let refused = cert(&format!("cluster certs --node {wrong}"), folder.path());
-        assert_eq!(refused.status.code(), Some(2), "{wrong}: {refused:?}");
+        cert(&format!("cluster certs --node {wrong}"), folder.path()).exits(2);
     }
 }
 
@@ -137,13 +129,9 @@ fn one_certificate_serves_nodes_and_clients() {
     broker.try_listen().expect("it starts");
     let token = fs::read_to_string(folder.path().join("certs/operator-token"));
     let user = format!("operator:{}", token.expect("a token").trim());
-    let curl = Command::new("curl")
-        .args(["-sS", "--fail", "--cacert", &format!("{certs}/ca.pem")])
-        .args(["-u", &user])
-        .arg(format!("{}/metrics", broker.url()))
-        .output()
-        .expect("curl can be run");
-    let metrics = String::from_utf8_lossy(&curl.stdout);
+    let curl = Cli::program("curl").args(["-sS", "--fail", "-u", &user]);
+    let curl = curl.args(["--cacert", &format!("{certs}/ca.pem")]);
+    let metrics = curl.arg(format!("{}/metrics", broker.url())).run().stdout;
     for certificate in ["clients", "peers"] {
         let name = "millrace_certificate_expires_timestamp_seconds";
         let start = format!("{name}{{certificate=\"{certificate}\"}} ");

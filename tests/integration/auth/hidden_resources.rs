@@ -1,5 +1,5 @@
-//! Whoever may do nothing learns nothing from the refusals of other protocols: what is there is
-//! refused in the same words as what is not.
+//! The compatible protocols refuse a caller without rights with the same error, whether or not the
+//! resource exists.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -174,9 +174,7 @@ impl Stranger {
 /// A broker that refuses as SQS does, with a queue `zebra` that takes dead letters, a topic `zebra`
 /// with a subscription `all`, and a queue `quagga` that was deleted just now.
 fn broker() -> Broker {
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&local[..], &["--aws-strict=true"]].concat());
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--aws-strict=true"]);
     let client = broker.client();
     ["zebra", "quagga"].iter().for_each(|it| queue(&client, it));
     let dead_letter = json!({"queue": "zebra", "max_receives": 1});

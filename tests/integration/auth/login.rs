@@ -1,27 +1,19 @@
 //! `millrace login`: later commands find the broker and the token by themselves.
 
 use std::fs;
-use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, cli};
 
-use crate::auth::tokens::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, file_of_tokens, guarded};
 
 /// Runs a command of whoever lives in `home`, with `input` in a pipe: its exit code, and all that
 /// it prints.
 fn run(home: &Path, line: &str, input: &str) -> (i32, String) {
-    let mut command = Command::new(millrace());
-    command.args(line.split(' ')).env_clear().env("HOME", home);
-    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
-    // A command that reads nothing may have ended already.
-    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-    let output = child.wait_with_output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    (output.status.code().unwrap(), text)
+    let command = cli(line).env_clear().env("HOME", home);
+    let finished = command.input(input.as_bytes()).run();
+    (finished.code.unwrap(), finished.text())
 }
 
 fn succeeds(home: &Path, line: &str, input: &str) -> String {

@@ -1,4 +1,4 @@
-//! Tokens that an identity provider has signed: here one of openssl.
+//! Tokens of an identity provider. The tests sign them with openssl.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Shutdown;
@@ -6,24 +6,22 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Barrier;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_tests::{Answer, Broker, Client, Endpoint, closed_address};
+use millrace_tests::{Answer, Broker, Cli, Client, Endpoint, Wait, closed_address, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::jobs::outgoing::{address, make_certificates, tunnel};
-use crate::scene::eventually;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
 const ISSUER: &str = "https://id.example";
 
 fn openssl(arguments: &[&str]) -> Vec<u8> {
-    let output = Command::new("openssl").args(arguments).output();
-    let output = output.expect("openssl can be run");
+    let output = Cli::program("openssl").args(arguments).output();
     assert!(output.status.success(), "{output:?}");
     output.stdout
 }
@@ -186,15 +184,10 @@ fn claims_of_a_token_say_what_its_owner_may_do() {
 
     // Another file counts without a restart, also for those who are known.
     provider.configure(&["viewer"]);
-    let began = Instant::now();
-    while ask(&broker, &ann, "PUT", "/v1/queues/other").status != 403 {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{}",
-            broker.log()
-        );
-        std::thread::sleep(Duration::from_millis(500));
-    }
+    let wait = Wait::at_most(Duration::from_secs(30)).every_ms(500);
+    wait.until("the new rights", || {
+        ask(&broker, &ann, "PUT", "/v1/queues/other").status == 403
+    });
     ask(&broker, &ann, "GET", "/v1/queues").expect(200);
 }
 
@@ -272,7 +265,7 @@ fn keys_are_fetched_through_a_proxy_with_the_token_of_a_file() {
     write("providers.json", &config.to_string());
     write("tokens", TOKEN);
     write("account", "expired\n");
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_OPERATOR_TOKENS", &provider.file("tokens"));
     broker.set(
         "MILLRACE_IDENTITY_PROVIDERS",

@@ -1,15 +1,14 @@
-//! No detour lets a user read or change more than the policies allow.
+//! No indirect request lets a user read or change more than the policies allow.
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker};
+use millrace_tests::{Answer, Broker, awaited};
 use serde_json::{Value, json};
 
-use crate::auth::accounts::{BANK, Person, SHOP, root};
+use crate::auth::accounts::{Person, root};
 use crate::plugins::hostile::moody;
-use crate::rollout::backtests::{orders, rules};
 use crate::scene::{
-    counter, eventually, queue, queue_with, send, shipped, subscribe, topic, upload,
+    BANK, SHOP, counter, orders, queue, queue_with, rules, send, shipped, subscribe, topic, upload,
 };
 
 const ROUTE: &str = "/v1/topics/orders/subscriptions/route";
@@ -151,21 +150,20 @@ fn a_redo_takes_nothing_out_of_a_queue_of_another_account() {
     for dry_run in [true, false] {
         let asked = json!({"from": {"sequence": 1}, "dry_run": dry_run});
         ask(&shop, "POST", &path, &asked).expect(202);
-        let mut task = Value::Null;
-        eventually("the end of the redo", Duration::from_secs(30), || {
-            task = ask(&shop, "GET", &path, &Value::Null).with(200).json();
-            task["state"] != "running"
+        let look = || ask(&shop, "GET", &path, &Value::Null).with(200).json();
+        let task = awaited(&path, Duration::from_secs(30), look, |it| {
+            it["state"] != "running"
         });
         assert_eq!(task["obstacle"]["code"], "other_account", "{task}");
     }
     // A backtest predicts no figures for a redo that would fail.
     let path = format!("{ROUTE}/backtests");
     let started = ask(&shop, "POST", &path, &json!({"plugin": plugin}));
-    let mut task = started.with(202).json();
+    let task = started.with(202).json();
     let path = format!("{path}/{}", task["id"]);
-    eventually("the end of the backtest", Duration::from_secs(30), || {
-        task = ask(&shop, "GET", &path, &Value::Null).with(200).json();
-        task["state"] != "running"
+    let look = || ask(&shop, "GET", &path, &Value::Null).with(200).json();
+    let task = awaited(&path, Duration::from_secs(30), look, |it| {
+        it["state"] != "running"
     });
     assert_eq!(task["report"]["events"], 1, "{task}");
     assert_eq!(task["report"]["redo"], Value::Null, "{task}");
@@ -237,10 +235,9 @@ fn the_diagnosis_of_an_alarm_does_not_name_the_sources_of_dead_letters() {
     let rule =
         json!({"metric": "queue.ready", "match": "dead", "threshold": 0, "period_seconds": 10});
     client.put("/v1/alarms/letters", &rule).expect(201);
-    let mut log = String::new();
-    eventually("the alarm", Duration::from_secs(60), || {
-        log = client.get("/v1/alarm-log?alarm=letters").with(200).text();
-        log.contains("firing")
+    let log = || client.get("/v1/alarm-log?alarm=letters").with(200).text();
+    let log = awaited("the alarm", Duration::from_secs(60), log, |it| {
+        it.contains("firing")
     });
     assert!(!log.contains("hush"), "{log}");
 }

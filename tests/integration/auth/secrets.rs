@@ -1,16 +1,15 @@
-//! No secret is in anything that a broker writes: its log, its metrics, its refusals, its audit, a
-//! bundle, its files. Each secret here is a canary, which is searched for everywhere.
+//! No secret appears in the log, metrics, errors, audit trail, support bundle or files of a broker.
+//! Each secret here is a unique string that is searched for in all of them.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, closed_address, millrace};
+use millrace_tests::{Answer, Broker, Cli, closed_address};
 use serde_json::{Value, json};
 
-use crate::auth::tokens::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, file_of_tokens, guarded};
 
 /// A token that no broker knows. It may be good elsewhere, so it is a secret as well.
 const WRONG: &str = "canaryOfAWrongToken0123456789";
@@ -99,11 +98,9 @@ impl Watched {
     }
 
     fn run(&self, words: &[&str]) -> Vec<u8> {
-        let mut command = Command::new(millrace());
-        command.args(words).args(["--server", self.broker.url()]);
-        let output = command.env("MILLRACE_TOKEN", TOKEN).output().unwrap();
-        assert!(output.status.success(), "{words:?}: {output:?}");
-        [output.stdout, output.stderr].concat()
+        let command = Cli::new(words).server(self.broker.url());
+        let finished = command.token(Some(TOKEN)).run().exits(0);
+        finished.text().into_bytes()
     }
 }
 
@@ -113,10 +110,9 @@ fn basic(token: &str) -> String {
 
 /// The files below a folder that hold one of the canaries.
 fn files_with(folder: &Path, canaries: &[String]) -> String {
-    let mut grep = Command::new("grep");
-    grep.args(["--recursive", "--files-with-matches", "--fixed-strings"]);
-    let found = grep.arg(canaries.join("\n")).arg(folder).env("LC_ALL", "C");
-    String::from_utf8(found.output().unwrap().stdout).unwrap()
+    let grep = Cli::program("grep").line("--recursive --files-with-matches --fixed-strings");
+    let grep = grep.arg(canaries.join("\n")).arg(folder);
+    grep.env("LC_ALL", "C").run().stdout
 }
 
 #[test]

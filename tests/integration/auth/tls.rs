@@ -1,19 +1,15 @@
-//! TLS, with clients that nobody here wrote.
+//! TLS, tested with curl, openssl and the command line.
 
 use std::fs;
 use std::net::TcpStream;
-use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, Cli, Finished, Wait, cli, eventually};
 use serde_json::{Value, json};
-
-use crate::scene::eventually;
 
 /// A broker that has made its certificate itself.
 fn secured() -> Broker {
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&local[..], &["--tls-self-signed"]].concat());
+    let mut broker = Broker::with_flags(&["--tls-self-signed"]);
     broker.spawn();
     broker.try_listen().expect("it starts");
     assert!(broker.url().starts_with("https://"), "{}", broker.log());
@@ -22,27 +18,16 @@ fn secured() -> Broker {
 }
 
 /// Runs curl, which trusts the broker's certificate.
-fn run_curl(broker: &Broker, path: &str, arguments: &[&str]) -> Output {
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--fail-with-body", "--retry-delay", "1", "--cacert"]);
-    curl.arg(broker.data().join("tls/certificate.pem"));
-    curl.args(arguments).arg(format!("{}{path}", broker.url()));
-    curl.output().expect("curl can be run")
+fn run_curl(broker: &Broker, path: &str, arguments: &[&str]) -> Finished {
+    let curl = Cli::program("curl").line("-sS --fail-with-body --retry-delay 1 --cacert");
+    let curl = curl.arg(broker.data().join("tls/certificate.pem"));
+    let url = format!("{}{path}", broker.url());
+    curl.args(arguments).arg(url).run()
 }
 
 #[track_caller]
 fn curl(broker: &Broker, path: &str, arguments: &[&str]) -> String {
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = run_curl(broker, path, arguments);
-    let (out, errors) = (
-        String::from_utf8_lossy(&stdout),
-        String::from_utf8_lossy(&stderr),
-    );
-    assert!(status.success(), "{out} {errors}\n{}", broker.log());
-    out.into_owned()
+    run_curl(broker, path, arguments).ok()
 }
 
 fn ready(broker: &Broker) -> Value {
@@ -119,13 +104,9 @@ fn curl_speaks_http_2_without_tls() {
     let broker = Broker::start();
     let url = format!("{}/v1/queues/q", broker.url());
     let put = ["-sS", "-f", "-X", "PUT", "-w", "%{http_version}"];
-    let mut curl = Command::new("curl");
-    let curl = curl.args(put).args(["--http2-prior-knowledge", &url]);
-    let Output { stdout, stderr, .. } = curl.output().expect("curl can be run");
-    let (out, errors) = (
-        String::from_utf8_lossy(&stdout),
-        String::from_utf8_lossy(&stderr),
-    );
+    let curl = Cli::program("curl").args(put);
+    let curl = curl.args(["--http2-prior-knowledge", &url]).run();
+    let (out, errors) = (curl.stdout, curl.stderr);
     assert!(
         out.starts_with("{\"name\":\"q\"") && out.ends_with('2'),
         "{out} {errors}"
@@ -136,26 +117,15 @@ fn curl_speaks_http_2_without_tls() {
 #[ignore = "needs curl; run by tests/run integration"]
 fn the_commands_trust_a_certificate_by_its_file() {
     let broker = secured();
-    let create = |authority: Option<&str>| {
-        let mut command = Command::new(millrace());
-        command.args(["queue", "create", "q", "--server", broker.url()]);
-        command.env_remove("MILLRACE_CA");
-        let file = broker.data().join("tls/certificate.pem");
-        authority.map(|flag| command.arg(flag).arg(file));
-        command.output().expect("the binary can be run")
+    let create = || {
+        cli("queue create q")
+            .server(broker.url())
+            .env_remove("MILLRACE_CA")
     };
-    let refused = create(None);
-    let text = String::from_utf8_lossy(&refused.stderr);
-    assert!(
-        !refused.status.success() && text.contains("--ca "),
-        "{text}"
-    );
-    let made = create(Some("--ca"));
-    assert!(
-        made.status.success(),
-        "{}",
-        String::from_utf8_lossy(&made.stderr)
-    );
+    let text = create().run().failed();
+    assert!(text.contains("--ca "), "{text}");
+    let file = broker.data().join("tls/certificate.pem");
+    create().arg("--ca").arg(file).ok();
     assert_eq!(ready(&broker), json!(0));
 }
 
@@ -176,7 +146,7 @@ fn a_client_that_leaves_a_long_poll_takes_nothing_along() {
         ];
         let wait = [&wait[..], &["-d", "{\"wait_seconds\": 30}"]].concat();
         let left = run_curl(&broker, "/v1/queues/q/receive", &wait);
-        assert_eq!(left.status.code(), Some(28), "curl gives up after a second");
+        assert_eq!(left.code, Some(28), "curl gives up after a second");
         // Long before the poll's wait is over.
         eventually("the poll ends", Duration::from_secs(20), || {
             curl(&broker, "/metrics", &[]).contains("\nmillrace_waiting_receives 0")
@@ -199,15 +169,10 @@ fn another_certificate_is_used_without_a_restart() {
         fs::copy(from, broker.data().join("tls").join(file)).expect("copied");
     }
     // curl trusts the new one alone.
-    let began = Instant::now();
-    while !run_curl(&broker, "/livez", &[]).status.success() {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{}",
-            broker.log()
-        );
-        std::thread::sleep(Duration::from_millis(500));
-    }
+    let wait = Wait::at_most(Duration::from_secs(30)).every_ms(500);
+    wait.until("the new certificate", || {
+        run_curl(&broker, "/livez", &[]).is_ok()
+    });
 }
 
 #[test]
@@ -215,11 +180,8 @@ fn another_certificate_is_used_without_a_restart() {
 fn whoever_speaks_no_tls_is_told_nothing() {
     let broker = secured();
     let plain = broker.url().replace("https://", "http://");
-    let refused = Command::new("curl")
-        .args(["-sS", "-m", "8", &plain])
-        .output();
-    let refused = refused.expect("curl can be run");
-    assert!(!refused.status.success() && refused.stdout.is_empty());
+    let refused = Cli::program("curl").line("-sS -m 8").arg(&plain).run();
+    assert!(!refused.is_ok() && refused.stdout.is_empty());
     curl(&broker, "/livez", &[]);
 }
 
@@ -249,49 +211,21 @@ fn silent_connections_keep_nobody_out() {
 fn the_commands_trust_what_openssl_makes() {
     let folder = tempfile::TempDir::new().expect("a temporary folder");
     let (certificate, key) = (folder.path().join("c.pem"), folder.path().join("k.pem"));
-    let made = Command::new("openssl")
-        .args([
-            "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30",
-        ])
-        .args([
-            "-subj",
-            "/CN=localhost",
-            "-addext",
-            "subjectAltName=IP:127.0.0.1",
-        ])
-        .arg("-keyout")
-        .arg(&key)
-        .arg("-out")
-        .arg(&certificate)
-        .output()
-        .expect("openssl can be run");
-    assert!(
-        made.status.success(),
-        "{}",
-        String::from_utf8_lossy(&made.stderr)
-    );
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
+    let request = "req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=localhost \
+                   -addext subjectAltName=IP:127.0.0.1 -keyout k.pem -out c.pem";
+    Cli::program("openssl").line(request).dir(&folder).ok();
     let files = [&certificate, &key].map(|file| file.to_str().expect("text"));
     let tls = ["--tls-cert", files[0], "--tls-key", files[1]];
-    let mut broker = Broker::idle(&[&local[..], &tls].concat());
+    let mut broker = Broker::with_flags(&tls);
     broker.spawn();
     broker.try_listen().expect("it starts");
-    let list = |server: &str| {
-        let mut command = Command::new(millrace());
-        command.args(["queue", "list", "--ca", files[0], "--server", server]);
-        command.output().expect("the binary can be run")
-    };
-    let began = Instant::now();
-    while !list(broker.url()).status.success() {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{}",
-            broker.log()
-        );
-    }
+    let list = |server: &str| cli("queue list --ca").arg(files[0]).server(server).run();
+    eventually("a response", Duration::from_secs(30), || {
+        list(broker.url()).is_ok()
+    });
     let other_name = broker.url().replace("127.0.0.1", "localhost");
     assert!(
-        !list(&other_name).status.success(),
+        !list(&other_name).is_ok(),
         "the certificate is for 127.0.0.1"
     );
 }

@@ -1,31 +1,15 @@
-//! A broker that wants a token.
+//! A broker that requires a token.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, millrace, raw};
+use millrace_tests::{Broker, Cli, Wait, cli, raw};
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub(crate) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
-
-pub(crate) fn guarded(tokens: &Path) -> Broker {
-    let tokens = tokens.to_str().expect("text");
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&local[..], &["--operator-tokens", tokens]].concat());
-    broker.restart();
-    broker
-}
-
-pub(crate) fn file_of_tokens(text: &str) -> (TempDir, std::path::PathBuf) {
-    let folder = TempDir::new().expect("a temporary folder");
-    let file = folder.path().join("tokens");
-    fs::write(&file, text).expect("written");
-    (folder, file)
-}
+use crate::scene::{TOKEN, file_of_tokens, guarded};
 
 #[test]
 fn who_has_no_token_may_ask_nothing_in_other_protocols_either() {
@@ -152,16 +136,8 @@ fn who_has_no_token_may_ask_nothing_but_whether_the_broker_runs() {
     let bearer = format!("bearer {TOKEN}");
     let answer = client.send("GET", "/v1/queues", &[("authorization", &bearer)], b"");
     assert_eq!(answer.status, 200);
-    let curl = Command::new("curl")
-        .args(["-sS", "-f", "-u", &format!("anybody:{TOKEN}")])
-        .arg(format!("{}/v1/queues", broker.url()))
-        .output()
-        .expect("curl can be run");
-    assert!(
-        curl.status.success(),
-        "{}",
-        String::from_utf8_lossy(&curl.stderr)
-    );
+    let curl = Cli::program("curl").args(["-sS", "-f", "-u", &format!("anybody:{TOKEN}")]);
+    curl.arg(format!("{}/v1/queues", broker.url())).ok();
 }
 
 #[test]
@@ -169,33 +145,22 @@ fn the_commands_read_a_token_and_a_new_one_is_good_without_a_restart() {
     let (_folder, file) = file_of_tokens(TOKEN);
     let broker = guarded(&file);
     let list = |variable: &str, value: &str| {
-        let mut command = Command::new(millrace());
-        command.args(["queue", "list", "--server", broker.url()]);
-        command
-            .env_remove("MILLRACE_TOKEN_FILE")
-            .env(variable, value);
-        let output = command.output().expect("the binary can be run");
-        (
-            output.status.success(),
-            String::from_utf8_lossy(&output.stderr).into_owned(),
-        )
+        let command = cli("queue list").server(broker.url());
+        let command = command.env_remove("MILLRACE_TOKEN_FILE");
+        command.env(variable, value).run()
     };
-    assert!(list("MILLRACE_TOKEN", TOKEN).0);
-    assert!(list("MILLRACE_TOKEN_FILE", file.to_str().expect("text")).0);
-    let (is_done, text) = list("MILLRACE_TOKEN", "");
-    assert!(!is_done && text.contains("token"), "{text}");
+    list("MILLRACE_TOKEN", TOKEN).ok();
+    list("MILLRACE_TOKEN_FILE", file.to_str().expect("text")).ok();
+    let text = list("MILLRACE_TOKEN", "").failed();
+    assert!(text.contains("token"), "{text}");
     let next = "another-token-of-some-length";
     fs::write(&file, next).expect("written");
-    let began = Instant::now();
-    while !list("MILLRACE_TOKEN", next).0 {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{}",
-            broker.log()
-        );
-        std::thread::sleep(Duration::from_millis(500));
-    }
-    assert!(!list("MILLRACE_TOKEN", TOKEN).0, "the old one is gone");
+    let wait = Wait::at_most(Duration::from_secs(30)).every_ms(500);
+    wait.until("the new token", || list("MILLRACE_TOKEN", next).is_ok());
+    assert!(
+        !list("MILLRACE_TOKEN", TOKEN).is_ok(),
+        "the old one is gone"
+    );
     assert!(!broker.log().contains(next) && !broker.log().contains(TOKEN));
 }
 
@@ -230,13 +195,9 @@ fn a_node_alone_makes_the_token_that_it_wants() {
 
 /// Runs curl with a jar for cookies, as a browser has one.
 fn browse(broker: &Broker, jar: &Path, path: &str, arguments: &[&str]) -> String {
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "-b"]).arg(jar).arg("-c").arg(jar);
-    curl.args(arguments).arg(format!("{}{path}", broker.url()));
-    let output = curl.output().expect("curl can be run");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    let curl = Cli::program("curl").line("-sS -b").arg(jar);
+    let curl = curl.arg("-c").arg(jar).args(arguments);
+    curl.arg(format!("{}{path}", broker.url())).ok()
 }
 
 #[test]
@@ -265,25 +226,16 @@ fn a_browser_shows_its_token_once_and_the_session_ends_with_the_token() {
     assert!(!broker.log().contains(session));
 
     fs::write(&file, "another-token-of-some-length").expect("written");
-    let began = Instant::now();
-    while !ask("/v1/queues", "GET").ends_with("401") {
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{}",
-            broker.log()
-        );
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    let wait = Wait::at_most(Duration::from_secs(30)).every_ms(200);
+    wait.until("the end of the session", || {
+        ask("/v1/queues", "GET").ends_with("401")
+    });
 
     fs::write(&file, TOKEN).expect("written");
-    while !ask("/v1/queues", "GET").ends_with("200") {
-        assert!(
-            began.elapsed() < Duration::from_secs(60),
-            "{}",
-            broker.log()
-        );
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    let wait = Wait::at_most(Duration::from_secs(60)).every_ms(200);
+    wait.until("the old token", || {
+        ask("/v1/queues", "GET").ends_with("200")
+    });
     assert!(ask("/v1/session", "DELETE").ends_with("204"));
     assert!(
         ask("/v1/queues", "GET").ends_with("401"),

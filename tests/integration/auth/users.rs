@@ -1,25 +1,16 @@
-//! Users of a broker and of a cluster, as operators make them.
+//! Users, their keys and their policies, on one broker and in a cluster.
 
 use std::fs;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Broker, Client, Cluster, millrace};
+use millrace_tests::{Answer, Broker, Client, Cluster, cli};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Runs a command on a broker with a token, or without one.
 fn run(broker: &Broker, token: Option<&str>, line: &str) -> (bool, String) {
-    let mut command = Command::new(millrace());
-    command
-        .args(line.split(' '))
-        .args(["--server", broker.url()]);
-    command.env_remove("MILLRACE_TOKEN");
-    token.map(|token| command.env("MILLRACE_TOKEN", token));
-    let output = command.output().expect("the binary can be run");
-    let text = [output.stdout, output.stderr].concat();
-    let text = String::from_utf8(text).expect("text");
-    (output.status.success(), text)
+    let finished = cli(line).server(broker.url()).token(token).run();
+    (finished.is_ok(), finished.text())
 }
 
 /// `?*` stands for each action of a service by its name.
@@ -232,10 +223,7 @@ fn changes_are_saved_elsewhere_and_whoever_edits_them_is_found() {
     let file = folder.path().join("changes");
     let name = file.to_str().expect("text");
     let save = || run(&broker, None, &format!("audit --save {name}"));
-    let check = || {
-        let checked = Command::new(millrace()).args(["check", name]).output();
-        checked.expect("the binary can be run").status.success()
-    };
+    let check = || cli("check").arg(name).run().is_ok();
     for (queue, lines) in [("a", 1), ("b", 2)] {
         assert!(run(&broker, None, &format!("queue create {queue}")).0);
         let (is_saved, said) = save();

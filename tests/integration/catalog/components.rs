@@ -1,9 +1,8 @@
-//! Plugins that are none, mean harm, or are not signed; and versions, which never change.
+//! Invalid, malicious and unsigned plugins are refused, and a version never changes.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, millrace};
+use millrace_tests::{Broker, Client};
 use serde_json::json;
 
 use crate::scene::{drain, publish, queue, shipped, subscribe, topic, upload, upload_version};
@@ -221,23 +220,14 @@ fn a_broker_can_take_signed_plugins_alone() {
         let pem = format!("-----BEGIN {kind} KEY-----\n{key}\n-----END {kind} KEY-----\n");
         std::fs::write(file(kind), pem).expect("written");
     }
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let public = file("PUBLIC");
-    let mut broker = Broker::idle(&[&local[..], &["--plugin-keys", &public]].concat());
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--plugin-keys", &public]);
     let client = broker.client();
     let component = shipped("content-router");
     upload(&client, "p", &component).refused(403, "untrusted_plugin");
     std::fs::write(file("wasm"), &component).expect("written");
-    let push = |plugin: &str| {
-        let mut command = Command::new(millrace());
-        let (wasm, key) = (file("wasm"), file("PRIVATE"));
-        let command = command.args(["plugin", "push", plugin, &wasm, "--sign", &key]);
-        let output = command.env("MILLRACE_SERVER", broker.url()).output();
-        output.expect("millrace runs")
-    };
-    let output = push("p@1.0.0");
-    assert!(output.status.success(), "{output:?}");
+    let push = broker.cli("plugin push p@1.0.0").arg(file("wasm"));
+    push.arg("--sign").arg(file("PRIVATE")).ok();
     let stored = client.get("/v1/plugins/p/versions/1.0.0").with(200).json();
     assert_eq!(stored["world"], "router", "{stored}");
     let headers = [

@@ -2,23 +2,14 @@
 
 use std::fs;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, cli};
 use serde_json::{Value, json};
-use std::process::Command;
 
-use crate::scene::{queue, queue_with, subscribe, topic};
-use crate::usage::first_minute::refused;
+use crate::scene::{queue, queue_with, refused, subscribe, topic};
 
 fn config(broker: &Broker, arguments: &[&str]) -> Value {
-    let output = Command::new(millrace())
-        .args(["config"])
-        .args(arguments)
-        .args(["--server", broker.url(), "--output", "json"])
-        .output()
-        .expect("the command runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
-    serde_json::from_slice(&output.stdout).expect("JSON")
+    let command = cli("config").args(arguments).server(broker.url());
+    command.line("--output json").run().json()
 }
 
 fn changes(answer: &Value) -> Vec<String> {
@@ -94,12 +85,8 @@ fn what_is_refused_keeps_nothing_else_from_being_done() {
     let folder = tempfile::TempDir::new().expect("a folder");
     let file = folder.path().join("broker.json");
     fs::write(&file, whole.to_string()).expect("written");
-    let mut command = Command::new(millrace());
-    let command = command.args(["config", "apply"]).arg(file);
-    let output = command.args(["--server", broker.url()]).output();
-    let output = output.expect("the command runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let apply = cli("config apply").arg(file).server(broker.url());
+    let said = apply.run().exits(1).stderr;
     for told in ["create people: ", "create backlog: ", "all other changes"] {
         assert!(said.contains(told), "{said}");
     }

@@ -5,43 +5,18 @@ mod export;
 mod startup;
 
 use std::fs;
-use std::process::Command;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, Cli, Finished};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::auth::accounts::{BANK, SHOP};
+use crate::scene::{BANK, SHOP};
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
-/// The result of a command.
-struct Finished {
-    code: Option<i32>,
-    stdout: String,
-    stderr: String,
-}
-
-impl Finished {
-    /// The output of a command that must have succeeded.
-    #[track_caller]
-    fn json(&self) -> Value {
-        assert_eq!(self.code, Some(0), "{}", self.stderr);
-        serde_json::from_str(&self.stdout).unwrap()
-    }
-}
-
 fn run(url: &str, arguments: &[&str], token: Option<&str>) -> Finished {
-    let mut command = Command::new(millrace());
-    command.args(arguments);
-    command.args(["--server", url, "--output", "json"]);
-    command.envs(token.map(|token| ("MILLRACE_TOKEN", token)));
-    let output = command.output().unwrap();
-    Finished {
-        code: output.status.code(),
-        stdout: String::from_utf8(output.stdout).unwrap(),
-        stderr: String::from_utf8(output.stderr).unwrap(),
-    }
+    let command = Cli::new(arguments).server(url).token(token);
+    command.line("--output json").run()
 }
 
 fn file(text: &str) -> NamedTempFile {

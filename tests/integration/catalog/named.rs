@@ -1,17 +1,11 @@
-//! The steps of the recipe for a named resource that the compiler cannot check.
+//! Each named resource has a command, a script, a console page and documentation.
 
-use std::process::Command;
-
-use millrace_tests::{Broker, millrace, repository};
+use millrace_tests::{Broker, Cli, cli, repository};
 
 /// Whether a file below `path`, other than the generated API types, contains `text`.
 fn is_in(path: &str, text: &str) -> bool {
-    let mut grep = Command::new("grep");
-    grep.args(["-rqF", "--exclude=schema.d.ts", text]);
-    grep.arg(repository().join(path))
-        .status()
-        .unwrap()
-        .success()
+    let grep = Cli::program("grep").args(["-rqF", "--exclude=schema.d.ts", text]);
+    grep.arg(repository().join(path)).run().is_ok()
 }
 
 #[test]
@@ -29,9 +23,7 @@ fn each_named_resource_has_a_command_a_script_a_page_and_docs() {
     let kinds = Vec::from_iter(kinds);
     assert!(kinds.len() >= 12, "{kinds:?}");
     for (kind, plural) in kinds {
-        let mut list = Command::new(millrace());
-        let list = list.args([kind, "list", "--server", broker.url()]).output();
-        assert!(list.unwrap().status.success(), "no command lists {plural}");
+        cli(kind).arg("list").server(broker.url()).ok();
         for (path, text) in [
             ("broker/machine/tests/scripts", format!("put-{kind} ")),
             ("broker/console/web/src", format!("/v1/{plural}")),

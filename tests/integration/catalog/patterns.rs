@@ -70,7 +70,7 @@ fn constructs_of_ecma_262_match_or_are_named() {
 
 #[test]
 fn format_1_takes_only_patterns_that_the_release_compiles() {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_FORMAT_VERSION_MAX", "1");
     broker.restart();
     let client = broker.client();

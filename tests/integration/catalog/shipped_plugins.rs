@@ -5,11 +5,11 @@ mod commands;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use millrace_tests::{Broker, Client, Cluster, repository};
+use millrace_tests::{Broker, Client, Cluster, cli, repository};
 use serde_json::{Value, json};
 
-use crate::auth::accounts::{Person, SHOP, root};
-use crate::scene::{drain, eventually, publish, queue, shipped, subscribe, topic, upload};
+use crate::auth::accounts::{Person, root};
+use crate::scene::{SHOP, drain, publish, queue, shipped, subscribe, topic, upload, wait_for_job};
 use crate::{docs::pages, plugins::hostile};
 
 const ROUTER: &str = "/v1/plugins/content-router/versions/1.0.0";
@@ -266,10 +266,7 @@ fn each_kind_of_rollout_stores_a_deleted_version_again(client: &Client) {
                 true => path,
                 false => format!("{path}/{}", job["id"]),
             };
-            eventually("the end of the job", Duration::from_secs(600), || {
-                job = client.get(&place).with(200).json();
-                job["state"] != "running"
-            });
+            job = wait_for_job(client, &place, Duration::from_secs(600));
             assert_eq!(job["state"], "done", "{job}");
         }
     }
@@ -300,8 +297,8 @@ fn a_first_use_through_one_node_admits_events_through_all() {
         assert_eq!(stored(&cluster.client(node)), ["attribute-filler"]);
         // The command waits for a node that is still compiling, but not for an election.
         let errors = cluster.wait("a leader", |cluster| {
-            let refused = commands::millrace_at(&cluster.url(node), &["publish", "t", "{}"]);
-            let errors = String::from_utf8_lossy(&refused.stderr).into_owned();
+            let publish = cli("publish t {}").env("MILLRACE_SERVER", cluster.url(node));
+            let errors = publish.run().stderr;
             (!errors.contains("no_quorum")).then_some(errors)
         });
         assert!(errors.contains("missing_value"), "{errors}");

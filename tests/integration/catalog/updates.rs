@@ -3,7 +3,7 @@
 use millrace_tests::Broker;
 use serde_json::{Value, json};
 
-use crate::usage::first_minute::{refused, said};
+use crate::scene::{refused, said};
 
 /// Things with settings that are not the defaults, by their paths below `/v1`.
 fn things() -> Vec<(&'static str, Value)> {

@@ -1,4 +1,4 @@
-//! The APIs of AWS and CMQ as people ask them without an SDK.
+//! Requests to the APIs of AWS and CMQ that are written without an SDK.
 
 use std::sync::LazyLock;
 

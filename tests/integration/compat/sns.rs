@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, Client, Endpoint, Posted};
+use millrace_tests::{Answer, Broker, Client, Endpoint, Posted, eventually};
 use serde_json::{Value, json};
 
-use crate::messaging::idempotency::broker_with;
-use crate::scene::{counter, eventually, queue, queue_with};
+use crate::scene::{counter, queue, queue_with};
 
 const QUEUES: &str = "arn:aws:sqs:us-east-1:000000000000";
 
@@ -20,7 +19,8 @@ struct Sns {
 
 impl Sns {
     fn start(flags: &[&str]) -> Self {
-        let broker = broker_with(&[&["--push-allow", "127.0.0.0/8"][..], flags].concat());
+        let broker =
+            Broker::start_with_flags(&[&["--push-allow", "127.0.0.0/8"][..], flags].concat());
         Self { broker }
     }
 

@@ -1,4 +1,4 @@
-//! `DeleteQueue` of SQS, for a queue that something leads to.
+//! `DeleteQueue` of SQS, for a queue that another resource refers to.
 
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! `broker/docs/reference/api.md` says what the broker serves: all of it, and nothing else.
+//! `broker/docs/reference/api.md` lists exactly what the broker serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -9,11 +9,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Mutex;
 use std::thread;
 
-use millrace_tests::{Broker, millrace, repository};
+use millrace_tests::{Broker, Cli, millrace, repository};
 use tempfile::TempDir;
 
 use crate::docs::shown::is_shown;
@@ -112,7 +111,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new() -> Self {
-        let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+        let mut broker = Broker::with_flags(&[]);
         broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
         broker.restart();
         let folder = tempfile::tempdir().expect("a folder");
@@ -200,20 +199,21 @@ fn run(page: &Path, broker: &Broker, blocks: &[Block], folder: &Path) -> Vec<Str
         script = script.replace(":745", &format!(":{nodes}"));
     }
     let path = env::var("PATH").unwrap_or_default();
-    let output = Command::new("bash")
+    let output = Cli::program("bash")
         .args(["-c", &script])
-        .current_dir(folder)
+        .dir(folder)
         .env("PATH", format!("{programs}:{path}"))
         .env("MILLRACE_SERVER", broker.url())
         .env("XDG_CONFIG_HOME", folder)
-        .output()
-        .expect("bash is there");
-    let printed = String::from_utf8(output.stdout).expect("text");
-    let errors = String::from_utf8_lossy(&output.stderr);
+        .run();
     let advice = "mark commands `console` that a test cannot type";
-    let is_done = output.status.success();
-    assert!(is_done, "{} ({advice}): {printed}{errors}", page.display());
-    printed.split(END).map(str::to_owned).collect()
+    assert!(
+        output.is_ok(),
+        "{} ({advice}): {}",
+        page.display(),
+        output.text()
+    );
+    output.stdout.split(END).map(str::to_owned).collect()
 }
 
 /// All but the last digit of ten ports that nobody uses.

@@ -1,14 +1,12 @@
-//! Subscriptions that run over the events which their topic keeps: they begin in the past, wait for
-//! room, stop before what their plugin fails on, and go back.
+//! Subscriptions that read a topic's retained events: starting in the past, waiting for a full
+//! queue, stopping at a plugin failure, and rewinding.
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{
-    drain, eventually, publish, queue, queue_with, receive, shipped, subscribe, topic, upload,
-};
+use crate::scene::{drain, publish, queue, queue_with, receive, shipped, subscribe, topic, upload};
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 const SOON: Duration = Duration::from_secs(20);

@@ -8,14 +8,14 @@ mod resource;
 mod restores;
 mod untrusted;
 
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Line, millrace};
+use millrace_tests::{Broker, Cli, Client, Line, awaited};
 use serde_json::{Value, json};
 
-use crate::admin::growth::{consume, get, numbered, numbers, post_all, relocate, three_groups};
-use crate::scene::{queue, subscribe, topic};
+use crate::scene::{
+    consume, get, numbered, numbers, post_all, queue, relocate, subscribe, three_groups, topic,
+};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--push-allow", "127.0.0.0/8"];
@@ -98,27 +98,14 @@ impl Site {
 
     #[track_caller]
     fn until_at(&self, path: &str, pointer: &str, value: impl Into<Value>) -> Value {
-        let (value, began) = (value.into(), Instant::now());
-        loop {
-            let shown = get(&self.client, path);
-            if shown.pointer(pointer) == Some(&value) {
-                return shown;
-            }
-            assert!(
-                began.elapsed() < PATIENCE,
-                "{pointer} is not {value}: {shown}"
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let (value, shown) = (value.into(), || get(&self.client, path));
+        awaited(&format!("{pointer} is {value}"), PATIENCE, shown, |it| {
+            it.pointer(pointer) == Some(&value)
+        })
     }
 }
 
 #[track_caller]
 fn run(words: &str) -> String {
-    let output = Command::new(millrace())
-        .args(words.split_whitespace())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{words}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    Cli::new(&Vec::from_iter(words.split_whitespace())).ok()
 }

@@ -4,19 +4,17 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::Path;
-use std::process::{Command, Output};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, closed_address, millrace};
+use millrace_tests::{Broker, Cli, Client, Endpoint, Finished, closed_address, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::scene::{counter, eventually, queue, queue_with, send};
+use crate::scene::{counter, queue, queue_with, send};
 
 /// Only a hang takes this long.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-const LOCAL: [&str; 4] = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
 /// `ann` and `p@ss`, in a URL and in a header.
@@ -55,16 +53,13 @@ pub(crate) fn make_certificates(folder: &Path) {
         "-subj /CN=server -keyout server.key -out server.pem -CA ca.pem -CAkey ca.key \
          -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE",
     ] {
-        let mut openssl = Command::new("openssl");
-        openssl.args(request.split(' ')).args(own.split(' '));
-        let made = openssl.current_dir(folder).output();
-        let made = made.expect("openssl can be run");
-        assert!(made.status.success(), "{made:?}");
+        let openssl = Cli::program("openssl").dir(folder);
+        openssl.line(request).line(own).ok();
     }
 }
 
 fn started(variables: &[(&str, &str)]) -> Broker {
-    let mut broker = Broker::idle(&LOCAL);
+    let mut broker = Broker::with_flags(&[]);
     for (name, value) in variables {
         broker.set(name, value);
     }
@@ -72,10 +67,8 @@ fn started(variables: &[(&str, &str)]) -> Broker {
     broker
 }
 
-fn command(words: &[&str], variables: &[(&str, &str)]) -> Output {
-    let mut command = Command::new(millrace());
-    command.args(words).envs(variables.iter().copied());
-    command.output().expect("the binary can be run")
+fn command(words: &[&str], variables: &[(&str, &str)]) -> Finished {
+    Cli::new(words).envs(variables.iter().copied()).run()
 }
 
 /// Pushes one message from a new queue, and returns why that failed.
@@ -137,7 +130,6 @@ fn pushes_notifiers_and_traces_go_through_the_proxy() {
     assert!(!request.headers.contains_key("proxy-authorization"));
 
     let shown = command(&["config", "show"], &variables).stdout;
-    let shown = String::from_utf8(shown).expect("text");
     assert!(shown.contains("http://***@"), "{shown}");
     assert!(!(shown + &broker.log()).contains("p%40ss"));
     for wrong in [
@@ -145,7 +137,7 @@ fn pushes_notifiers_and_traces_go_through_the_proxy() {
         &setting.replace(&format!("http://{LOGIN}@"), "socks5://"),
     ] {
         let refused = command(&["config", "show", "--outgoing-proxy", wrong], &[]);
-        let said = String::from_utf8_lossy(&refused.stderr);
+        let said = refused.stderr;
         assert!(said.contains("outgoing_proxy: "), "{said}");
     }
 }
@@ -164,12 +156,11 @@ fn the_proxy_of_the_environment_counts_only_on_request() {
         started(&[&environment[..], &[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]].concat());
     push_one(&broker.client(), "direct", endpoint.url(), &endpoint);
     let list = ["queue", "list", "--server", broker.url()];
-    assert!(command(&list, &environment).status.success());
+    command(&list, &environment).ok();
     assert!(proxy.posted().is_empty());
 
     let asking = [&environment[..], &[("MILLRACE_PROXY", "env")]].concat();
-    let listed = command(&list, &asking);
-    assert!(listed.status.success(), "{listed:?}");
+    command(&list, &asking).ok();
     let expected = format!("GET {}/v1/queues", broker.url());
     assert!(proxy.posted()[0].line.starts_with(&expected));
 
@@ -197,7 +188,7 @@ fn the_proxy_gets_no_request_for_a_private_address() {
 fn secured_broker(folder: &str) -> Broker {
     make_certificates(folder.as_ref());
     fs::write(format!("{folder}/tokens"), TOKEN).expect("written");
-    let mut broker = Broker::idle(&LOCAL);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_TLS_CERT", &format!("{folder}/server.pem"));
     broker.set("MILLRACE_TLS_KEY", &format!("{folder}/server.key"));
     broker.set("MILLRACE_OPERATOR_TOKENS", &format!("{folder}/tokens"));
@@ -229,9 +220,7 @@ fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
         ("MILLRACE_PROXY", &*setting),
     ];
     eventually("the target has a queue", TIMEOUT, || {
-        command(&["queue", "create", "in"], &at_target)
-            .status
-            .success()
+        command(&["queue", "create", "in"], &at_target).is_ok()
     });
     let tunnels_of_commands = proxy.posted().len();
     assert!(tunnels_of_commands > 0);
@@ -256,12 +245,11 @@ fn a_push_reaches_a_server_of_a_private_authority_through_a_tunnel() {
         &ca,
     ];
     let create = [&create[..], &["--push-header-file", &headers]].concat();
-    let created = command(&create, &[("MILLRACE_SERVER", broker.url())]);
-    assert!(created.status.success(), "{created:?}");
+    command(&create, &[("MILLRACE_SERVER", broker.url())]).ok();
     send(&client, "out", &json!({"order": "the-seventh"}));
     eventually("the message arrives", TIMEOUT, || {
         let peeked = command(&["queue", "peek", "in", "--output", "json"], &at_target);
-        String::from_utf8_lossy(&peeked.stdout).contains("the-seventh")
+        peeked.stdout.contains("the-seventh")
     });
 
     // Another queue does not get the connection that the first one trusts.

@@ -5,27 +5,21 @@ mod fifo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Write as _};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, Posted};
+use millrace_tests::{Broker, Cli, Client, Endpoint, Posted, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{
-    counter, eventually, publish, queue, queue_with, receive, send, subscribe, topic,
-};
+use crate::scene::{counter, publish, queue, queue_with, receive, send, subscribe, topic};
 
 const SOON: Duration = Duration::from_secs(20);
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// A broker that may push to this machine.
 pub(crate) fn broker() -> Broker {
-    let listen = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&listen[..], &["--push-allow", "127.0.0.0/8"]].concat());
-    broker.restart();
-    broker
+    Broker::start_with_flags(&["--push-allow", "127.0.0.0/8"])
 }
 
 /// Creates a queue that posts to `endpoint`.
@@ -113,24 +107,10 @@ fn secrets_are_kept_and_never_shown() {
     // On disk neither, as text or as bytes.
     let key = [0x31, 0xf2, 0x90, 0xf6, 0xbf, 0x06, 0x28, 0x98];
     for secret in [&b"MfKQ9r8GKYqrTwjUPD8"[..], &key] {
-        let found = Command::new("grep")
-            .args([
-                "--recursive",
-                "--files-with-matches",
-                "--binary",
-                "--perl-regexp",
-            ])
-            .arg(
-                secret
-                    .iter()
-                    .map(|it| format!("\\x{it:02x}"))
-                    .collect::<String>(),
-            )
-            .arg(broker.data())
-            .env("LC_ALL", "C")
-            .output()
-            .expect("grep runs");
-        assert_eq!(String::from_utf8_lossy(&found.stdout), "");
+        let pattern = String::from_iter(secret.iter().map(|it| format!("\\x{it:02x}")));
+        let grep = Cli::program("grep").env("LC_ALL", "C");
+        let grep = grep.line("--recursive --files-with-matches --binary --perl-regexp");
+        assert_eq!(grep.arg(pattern).arg(broker.data()).run().stdout, "");
     }
 }
 

@@ -1,12 +1,11 @@
-//! Dead letters that go back by themselves.
+//! Automatic redrives of dead letters.
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
-use crate::scene::{counter, eventually, queue, queue_with, receive, send, settle};
-use crate::usage::first_minute::said;
+use crate::scene::{counter, queue, queue_with, receive, said, send, settle};
 
 /// A queue with so many dead letters in another one.
 fn dead_letters(broker: &Broker, count: u32) {

@@ -1,13 +1,11 @@
-//! Events that the broker publishes by itself.
+//! Schedules, which publish events at set times.
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, faketime};
+use millrace_tests::{Broker, Client, eventually, faketime};
 use serde_json::{Value, json};
 
-use crate::messaging::idempotency::broker_with;
-use crate::scene::{counter, drain, eventually, queue, queue_with, receive, settle, topic};
-use crate::usage::first_minute::said;
+use crate::scene::{counter, drain, queue, queue_with, receive, said, settle, topic};
 
 /// The times of events, in seconds; each id is that of its time.
 fn times(messages: &[Value]) -> Vec<i64> {
@@ -94,10 +92,7 @@ fn a_topic_of_a_schedule_stays_until_the_schedule_goes() {
     let listed = said(&broker, &["schedule", "list"]);
     assert!(listed.contains("0 9 * * MON-FRI"), "{listed}");
     client.delete("/v1/topics/t").refused(409, "in_use");
-    said(
-        &broker,
-        &["schedule", "update", "daily", "--every-seconds", "60"],
-    );
+    broker.cli("schedule update daily --every-seconds 60").ok();
     let shown = client.get("/v1/schedules/daily").with(200).json();
     assert_eq!(
         (&shown["every_seconds"], shown.get("cron")),
@@ -234,7 +229,7 @@ fn a_schedule_goes_on_after_a_restart_without_proposing_its_past_again() {
 #[test]
 fn a_step_from_a_number_needs_a_format_that_all_nodes_can_read() {
     for (format, status) in [("1", 422), ("2", 201)] {
-        let broker = broker_with(&["--format-version-max", format]);
+        let broker = Broker::start_with_flags(&["--format-version-max", format]);
         let client = broker.client();
         queue(&client, "q");
         let put = |name: &str, cron: &str| {

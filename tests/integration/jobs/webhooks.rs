@@ -14,15 +14,14 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, Endpoint, Posted};
 use serde_json::{Value, json};
 
-use crate::limits::probe::BATCH;
+use crate::scene::BATCH;
 
 /// Only a hang takes this long.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A broker that may push to this machine, not started yet.
 fn idle_broker() -> Broker {
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
     broker
 }

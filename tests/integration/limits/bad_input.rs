@@ -3,13 +3,13 @@
 use millrace_tests::{Answer, raw};
 use serde_json::json;
 
-use crate::limits::probe::{Door, JSON, SEND};
+use crate::limits::probe::{JSON, Probe, SEND};
 use crate::scene::{receive, send};
 
 #[test]
 fn wrong_names_paths_and_queries() {
-    let door = Door::open();
-    let client = &door.client;
+    let probe = Probe::open();
+    let client = &probe.client;
     let long = "a".repeat(257);
     for name in [
         ".a",
@@ -44,7 +44,7 @@ fn wrong_names_paths_and_queries() {
 
 #[test]
 fn unknown_fields_and_values_out_of_range_are_named() {
-    let door = Door::open();
+    let probe = Probe::open();
     let dead_letter = json!({"queue": "q", "max_receives": 1, "x": 1});
     let cases = [
         ("/v1/queues/new", json!({"colour": 1}), "/colour"),
@@ -61,7 +61,7 @@ fn unknown_fields_and_values_out_of_range_are_named() {
         ),
     ];
     for (path, body, pointer) in cases {
-        let problem = door.client.put(path, &body).refused(400, "unknown_field");
+        let problem = probe.client.put(path, &body).refused(400, "unknown_field");
         assert_eq!(problem["pointer"], pointer, "{problem}");
     }
     let cases = [
@@ -71,11 +71,12 @@ fn unknown_fields_and_values_out_of_range_are_named() {
         ("max_message_bytes", json!(1024 * 1024 + 1)),
     ];
     for (field, value) in cases {
-        let answer = door.client.put("/v1/queues/new", &json!({ field: value }));
+        let answer = probe.client.put("/v1/queues/new", &json!({ field: value }));
         let problem = answer.refused(422, "out_of_range");
         assert_eq!(problem["pointer"], format!("/{field}"), "{problem}");
     }
-    door.client
+    probe
+        .client
         .get("/v1/queues/new")
         .refused(404, "queue_not_found");
 }
@@ -85,17 +86,17 @@ fn nested(levels: usize, inner: &str) -> String {
     format!("{}{inner}{}", "[".repeat(levels), "]".repeat(levels))
 }
 
-fn put_text(door: &Door, path: &str, body: &str) -> Answer {
+fn put_text(probe: &Probe, path: &str, body: &str) -> Answer {
     let headers = [("content-type", JSON)];
-    door.client.send("PUT", path, &headers, body.as_bytes())
+    probe.client.send("PUT", path, &headers, body.as_bytes())
 }
 
 #[test]
 fn documents_that_are_nested_too_deeply_are_refused() {
-    let mut door = Door::open();
+    let mut probe = Probe::open();
     let schema = |levels| format!(r#"{{"schema":{{"default":{}}}}}"#, nested(levels, ""));
     for levels in [125, 100] {
-        let answer = put_text(&door, "/v1/topics/t", &schema(levels));
+        let answer = put_text(&probe, "/v1/topics/t", &schema(levels));
         assert_eq!(answer.refused(400, "invalid_value")["pointer"], "/schema");
     }
     let plugin = format!(
@@ -103,20 +104,20 @@ fn documents_that_are_nested_too_deeply_are_refused() {
         nested(101, "")
     );
     let body = format!(r#"{{"to":{{"queue":"q"}},"plugin":{plugin}}}"#);
-    let answer = put_text(&door, "/v1/topics/t/subscriptions/s", &body);
+    let answer = put_text(&probe, "/v1/topics/t/subscriptions/s", &body);
     let problem = answer.refused(400, "invalid_value");
     assert_eq!(problem["pointer"], "/plugin/config");
     // The deepest schema can be read from the disk again.
-    put_text(&door, "/v1/topics/t", &schema(99)).expect(200);
-    door.broker.kill();
-    door.broker.restart();
-    let topic = door.broker.client().get("/v1/topics/t").with(200).json();
+    put_text(&probe, "/v1/topics/t", &schema(99)).expect(200);
+    probe.broker.kill();
+    probe.broker.restart();
+    let topic = probe.broker.client().get("/v1/topics/t").with(200).json();
     assert_eq!(topic["schema"]["default"].to_string(), nested(99, ""));
 }
 
 #[test]
 fn the_member_that_the_json_parser_reserves_is_refused() {
-    let door = Door::open();
+    let probe = Probe::open();
     // The first member would be parsed as more levels. The second one would be stored in front of
     // the other members, where no node could read it.
     for schema in [
@@ -124,36 +125,36 @@ fn the_member_that_the_json_parser_reserves_is_refused() {
         r#"{"title":"a","$serde_json::private::RawValue":1}"#,
     ] {
         let body = format!(r#"{{"schema":{schema}}}"#);
-        put_text(&door, "/v1/topics/t", &body).refused(400, "invalid_value");
+        put_text(&probe, "/v1/topics/t", &body).refused(400, "invalid_value");
     }
-    door.client.put("/v1/topics/new", &json!({})).expect(201);
+    probe.client.put("/v1/topics/new", &json!({})).expect(201);
 }
 
 #[test]
 fn read_only_members_are_ignored_at_any_depth() {
-    let door = Door::open();
+    let probe = Probe::open();
     for (name, levels) in [("flat", 1), ("deep", 100_000)] {
         let body = format!(r#"{{"version":{}}}"#, nested(levels, "1e999"));
-        put_text(&door, &format!("/v1/queues/{name}"), &body).expect(201);
+        put_text(&probe, &format!("/v1/queues/{name}"), &body).expect(201);
     }
 }
 
 #[test]
 fn names_whose_paths_belong_to_other_routes_are_refused() {
-    let door = Door::open();
+    let probe = Probe::open();
     for path in [
         "/v1/plugins/check/versions/1",
         "/v1/alarms/%63heck",
         "/v1/policies/%63onvert",
     ] {
-        let answer = door.client.put(path, &json!({}));
+        let answer = probe.client.put(path, &json!({}));
         answer.refused(400, "invalid_name");
     }
 }
 
 #[test]
 fn values_of_the_wrong_kind_are_refused() {
-    let door = Door::open();
+    let probe = Probe::open();
     for body in [
         json!({"visibility_seconds": -1}),
         json!({"visibility_seconds": "30"}),
@@ -162,7 +163,8 @@ fn values_of_the_wrong_kind_are_refused() {
         json!(null),
         json!("{}"),
     ] {
-        door.client
+        probe
+            .client
             .put("/v1/queues/new", &body)
             .refused(400, "invalid_value");
     }
@@ -189,13 +191,13 @@ fn values_of_the_wrong_kind_are_refused() {
     ];
     for (verb, body, status, code) in cases {
         let path = format!("/v1/queues/q/{verb}");
-        door.client.post(&path, &body).refused(status, code);
+        probe.client.post(&path, &body).refused(status, code);
     }
 }
 
 #[test]
 fn wrong_filters_are_refused_with_a_pointer() {
-    let door = Door::open();
+    let probe = Probe::open();
     for filter in [
         json!({}),
         json!({"tags": ["a"], "keys": ["b"]}),
@@ -208,7 +210,7 @@ fn wrong_filters_are_refused_with_a_pointer() {
         json!({"match": []}),
     ] {
         let body = json!({"filter": filter, "to": {"queue": "q"}});
-        let answer = door.client.put("/v1/topics/t/subscriptions/s", &body);
+        let answer = probe.client.put("/v1/topics/t/subscriptions/s", &body);
         assert!(
             [400, 422].contains(&answer.status),
             "{filter}: {}",
@@ -222,20 +224,24 @@ fn wrong_filters_are_refused_with_a_pointer() {
 
 #[test]
 fn wrong_media_types_and_methods() {
-    let door = Door::open();
+    let probe = Probe::open();
     let path = "/v1/plugins/p/versions/1.0.0";
-    door.client
+    probe
+        .client
         .send("PUT", path, &[("content-type", "text/plain")], b"x")
         .refused(415, "unsupported_media_type");
     let brotli = [("content-type", JSON), ("content-encoding", "br")];
-    door.client
+    probe
+        .client
         .send("POST", SEND, &brotli, b"x")
         .refused(415, "unsupported_encoding");
     let gzip = [("content-type", JSON), ("content-encoding", "gzip")];
-    door.client
+    probe
+        .client
         .send("POST", SEND, &gzip, b"x")
         .refused(400, "malformed_encoding");
-    door.client
+    probe
+        .client
         .send("PUT", SEND, &[("content-type", JSON)], b"1")
         .refused(405, "method_not_allowed");
 }
@@ -243,8 +249,8 @@ fn wrong_media_types_and_methods() {
 #[test]
 fn a_refused_request_leaves_its_connection_open_or_says_that_it_closes() {
     use std::io::{Read as _, Write as _};
-    let door = Door::open();
-    let mut stream = std::net::TcpStream::connect(door.broker.address()).expect("a connection");
+    let probe = Probe::open();
+    let mut stream = std::net::TcpStream::connect(probe.broker.address()).expect("a connection");
     let mut write = stream.try_clone().expect("a connection can be shared");
     // Both responses end with a JSON object.
     let mut read = || {
@@ -275,7 +281,7 @@ fn a_refused_request_leaves_its_connection_open_or_says_that_it_closes() {
 
 #[test]
 fn ten_thousand_headers_and_other_broken_http() {
-    let door = Door::open();
+    let probe = Probe::open();
     let many: Vec<(String, String)> = (0..10_000)
         .map(|number| (format!("x-{number}"), "y".to_owned()))
         .collect();
@@ -283,15 +289,15 @@ fn ten_thousand_headers_and_other_broken_http() {
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .collect();
-    let answer = door.raw(&raw::request("POST", SEND, &many, b""));
+    let answer = probe.raw(&raw::request("POST", SEND, &many, b""));
     assert_eq!(answer.status, 431, "10,000 headers");
     assert_eq!(answer.code(), "headers_too_large", "{}", answer.body);
     let long = "y".repeat(2 * 1024 * 1024);
-    let answer = door.raw(&raw::request("POST", SEND, &[("x", &long)], b""));
+    let answer = probe.raw(&raw::request("POST", SEND, &[("x", &long)], b""));
     assert_eq!(answer.status, 431, "a header of 2 MiB");
     assert_eq!(answer.code(), "headers_too_large", "{}", answer.body);
     let path = format!("/{}", "y".repeat(70_000));
-    let answer = door.raw(&raw::request("GET", &path, &[], b""));
+    let answer = probe.raw(&raw::request("GET", &path, &[], b""));
     assert_eq!(
         (answer.status, answer.code().as_str()),
         (414, "uri_too_long")
@@ -303,7 +309,7 @@ fn ten_thousand_headers_and_other_broken_http() {
         "POST /v1/queues/q/messages HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
         "\u{0}\u{1}\u{2}\u{3}\r\n\r\n",
     ] {
-        let answer = raw::exchange(door.broker.address(), broken.as_bytes());
+        let answer = raw::exchange(probe.broker.address(), broken.as_bytes());
         if let Ok(answer) = answer {
             assert_eq!(answer.status, 400, "{broken:?}: {}", answer.body);
             assert!(!answer.code().is_empty(), "{broken:?}: {}", answer.body);
@@ -315,12 +321,12 @@ fn ten_thousand_headers_and_other_broken_http() {
         &[("Content-Type", JSON), ("Content-Length", "100")],
         b"{\"a\"",
     );
-    let stream = std::net::TcpStream::connect(door.broker.address());
+    let stream = std::net::TcpStream::connect(probe.broker.address());
     std::io::Write::write_all(&mut stream.expect("a connection"), &half).expect("written");
     assert!(
-        receive(&door.client, "q", 10).is_empty(),
+        receive(&probe.client, "q", 10).is_empty(),
         "half a body is no event"
     );
-    send(&door.client, "q", &json!("next"));
-    assert_eq!(receive(&door.client, "q", 10).len(), 1);
+    send(&probe.client, "q", &json!("next"));
+    assert_eq!(receive(&probe.client, "q", 10).len(), 1);
 }

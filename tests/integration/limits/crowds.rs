@@ -1,15 +1,15 @@
-//! Many clients at once: what they cost the broker when they read nothing.
+//! The memory that many clients cost when they do not read their responses.
 
 use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use millrace_tests::Broker;
 use millrace_tests::raw;
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
-use crate::scene::{eventually, queue};
+use crate::scene::queue;
 
 const MIB: u64 = 1024 * 1024;
 

@@ -1,4 +1,5 @@
-//! A full disk: writes get 507, everything that takes nothing more goes on, and room heals it.
+//! On a full disk, writes get 507 and other requests still work. The broker recovers when space is
+//! freed.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -6,11 +7,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, TmpDisk};
+use millrace_tests::{Broker, Client, TmpDisk, eventually};
 use serde_json::json;
 
-use crate::admin::growth::post_all;
-use crate::scene::{eventually, move_to, queue, queue_with, receive, settle, topic};
+use crate::scene::{move_to, post_all, queue, queue_with, receive, settle, topic};
 
 /// Room for the log's first segments and the tables' journal, and not much more.
 const DISK_MEBIBYTES: u32 = 512;

@@ -1,7 +1,7 @@
-//! What strangers and users can send before they are known, or to become more than they are, changed
-//! at random: the broker answers each input as the contract says, and never with a bug.
+//! Fuzzes the input that is read before authentication or that could raise privileges. Each
+//! response must follow the API contract, and none may be an internal error.
 //!
-//! `FUZZ_SECONDS=300` makes each test run for five minutes; `tests/run --long fuzz` does.
+//! `FUZZ_SECONDS=300` makes each test run for five minutes, as in `tests/run --long fuzz`.
 
 mod inputs;
 
@@ -118,10 +118,8 @@ fn no_authorization_makes_a_bug() {
     }]);
     std::fs::write(&file, providers.to_string()).expect("written");
     // Without tokens of operators nobody has to wait for guessing too much.
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let providers = ["--identity-providers", file.to_str().expect("text")];
-    let mut broker = Broker::idle(&[&local[..], &providers].concat());
-    broker.restart();
+    let broker = Broker::start_with_flags(&providers);
     fuzz("authorization", &[], CREDENTIALS, |input| {
         let value: Vec<u8> = input
             .iter()
@@ -207,9 +205,8 @@ fn no_document_of_aws_makes_a_bug() {
 fn hello(listener: &TcpListener) -> Vec<u8> {
     let address = listener.local_addr().expect("an address");
     let members = format!("1={address},2={}", closed_address());
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let member = ["--node", "2", "--cluster", &members];
-    let mut node = Broker::idle(&[&local[..], &member].concat());
+    let mut node = Broker::with_flags(&member);
     node.spawn();
     let (mut stream, _) = listener.accept().expect("it connects");
     let mut head = [0; FRAME_BYTES];

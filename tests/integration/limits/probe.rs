@@ -1,4 +1,4 @@
-//! [`Door`]: where bad input is refused.
+//! [`Probe`]: a broker for checking that bad input is refused and has no effect.
 
 use millrace_tests::raw::{self, RawAnswer};
 use millrace_tests::{Broker, Client};
@@ -10,19 +10,17 @@ use crate::scene::{queue, receive, send, topic};
 pub(crate) const SEND: &str = "/v1/queues/q/messages";
 /// The media type of the structured mode.
 pub(crate) const STRUCTURED: &str = "application/cloudevents+json";
-/// The media type of the batched mode.
-pub(crate) const BATCH: &str = "application/cloudevents-batch+json";
 /// The media type of plain JSON.
 pub(crate) const JSON: &str = "application/json";
 
 /// A broker with a topic `t` and a queue `q`; and at the end, that nothing came into `q` and that
 /// it serves.
-pub(crate) struct Door {
+pub(crate) struct Probe {
     pub(crate) broker: Broker,
     pub(crate) client: Client,
 }
 
-impl Door {
+impl Probe {
     pub(crate) fn open() -> Self {
         let broker = Broker::start();
         let client = broker.client();

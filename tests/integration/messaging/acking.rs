@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, eventually, queue, queue_with, receive, send};
+use crate::scene::{counter, queue, queue_with, receive, send};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 

@@ -1,4 +1,4 @@
-//! Batches: a result an event; and requests that may be sent twice.
+//! Batches return one result per event, and requests can be repeated safely.
 
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, eventually, queue, queue_with, send};
+use crate::scene::{counter, drain, queue, queue_with, send};
 
 fn broker_at_format(format: &str) -> Broker {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--format-version-max", format]);

@@ -1,4 +1,4 @@
-//! Events: the three modes of CloudEvents and plain bodies; what goes in comes out.
+//! Events in the three modes of CloudEvents, and plain bodies, arrive unchanged.
 
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};

@@ -9,15 +9,7 @@ mod sqs_attributes;
 mod sqs_requests;
 mod storage;
 
-use millrace_tests::{Broker, Client};
-
-/// A running broker with these flags beside its addresses.
-fn broker_with(flags: &[&str]) -> Broker {
-    let addresses = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&addresses[..], flags].concat());
-    broker.restart();
-    broker
-}
+use millrace_tests::Client;
 
 /// Posts JSON as text, which a `Value` could not hold unchanged.
 #[track_caller]

@@ -1,4 +1,4 @@
-//! Filters on data, with data that most readers of JSON stumble over.
+//! Filters on data that many JSON parsers mishandle.
 
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};

@@ -2,33 +2,15 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::rollout::backtests::{orders, rules};
 use crate::scene::{
-    counter, drain, eventually, publish, queue, queue_with, receive, send, settle, shipped,
-    subscribe, topic, upload,
+    counter, drain, keyed, orders, publish, queue, queue_with, receive, rules, send, settle,
+    shipped, subscribe, topic, upload,
 };
 
 const HANG: Duration = Duration::from_secs(30);
-
-/// Starts a broker with these further flags.
-pub(crate) fn broker_with(flags: &[&str]) -> Broker {
-    let addresses = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&addresses[..], flags].concat());
-    broker.restart();
-    broker
-}
-
-/// Posts JSON with an idempotency key.
-pub(crate) fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
-    let headers = [
-        ("content-type", "application/json"),
-        ("idempotency-key", key),
-    ];
-    client.send("POST", path, &headers, body.to_string().as_bytes())
-}
 
 /// Moves a queue, and waits until it has arrived.
 pub(crate) fn move_to(client: &Client, queue: &str, group: u64) {
@@ -40,7 +22,7 @@ pub(crate) fn move_to(client: &Client, queue: &str, group: u64) {
 
 #[test]
 fn a_repeated_purge_spares_later_messages_across_restarts_and_moves() {
-    let mut broker = broker_with(&["--groups", "2"]);
+    let mut broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     queue(&client, "q");
     let purge = |client: &Client, key: &str| {
@@ -69,7 +51,7 @@ fn a_repeated_purge_spares_later_messages_across_restarts_and_moves() {
 
 #[test]
 fn a_cluster_at_the_released_format_ignores_the_key_of_a_purge() {
-    let broker = broker_with(&["--format-version-max", "1"]);
+    let broker = Broker::start_with_flags(&["--format-version-max", "1"]);
     let client = broker.client();
     queue(&client, "q");
     for _ in 0..2 {

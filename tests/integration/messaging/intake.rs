@@ -1,15 +1,15 @@
-//! Each way into a queue against each rule of queues, within a group and across groups.
+//! Tests each way to add messages to a queue against each queue rule, within a group and across
+//! groups.
 //!
-//! In every cell the target has two live messages, and five events are offered to it.
+//! In every combination the target has two live messages, and five events are offered to it.
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
-use crate::admin::growth::{get, post_all};
 use crate::scene::{
-    eventually, move_to, queue, queue_with, receive, settle, shipped, subscribe, topic, upload,
+    get, move_to, post_all, queue, queue_with, receive, settle, shipped, subscribe, topic, upload,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -272,12 +272,10 @@ impl Cell<'_> {
 
     fn check(&self) {
         let (live, offered) = expected(self.way, self.rule);
-        let began = std::time::Instant::now();
-        while self.held("target") != (live, offered) && began.elapsed() < PATIENCE / 4 {
-            std::thread::sleep(Duration::from_millis(20));
-        }
         let cell = (self.way, self.rule, self.group);
-        assert_eq!(self.held("target"), (live, offered), "{cell:?}");
+        let what = format!("{cell:?} holds {live}, {offered}");
+        let held = || self.held("target");
+        awaited(&what, PATIENCE / 4, held, |it| *it == (live, offered));
         let left = match self.way {
             Way::Redrive | Way::SelectiveRedrive | Way::BackgroundRedrive => self.held("dead").1,
             Way::ParkedRedrive | Way::Redo => {

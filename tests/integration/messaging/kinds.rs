@@ -1,9 +1,9 @@
-//! The kinds of queues, and events that are known again.
+//! The kinds of queues, and deduplication.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{counter, publish, queue, queue_with, receive, settle, subscribe, topic};
@@ -254,7 +254,7 @@ fn what_nobody_wants_any_more_is_not_received() {
     send("2020-01-01T00:00:00Z").expect(200);
     send("2999-01-01T00:00:00Z").expect(200);
     send("soon").refused(400, "invalid_attribute");
-    crate::scene::eventually("one is gone", Duration::from_secs(25), || {
+    eventually("one is gone", Duration::from_secs(25), || {
         counter(&client, "q", "ready") == 1
     });
 }

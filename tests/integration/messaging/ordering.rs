@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, Setting};
+use millrace_tests::{Answer, Broker, Client, Cluster, Setting, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, eventually, queue_with, receive, settle, subscribe, topic};
+use crate::scene::{counter, drain, queue_with, receive, settle, subscribe, topic};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

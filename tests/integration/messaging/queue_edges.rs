@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, eventually, queue, queue_with, receive, receive_with, send, settle};
+use crate::scene::{counter, queue, queue_with, receive, receive_with, send, settle};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -104,9 +104,7 @@ fn a_redrive_gets_past_more_stuck_messages_than_one_step_examines() {
 
 #[test]
 fn a_move_keeps_the_running_redrive_and_the_acked_messages() {
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     work_with_dead_letters(&client);
     send(&client, "work", &json!("acked"));

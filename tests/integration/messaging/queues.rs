@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    counter, drain, eventually, outrun, queue, queue_with, receive, receive_with, send, settle,
-    subscribe, topic,
+    counter, drain, outrun, queue, queue_with, receive, receive_with, send, settle, subscribe,
+    topic,
 };
 
 /// Shorter than the default lease and the longest poll.
@@ -22,11 +22,8 @@ fn a_lease_that_ends_gives_the_message_back_and_its_receipt_is_worthless() {
     queue_with(&client, "q", &json!({"visibility_seconds": 1}));
     send(&client, "q", &json!("x"));
     let first = receive(&client, "q", 1);
-    let mut second = Vec::new();
-    eventually("the lease ends", SOON, || {
-        second = receive_with(&client, "q", &json!({"visibility_seconds": 600}));
-        !second.is_empty()
-    });
+    let again = || receive_with(&client, "q", &json!({"visibility_seconds": 600}));
+    let second = awaited("the lease ends", SOON, again, |it| !it.is_empty());
     assert_eq!(second[0]["receive_count"], 2);
     assert_eq!(second[0]["sequence"], first[0]["sequence"]);
     let answer = settle(&client, "q", "ack", &first, json!({}))

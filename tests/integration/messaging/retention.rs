@@ -1,11 +1,11 @@
-//! Topics keep their events, and give way when the disk is nearly full.
+//! Topics retain events, and drop them when the disk is nearly full.
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, TmpDisk};
+use millrace_tests::{Broker, Client, TmpDisk, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, eventually, publish, queue, subscribe, topic};
+use crate::scene::{drain, publish, queue, subscribe, topic};
 
 /// Room for the reserves of log and tables, and for a few segments of the log.
 const DISK_MEBIBYTES: u32 = 640;

@@ -3,9 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::json;
 
-use crate::admin::growth::{numbered, post_all, ready};
-use crate::messaging::idempotency::keyed;
-use crate::scene::{queue, subscribe, topic};
+use crate::scene::{keyed, numbered, post_all, queue, ready, subscribe, topic};
 
 fn batch(client: &Client, to: &str) -> serde_json::Value {
     post_all(client, to, Some("first"), (0..100).map(numbered))

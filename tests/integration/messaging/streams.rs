@@ -4,13 +4,12 @@ mod waiting;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, cli, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, eventually, queue, queue_with, receive, send, settle};
+use crate::scene::{counter, drain, queue, queue_with, receive, send, settle};
 
 /// A client that reads a stream.
 struct Reader(BufReader<TcpStream>);
@@ -153,9 +152,7 @@ fn a_command_follows_a_queue() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");
-    let mut command = Command::new(millrace());
-    command.args(["receive", "q", "--follow", "--server", broker.url()]);
-    let mut command = command.stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut command = cli("receive q --follow").server(broker.url()).spawn();
     let mut lines = BufReader::new(command.stdout.take().expect("piped")).lines();
     for number in 1..=3 {
         send(&client, "q", &json!({ "n": number }));

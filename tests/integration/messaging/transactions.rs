@@ -1,19 +1,18 @@
-//! Events that wait in a queue until their producer decides about them.
+//! Events that wait in a queue until their producer commits or rolls back.
 
 mod prepare;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, Endpoint};
+use millrace_tests::{Broker, Client, Endpoint, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::jobs::push;
 use crate::messaging::idempotency::move_to;
 use crate::scene::{
-    counter, drain, eventually, queue, queue_with, receive, send, settle, subscribe, topic,
+    counter, drain, queue, queue_with, receive, said, send, settle, subscribe, topic,
 };
-use crate::usage::first_minute::said;
 
 /// A queue for transactions, a topic with a subscribed queue, and another queue.
 fn scene() -> (Broker, Client) {
@@ -94,11 +93,8 @@ fn whoever_receives_a_silent_transaction_decides() {
     let (_broker, client) = scene();
     let began = Instant::now();
     let id = prepare(&client, 1);
-    let mut asked = Vec::new();
-    eventually("the producer is asked", Duration::from_secs(25), || {
-        asked = receive(&client, "tx", 1);
-        !asked.is_empty()
-    });
+    let (most, query) = (Duration::from_secs(25), || receive(&client, "tx", 1));
+    let asked = awaited("the producer is asked", most, query, |it| !it.is_empty());
     assert!(began.elapsed() > Duration::from_millis(950), "too early");
     assert_eq!(asked[0]["sequence"], id);
     let held = &asked[0]["event"];
@@ -268,9 +264,7 @@ fn a_commit_refuses_an_event_that_its_queue_would_drop_before_it_is_due() {
 
 #[test]
 fn a_transaction_is_found_while_its_queue_moves() {
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     furnish(&client, &json!({"transactions": {}}));
     let body = json!({"messages": [{"to": {"queue": "credits"}, "event": event(&json!(1))}]});

@@ -1,4 +1,4 @@
-//! Alarms: noted once, told to each notifier, and tried on the past.
+//! Alarms are recorded once, sent to each notifier, and can be tested against past data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -6,10 +6,10 @@ use std::net::TcpListener;
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, MailServer, Setting};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, MailServer, Setting, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, eventually, queue, queue_with, receive, send, settle, topic};
+use crate::scene::{drain, queue, queue_with, receive, send, settle, topic};
 
 /// Two periods of ten seconds, and what a busy machine takes more.
 const PERIODS_MAX: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// A broker that may push to 127.0.0.1, and to no other address of this machine.
 fn broker() -> Broker {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.1/32");
     broker.restart();
     broker

@@ -1,10 +1,9 @@
-//! An event that a topic keeps tells what became of it.
+//! Explanations of what happened to a retained event.
 
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, publish, queue, shipped, subscribe, topic, upload};
-use crate::usage::first_minute::said;
+use crate::scene::{drain, publish, queue, said, shipped, subscribe, topic, upload};
 
 /// Known fault: `explain` does not follow an event into another group.
 fn unmoved() -> Broker {

@@ -1,17 +1,14 @@
-//! What queues and topics look like and have looked like: series, history, live figures, diagnosis.
+//! Series, history, live values and diagnoses of queues and topics.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, millrace};
+use millrace_tests::{Broker, Client, Cluster, cli, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{
-    drain, eventually, publish, queue, queue_with, receive, send, settle, subscribe, topic,
-};
+use crate::scene::{drain, publish, queue, queue_with, receive, send, settle, subscribe, topic};
 
 /// A sample is taken every ten seconds; a busy machine may be late.
 const SAMPLE_MAX: Duration = Duration::from_secs(30);
@@ -186,11 +183,8 @@ fn a_diagnosis_names_the_reason_and_what_helps() {
         .map(|it| it["code"].clone())
         .collect();
     assert_eq!(codes, ["full", "poison"]);
-    let told = Command::new(millrace())
-        .args(["queue", "diagnose", "small", "--server", broker.url()])
-        .output()
-        .expect("the binary can be run");
-    let told = String::from_utf8_lossy(&told.stdout).into_owned();
+    let diagnose = cli("queue diagnose small").server(broker.url());
+    let told = diagnose.run().stdout;
     assert!(told.starts_with("The queue is full"), "{told}");
     client
         .get("/v1/queues/none/diagnosis")

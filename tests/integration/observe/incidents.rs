@@ -1,4 +1,4 @@
-//! What an operator uses when something has failed.
+//! The commands and routes that an operator uses during an incident.
 
 mod commands;
 mod dead_letters;
@@ -9,23 +9,18 @@ mod pushes;
 mod search;
 mod terminal;
 
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::{Client, millrace};
+use millrace_tests::{Cli, Client};
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The output of a command, as an error if it has failed.
 fn cli(server: &str, args: &[&str]) -> Result<String, String> {
-    let output = Command::new(millrace())
-        .args(args)
-        .env("MILLRACE_SERVER", server)
-        .output()
-        .unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    if output.status.success() {
+    let finished = Cli::new(args).env("MILLRACE_SERVER", server).run();
+    let text = finished.text();
+    if finished.is_ok() {
         Ok(text)
     } else {
         Err(text)

@@ -1,4 +1,4 @@
-//! Alarms that people are told of by e-mail.
+//! Alarm notifications by e-mail.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, MailServer};
+use millrace_tests::{Broker, Cli, Client, MailServer, cli};
 use serde_json::{Value, json};
 
 /// A broker that writes by the mail server of a URL.
 fn broker(url: &str, further: &[(&str, &str)]) -> Broker {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_SMTP_URL", url);
     broker.set("MILLRACE_SMTP_FROM", "Millrace <millrace@example.org>");
     for (variable, value) in further {
@@ -102,21 +102,11 @@ fn a_trial_says_what_the_mail_server_has_against_it() {
 
 /// A certificate that says `localhost` for itself, and its key.
 fn certificate(folder: &Path) -> [PathBuf; 2] {
-    let [certificate, key] = ["c.pem", "k.pem"].map(|name| folder.join(name));
-    let made = Command::new("openssl")
-        .args("req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=mail".split(' '))
-        .args(["-addext", "subjectAltName=DNS:localhost"])
-        .args(["-addext", "basicConstraints=critical,CA:FALSE"])
-        .args([
-            "-keyout".as_ref(),
-            key.as_os_str(),
-            "-out".as_ref(),
-            certificate.as_os_str(),
-        ])
-        .output()
-        .expect("openssl can be run");
-    assert!(made.status.success(), "{made:?}");
-    [certificate, key]
+    let request = "req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=mail \
+                   -addext subjectAltName=DNS:localhost \
+                   -addext basicConstraints=critical,CA:FALSE -keyout k.pem -out c.pem";
+    Cli::program("openssl").line(request).dir(folder).ok();
+    ["c.pem", "k.pem"].map(|name| folder.join(name))
 }
 
 /// `openssl` for one client, and its port: it hands on what the client says in TLS.
@@ -179,13 +169,9 @@ fn the_password_goes_to_a_server_that_is_trusted_and_is_shown_nowhere() {
     serving.join().expect("it served one client");
     drop(tls.kill());
     tls.wait().expect("openssl has ended");
-    let shown = Command::new(millrace_tests::millrace())
-        .args(["config", "show", "--output", "json"])
-        .env("MILLRACE_SMTP_URL", &url)
-        .env("MILLRACE_SMTP_FROM", "millrace@example.org")
-        .output()
-        .expect("the binary can be run");
-    let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
+    let show = cli("config show --output json").env("MILLRACE_SMTP_URL", &url);
+    let show = show.env("MILLRACE_SMTP_FROM", "millrace@example.org");
+    let shown = show.run().stdout;
     assert!(
         shown.contains(&format!("smtps://***@localhost:{port}")),
         "{shown}"
@@ -194,19 +180,8 @@ fn the_password_goes_to_a_server_that_is_trusted_and_is_shown_nowhere() {
         assert!(!text.contains("p%40ss") && !text.contains("p@ss"), "{text}");
     }
     // Everybody on the machine sees flags.
-    let flag = Command::new(millrace_tests::millrace())
-        .args([
-            "config",
-            "show",
-            "--smtp-from",
-            "millrace@example.org",
-            "--smtp-url",
-            &url,
-        ])
-        .output()
-        .expect("the binary can be run");
-    assert!(!flag.status.success());
-    assert!(String::from_utf8_lossy(&flag.stderr).contains("MILLRACE_SMTP_URL"));
+    let flag = cli("config show --smtp-from millrace@example.org --smtp-url").arg(&url);
+    assert!(flag.run().failed().contains("MILLRACE_SMTP_URL"));
 }
 
 /// The commands that a server without STARTTLS gets for one notification, and the result.

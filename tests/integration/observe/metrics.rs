@@ -1,4 +1,4 @@
-//! `/metrics`: what `broker/docs/reference/metrics.md` says of it is what a broker serves.
+//! `/metrics` agrees with `broker/docs/reference/metrics.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,8 +7,7 @@ use millrace_tests::{Broker, Client, repository};
 use serde_json::json;
 
 use crate::docs::markdown::{quoted, tables};
-use crate::limits::probe::BATCH;
-use crate::scene::{counter, publish, queue, receive, shipped, subscribe, topic, upload};
+use crate::scene::{BATCH, counter, publish, queue, receive, shipped, subscribe, topic, upload};
 
 /// The media type of OpenMetrics, as Prometheus asks for it.
 const OPENMETRICS: &str = "application/openmetrics-text;version=1.0.0;q=0.6,text/plain;q=0.3";
@@ -53,9 +52,7 @@ fn scrape(client: &Client, accept: &str) -> String {
 #[test]
 fn the_document_names_every_family_with_its_type_its_labels_and_its_help() {
     // Two data groups: between them there are families that one alone does not have.
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--groups", "2"]);
     used(&broker.client());
     let served = families(&scrape(&broker.client(), "*/*"));
     let documented = documented();

@@ -1,33 +1,27 @@
-//! What operators do: the doctor, settings and where they come from, and systemd.
+//! `millrace doctor`, the origins of settings, and systemd.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::net::UnixDatagram;
-use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, closed_address, millrace};
+use millrace_tests::{Broker, Cli, Client, Cluster, cli, closed_address};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, queue_with, send};
 
-fn run(words: &[&str]) -> Output {
-    let mut command = Command::new(millrace());
-    command.args(words).output().expect("the binary can be run")
-}
-
 /// The codes of what the doctor finds, and whether something is to be done.
 fn findings(words: &[&str], url: &str) -> (Vec<String>, bool) {
     let words = [&["doctor"], words, &["--server", url, "--output", "json"]].concat();
-    let output = run(&words);
-    let told: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
+    let output = Cli::new(&words).run();
+    let told: Value = serde_json::from_str(&output.stdout).unwrap_or_else(|error| {
         panic!("{error}: {output:?}");
     });
     let findings = told["findings"].as_array().expect("a list").iter();
     let codes = findings.map(|finding| finding["code"].as_str().expect("a code").to_owned());
     // This one depends on where the machine has its temporary directory.
     let codes = codes.filter(|code| code != "data_ephemeral");
-    (codes.collect(), output.status.code() == Some(1))
+    (codes.collect(), output.code == Some(1))
 }
 
 #[test]
@@ -65,8 +59,7 @@ fn the_doctor_helps_when_most_nodes_are_gone() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("bundle.json");
     let name = file.to_str().expect("text");
-    let output = run(&["doctor", "bundle", name, "--server", &url]);
-    assert!(output.status.success(), "{output:?}");
+    cli("doctor bundle").arg(name).server(&url).ok();
     let text = fs::read_to_string(&file).expect("readable");
     assert!(text.contains("millrace_log_full 0"), "{text}");
 }
@@ -83,16 +76,8 @@ fn a_bundle_has_no_events_and_no_secrets() {
     let (log, file) = (folder.path().join("log"), folder.path().join("bundle.json"));
     fs::write(&log, "a request with mrt_1_swordfish came\n").expect("written");
     let (log, name) = (log.to_str().expect("text"), file.to_str().expect("text"));
-    let output = run(&[
-        "doctor",
-        "bundle",
-        name,
-        "--log",
-        log,
-        "--server",
-        broker.url(),
-    ]);
-    assert!(output.status.success(), "{output:?}");
+    let bundle = cli("doctor bundle").args([name, "--log", log]);
+    bundle.server(broker.url()).ok();
     let text = fs::read_to_string(&file).expect("readable");
     assert!(!text.contains("swordfish"), "{text}");
     let bundle: Value = serde_json::from_str(&text).expect("JSON");
@@ -109,9 +94,7 @@ fn a_bundle_has_no_events_and_no_secrets() {
 
 /// The console shows the broker, which is gone.
 fn look_at(bundle: &str) {
-    let mut command = Command::new(millrace());
-    command.args(["console", "--bundle", bundle]);
-    let mut console = command.stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut console = cli("console --bundle").arg(bundle).spawn();
     let said = console.stdout.take().expect("piped");
     let mut line = String::new();
     BufReader::new(said).read_line(&mut line).expect("text");
@@ -140,14 +123,8 @@ fn settings_tell_where_they_come_from() {
     let file = folder.path().join("millrace.toml");
     fs::write(&file, "# Ours\nnode = 7\nlisten = \"127.0.0.1:1\"\n").expect("written");
     let file = file.to_str().expect("text");
-    let mut command = Command::new(millrace());
-    command.args([
-        "config", "show", "--origin", "--output", "json", "--config", file,
-    ]);
-    command.args(["--listen", "127.0.0.1:2"]);
-    let output = command.env("MILLRACE_THREADS", "3").output();
-    let output = output.expect("the binary can be run").stdout;
-    let told: Value = serde_json::from_slice(&output).expect("JSON");
+    let show = cli("config show --origin --output json --listen 127.0.0.1:2 --config");
+    let told = show.arg(file).env("MILLRACE_THREADS", "3").run().json();
     let settings = told["settings"].as_array().expect("a list");
     for (setting, value, origin) in [
         ("node", json!(7), format!("{file}:2")),
@@ -210,8 +187,7 @@ fn a_damaged_node_says_what_mends_it_and_that_does() {
     let (member, data) = (cluster.member(3), cluster.node(3).data().to_path_buf());
     let data = data.to_str().expect("text").to_owned();
     let words = ["replace", &member, "--data", &data, "--wait", "60"];
-    let early = cluster.command(1, &words);
-    let said = String::from_utf8_lossy(&early.stderr).into_owned();
+    let said = cluster.command(1, &words).stderr;
     assert!(said.contains("stop it first"), "{said}");
     cluster.node(3).kill();
     fs::remove_dir_all(format!("{data}/log")).expect("removed");
@@ -220,14 +196,8 @@ fn a_damaged_node_says_what_mends_it_and_that_does() {
     let command = format!("millrace cluster replace {member} --data {data} --server ");
     assert!(log.contains(&command), "{log}");
     let replaced = std::thread::scope(|scope| {
-        let replaced = scope.spawn(|| {
-            let mut command = Command::new(millrace());
-            command
-                .arg("cluster")
-                .args(words)
-                .env("MILLRACE_SERVER", &url);
-            command.output().expect("the binary can be run")
-        });
+        let replace = cli("cluster").args(words).env("MILLRACE_SERVER", &url);
+        let replaced = scope.spawn(|| replace.run());
         let identity = format!("{data}/identity");
         while fs::exists(&identity).expect("looked") && !replaced.is_finished() {
             std::thread::sleep(Duration::from_millis(20));
@@ -235,6 +205,6 @@ fn a_damaged_node_says_what_mends_it_and_that_does() {
         cluster.node(3).restart();
         replaced.join().expect("no panic")
     });
-    assert!(replaced.status.success(), "{replaced:?}");
+    replaced.ok();
     cluster.wait_until_level();
 }

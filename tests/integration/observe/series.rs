@@ -1,13 +1,12 @@
-//! What subscriptions, plugins, groups and nodes look like, and the alarms on them.
+//! The series of subscriptions, plugins, groups and nodes, and alarms on them.
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, Setting};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, Setting, eventually};
 use serde_json::{Value, json};
 
-use crate::limits::probe::BATCH;
 use crate::scene::{
-    eventually, publish, queue, queue_with, receive, send, shipped, subscribe, topic, upload,
+    BATCH, publish, queue, queue_with, receive, send, shipped, subscribe, topic, upload,
 };
 
 /// A few samples, a period, and what a busy machine takes more.
@@ -182,7 +181,7 @@ fn a_topic_counts_what_was_refused_and_what_nobody_wanted() {
 #[test]
 fn a_queue_tells_who_asks_for_messages_and_when_nobody_does() {
     let endpoint = Endpoint::answering(503);
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("MILLRACE_PUSH_ALLOW", "127.0.0.0/8");
     broker.restart();
     let client = broker.client();

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, closed_address};
+use millrace_tests::{Broker, Client, Endpoint, closed_address, eventually};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message as _;
 use serde_json::json;
 
-use crate::scene::{eventually, queue, shipped, subscribe, topic, upload};
+use crate::scene::{queue, shipped, subscribe, topic, upload};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -53,8 +53,7 @@ fn post(client: &Client, path: &str, [trace, span]: [&str; 2], body: &str) -> u1
 #[test]
 fn a_trace_goes_from_the_producer_through_the_broker_to_the_consumer() {
     let collector = Endpoint::answering(200);
-    let listen = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&listen);
+    let mut broker = Broker::with_flags(&[]);
     broker.set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", collector.url());
     broker.set("OTEL_BSP_SCHEDULE_DELAY", "100");
     broker.restart();
@@ -122,8 +121,7 @@ fn counted(client: &Client, outcome: &str) -> u64 {
 
 #[test]
 fn a_collector_that_is_away_holds_up_nobody_and_is_told_of_once() {
-    let listen = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&listen);
+    let mut broker = Broker::with_flags(&[]);
     let collector = format!("http://{}", closed_address());
     broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector);
     broker.set("OTEL_TRACES_SAMPLER", "always_on");

@@ -1,14 +1,14 @@
-//! A plugin that admits events to a topic, whichever way they come.
+//! A topic's admission plugin checks the events of every protocol.
 
 mod rollout;
 
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{eventually, publish, queue, queue_with, receive, shipped, subscribe, upload};
+use crate::scene::{publish, queue, queue_with, receive, shipped, subscribe, upload};
 
 /// Gives the topic `orders` a plugin that fills `attribute` from this field of the data.
 fn admits(client: &Client, attribute: &str, field: &str) -> Answer {

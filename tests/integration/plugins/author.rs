@@ -1,12 +1,10 @@
-//! The way of a plugin's author from nothing to a running plugin, in a directory that knows nothing
-//! of Millrace's source.
+//! Creates, tests, builds and runs a plugin in a directory outside Millrace's source.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Command, Output};
 
-use millrace_tests::{Broker, millrace, repository};
+use millrace_tests::{Broker, Cli, Finished, millrace, repository};
 use serde_json::json;
 
 use crate::scene::{queue, receive, subscribe, topic};
@@ -24,23 +22,19 @@ const WORLDS: [&str; 4] = ["router", "filter", "transform", "admission"];
 const COMPILER: &str = "variables=$(\"$0\" --environment) && eval \"$variables\" || exit";
 
 /// Runs a command line in this directory, with `millrace` on the `PATH` and `plugins/build` as `$0`.
-fn shell(dir: &Path, line: &str) -> Output {
+fn shell(dir: &Path, line: &str) -> Finished {
     let binary = millrace();
     let folder = binary.parent().expect("a folder").display();
-    let mut bash = Command::new("bash");
-    bash.args(["-c", &format!("PATH={folder}:$PATH; {line}")]);
-    bash.arg(repository().join("plugins/build"));
-    bash.current_dir(dir).output().expect("bash is there")
+    let bash = Cli::program("bash").args(["-c", &format!("PATH={folder}:$PATH; {line}")]);
+    bash.arg(repository().join("plugins/build")).dir(dir).run()
 }
 
-fn typed(dir: &Path, line: &str) -> Output {
+fn typed(dir: &Path, line: &str) -> Finished {
     shell(dir, &format!("{COMPILER}; {line}"))
 }
 
 fn ok(dir: &Path, line: &str) -> String {
-    let output = typed(dir, line);
-    assert!(output.status.success(), "{line}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    typed(dir, line).ok()
 }
 
 #[test]
@@ -83,7 +77,7 @@ fn a_plugin_is_written_tested_built_and_run_without_the_source_of_millrace() {
         &router,
         "millrace plugin test $(millrace plugin build) --cases wrong.json",
     );
-    let said = String::from_utf8_lossy(&wrong.stderr);
+    let said = &wrong.stderr;
     assert!(
         said.contains("1 of 2 results differ from the expected ones"),
         "{wrong:?}"
@@ -143,9 +137,7 @@ fn a_toolchain_without_the_target_is_found_out_at_once() {
         "unset CARGO_UNSTABLE_BUILD_STD; export RUSTC={}",
         compiler.display()
     );
-    let created = shell(folder.path(), &format!("{bare}; millrace plugin new p"));
-    assert!(created.status.success(), "{created:?}");
-    let told = String::from_utf8_lossy(&created.stdout);
+    let told = shell(folder.path(), &format!("{bare}; millrace plugin new p")).ok();
     let remedy = "rustup target add wasm32-wasip2";
     assert!(told.contains(remedy), "{told}");
 
@@ -154,10 +146,7 @@ fn a_toolchain_without_the_target_is_found_out_at_once() {
         &format!("{bare}; millrace plugin build"),
     );
 
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && errors.contains(remedy),
-        "{errors}"
-    );
+    let errors = output.failed();
+    assert!(errors.contains(remedy), "{errors}");
     assert!(!errors.contains("Compiling"), "{errors}");
 }

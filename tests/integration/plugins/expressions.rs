@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, drain, eventually, publish, queue, receive, topic};
-use crate::usage::first_minute::said;
+use crate::scene::{counter, drain, publish, queue, receive, said, topic, wait_for_job};
 
 const BY_TOTAL: &str = r#"{id, total} | to(if .total > 100 then "large" else "small" end)"#;
 
@@ -59,12 +58,7 @@ fn publish_batch(client: &Client, topic: &str, data: &[&str]) {
 
 /// Polls a task or a deployment until it has ended.
 fn finished(client: &Client, path: &str) -> Value {
-    let mut task = Value::Null;
-    eventually(path, Duration::from_secs(120), || {
-        task = client.get(path).with(200).json();
-        task["state"] != "running"
-    });
-    task
+    wait_for_job(client, path, Duration::from_secs(120))
 }
 
 fn reshapes_splits_drops_and_routes(client: &Client) {

@@ -1,16 +1,15 @@
-//! A plugin that misbehaves while events wait: each event is parked alone, with the reason, and
-//! nobody else waits.
+//! A misbehaving plugin parks only the affected events, each with its reason, and delays nothing
+//! else.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, eventually};
 use serde_json::json;
 
-use crate::rollout::backtests::{french, orders};
 use crate::scene::{
-    drain, eventually, moody_text, publish, queue, shipped, subscribe, topic, upload,
+    drain, french, moody_text, orders, publish, queue, shipped, subscribe, topic, upload,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,14 +1,13 @@
-//! What plugins write can be read on any node.
+//! Plugin logs can be read through any node.
 
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::{publish_kinds, set_up};
-use crate::scene::eventually;
-use crate::usage::first_minute::said;
+use crate::scene::said;
 
 const LOGS: &str = "/v1/plugins/moody/versions/1.0.0/logs";
 
@@ -64,10 +63,7 @@ fn a_line_tells_when_and_for_which_event_it_was_written() {
             .get(&format!("{LOGS}?{wrong}"))
             .refused(400, "invalid_parameter");
     }
-    let shown = said(
-        &broker,
-        &["plugin", "logs", "moody@1.0.0", "--on", "stuck/s"],
-    );
+    let shown = broker.cli("plugin logs moody@1.0.0 --on stuck/s").ok();
     assert!(shown.ends_with(" error stuck/s 0: Sorry.\n"), "{shown}");
 }
 
@@ -185,11 +181,6 @@ fn any_node_shows_the_lines_and_backtests_of_all_and_names_those_that_are_away()
 
 /// The lines, once exactly these nodes are `missing`. A node that responds late is missing too.
 fn log_without(client: &Client, missing: &Value) -> Vec<Value> {
-    let mut found = Vec::new();
-    eventually("the lines of the nodes", Duration::from_secs(60), || {
-        let (answer, lines) = log(client, "");
-        found = lines;
-        answer["missing"] == *missing
-    });
-    found
+    let (most, look) = (Duration::from_secs(60), || log(client, ""));
+    awaited("the lines", most, look, |it| it.0["missing"] == *missing).1
 }

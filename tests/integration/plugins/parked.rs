@@ -1,12 +1,9 @@
-//! What happens to an event that a plugin fails on: park, skip or reject; and parked events come
-//! back.
+//! An event that a plugin fails on is parked, skipped or rejected. Parked events can be redriven.
 
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::auth::accounts::SHOP;
-use crate::scene::{counter, drain, publish, queue, shipped, subscribe, topic, upload};
-use crate::usage::first_minute::said;
+use crate::scene::{SHOP, counter, drain, publish, queue, said, shipped, subscribe, topic, upload};
 
 /// A batch of events that differ in their tags.
 fn publish_tagged(client: &Client, tags: &[&str]) -> Value {
@@ -201,16 +198,7 @@ fn parked_events_are_dropped_for_good_and_stay_so_after_a_restart() {
     let subscription = |paused: bool| json!({"to": {"queue": "q"}, "paused": paused});
     subscribe(&client, "t", "s", &subscription(true));
     publish_tagged(&client, &["a", "b", "c", "d"]);
-    let discard = |more: &[&str]| {
-        let output = std::process::Command::new(millrace_tests::millrace())
-            .args(["parked", "discard", "t/s"])
-            .args(more)
-            .env("MILLRACE_SERVER", broker.url())
-            .output()
-            .expect("millrace runs");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
+    let discard = |more: &[&str]| broker.cli("parked discard t/s").args(more).ok();
     assert!(discard(&["2", "3"]).contains("2 parked events discarded"));
     assert!(discard(&["--all"]).contains("2 parked events discarded"));
     publish_tagged(&client, &["e"]);
@@ -333,10 +321,7 @@ fn parked_events_are_chosen_by_reason_plugin_and_sequence() {
     assert_eq!(sequences(""), [3, 6]);
     purge(json!({"sequences": []})).refused(422, "out_of_range");
     purge(json!({"all": true})).refused(400, "unknown_field");
-    let shown = said(
-        &broker,
-        &["parked", "list", "stuck/s", "--code", "plugin_trap"],
-    );
+    let shown = broker.cli("parked list stuck/s --code plugin_trap").ok();
     assert!(
         shown.contains("plugin_trap") && !shown.contains("plugin_contract"),
         "{shown}"
@@ -345,10 +330,7 @@ fn parked_events_are_chosen_by_reason_plugin_and_sequence() {
     for part in ["plugin_trap", "moody@1.0.0", "fuel"] {
         assert!(one.contains(part), "{part} is missing in {one}");
     }
-    said(
-        &broker,
-        &["parked", "discard", "stuck/s", "--code", "plugin_trap"],
-    );
+    broker.cli("parked discard stuck/s --code plugin_trap").ok();
     assert_eq!(sequences(""), [6]);
 }
 

@@ -1,4 +1,4 @@
-//! A subscription runs a list of plugins as one version, and no plugin is a version too.
+//! A subscription runs a list of plugins as one version. The empty list is a version too.
 
 mod commands;
 mod execution;
@@ -8,10 +8,10 @@ mod versions;
 use std::fs;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, repository};
+use millrace_tests::{Answer, Broker, Client, eventually, repository};
 use serde_json::{Value, json};
 
-use crate::scene::{eventually, queue, receive, settle, shipped, topic, upload, upload_version};
+use crate::scene::{queue, receive, settle, shipped, topic, upload, upload_version};
 
 /// How long a test waits before it takes the broker for stuck.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -12,10 +12,8 @@ mod stateful_trials;
 
 use std::time::Duration;
 
-use millrace_tests::Client;
+use millrace_tests::{Client, eventually};
 use serde_json::{Value, json};
-
-use crate::scene::eventually;
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 

@@ -1,13 +1,12 @@
-//! Plugins that remember: their counts are exact over a crash, and people can see, save and set them.
+//! Stateful plugins: their state is exact after a crash, and can be read, exported and set.
 
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, millrace};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    eventually, publish, queue, receive, shipped, subscribe, topic, upload, upload_version,
+    publish, queue, receive, shipped, subscribe, topic, upload, upload_version, wait_for_job,
 };
 
 const STATE: &str = "/v1/topics/t/subscriptions/s/state";
@@ -106,14 +105,7 @@ fn a_state_is_set_saved_and_brought_back() {
     let client = broker.client();
     prepare(&client);
     subscribe(&client, "t", "s", &counting());
-    let cli = |line: &str| {
-        let mut command = Command::new(millrace());
-        let command = command.args(["plugin", "state"]).args(line.split(' '));
-        let output = command.env("MILLRACE_SERVER", broker.url()).output();
-        let output = output.expect("millrace runs");
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
-    };
+    let cli = |line: &str| broker.cli("plugin state").line(line).ok();
     let items = json!([{"key": "a", "value": "41"}, {"key": "b", "value_base64": "/w=="}]);
     let set = client.post(STATE, &json!({"items": items}));
     assert_eq!(set.with(200).json(), json!({"keys": 2, "bytes": 5}));
@@ -180,13 +172,7 @@ fn migrate(client: &Client, plugin: &Value) -> Value {
     let deploy = json!({"plugin": plugin, "state": "migrate"});
     let begun = client.post(DEPLOYMENTS, &deploy).with(201).json();
     assert_eq!(begun["old_state"], "migrate", "{begun}");
-    let mut deployment = begun;
-    eventually("the end of the migration", SOON, || {
-        let path = format!("{DEPLOYMENTS}/{}", deployment["id"]);
-        deployment = client.get(&path).with(200).json();
-        deployment["state"] != "running"
-    });
-    deployment
+    wait_for_job(client, &format!("{DEPLOYMENTS}/{}", begun["id"]), SOON)
 }
 
 #[test]

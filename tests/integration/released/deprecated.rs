@@ -1,30 +1,14 @@
 //! Fields, flags, commands, settings and metrics that the first release had keep their meaning.
 
-use std::path::Path;
-use std::process::Command;
-
-use millrace_tests::{Broker, millrace, repository};
+use millrace_tests::{Broker, cli, repository};
 use serde_json::{Value, json};
 
 use crate::scene::{drain, publish, queue, queue_with, receive, send, settle, topic};
 
-/// Runs a command that must succeed, and returns its standard output.
-#[track_caller]
-fn run_in(dir: &Path, words: &[&str]) -> String {
-    let output = Command::new(millrace())
-        .current_dir(dir)
-        .args(words)
-        .output();
-    let output = output.expect("the binary runs");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words:?}: {errors}");
-    String::from_utf8(output.stdout).expect("text")
-}
-
 #[track_caller]
 fn run(broker: &Broker, line: &str) -> String {
     let line = format!("{line} --server {} --output json", broker.url());
-    run_in(broker.data(), &Vec::from_iter(line.split(' ')))
+    cli(&line).dir(broker.data()).ok()
 }
 
 #[test]
@@ -146,10 +130,8 @@ fn a_new_plugin_takes_a_world_and_the_directory_of_an_sdk() {
     let dir = tempfile::tempdir().unwrap();
     let sdk = repository().join("sdk-wit/rust").canonicalize().unwrap();
     let sdk = sdk.to_str().unwrap();
-    run_in(
-        dir.path(),
-        &["plugin", "new", "p", "--world", "filter", "--sdk", sdk],
-    );
+    let new = cli("plugin new p --world filter --sdk");
+    new.arg(sdk).dir(&dir).ok();
     let read = |file| std::fs::read_to_string(dir.path().join("p").join(file)).unwrap();
     let manifest = read("Cargo.toml");
     assert!(
@@ -157,19 +139,13 @@ fn a_new_plugin_takes_a_world_and_the_directory_of_an_sdk() {
         "{manifest}"
     );
     assert!(read("src/lib.rs").contains("impl Filter"));
-    let mut wrong = Command::new(millrace());
-    let wrong = wrong
-        .current_dir(&dir)
-        .args(["plugin", "new", "q", "--sdk", "."]);
-    assert_eq!(wrong.output().unwrap().status.code(), Some(2));
+    cli("plugin new q --sdk .").dir(&dir).run().exits(2);
     assert!(!dir.path().join("q").exists());
 }
 
 #[test]
 fn the_first_example_settings_start_a_broker_with_the_first_metrics() {
-    let free = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&free[..], &["--format-version-max", "4"]].concat());
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--format-version-max", "4"]);
     let client = broker.client();
     let newest = |broker: &Broker| {
         broker.client().get("/v1/cluster").json()["nodes"][0]["format_version_max"].clone()

@@ -5,9 +5,8 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use millrace_tests::{Broker, Groups, Session, faketime, millrace};
+use millrace_tests::{Broker, Cli, Groups, Session, faketime};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -37,9 +36,8 @@ impl Fixture {
 
     pub(super) fn unpack(release: &Path) -> Self {
         let fixture = Self::empty();
-        let mut tar = Command::new("tar");
-        tar.arg("-xJf").arg(release.join(ARCHIVE));
-        output(tar.current_dir(fixture.path("")));
+        let tar = Cli::program("tar").dir(fixture.path(""));
+        tar.arg("-xJf").arg(release.join(ARCHIVE)).ok();
         fixture
     }
 
@@ -50,11 +48,7 @@ impl Fixture {
     /// Runs `millrace` in the folder.
     #[track_caller]
     pub(super) fn command(&self, args: &[&str]) -> String {
-        output(
-            Command::new(millrace())
-                .args(args)
-                .current_dir(self.path("")),
-        )
+        Cli::new(args).dir(self.path("")).ok()
     }
 
     /// Audits `data`, which includes a replay of its whole log.
@@ -104,14 +98,4 @@ impl Fixture {
         broker.restart();
         broker
     }
-}
-
-/// The standard output of a command that must succeed.
-#[track_caller]
-pub(super) fn output(command: &mut Command) -> String {
-    let output = command.output().expect("the program is installed");
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    let (out, errors) = (text(&output.stdout), text(&output.stderr));
-    assert!(output.status.success(), "{command:?}: {out}{errors}");
-    out
 }

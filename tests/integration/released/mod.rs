@@ -1,5 +1,5 @@
-//! The guarantees of each release in `tests/release`: its data opens whole, and nothing of its
-//! interface disappears or changes type.
+//! The guarantees of each release in `tests/release`: its data opens without loss, and no part of
+//! its interface disappears or changes type.
 //!
 //! This folder also tests that deprecated names keep their meaning.
 

@@ -3,12 +3,11 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use millrace_tests::{Session, repository};
+use millrace_tests::{Cli, Session, repository};
 use serde_json::json;
 
-use super::fixture::{ARCHIVE, Fixture, LATER, OPENED, POPULATED, output};
+use super::fixture::{ARCHIVE, Fixture, LATER, OPENED, POPULATED};
 use super::stored::cluster_status;
 use super::{BALANCED, interface, read};
 
@@ -73,12 +72,9 @@ fn record_fixture(source: &Path, scripts: &Path, release: &Path) {
 /// Fills a new data directory, and kills its broker.
 fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     let fixture = Fixture::empty();
-    let mut copy = Command::new("cp");
-    output(
-        copy.arg("-r")
-            .arg(source.join("components"))
-            .arg(fixture.path("")),
-    );
+    let copy = Cli::program("cp").arg("-r");
+    copy.args([source.join("components"), fixture.path("")])
+        .ok();
     if scripts.ends_with(BALANCED) {
         fs::create_dir(fixture.path("remote")).unwrap();
     }
@@ -91,9 +87,10 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     assert!(has_last("data/log"));
     assert!(!has_last("data/tables"), "nothing to replay: record again");
     // Segments and journals are preallocated.
-    let mut sparse = Command::new("find");
-    sparse.arg(fixture.path("")).args(["-size", "+1M"]);
-    output(sparse.args(["-exec", "fallocate", "--dig-holes", "{}", ";"]));
+    let sparse = Cli::program("find").arg(fixture.path(""));
+    sparse
+        .line("-size +1M -exec fallocate --dig-holes {} ;")
+        .ok();
     // A cache of machine code for this processor.
     for cache in ["data/compiled", "remote/compiled"].map(|it| fixture.path(it)) {
         if cache.exists() {
@@ -111,28 +108,18 @@ fn pack(fixture: &Fixture, release: &Path) {
     let paths =
         [repository(), &std::env::temp_dir(), &home].map(|path| path.join("").into_os_string());
     assert_eq!(files_with(fixture, &paths, &folders), "", "local paths");
-    let mut tar = Command::new("tar");
-    tar.args([
-        "--sparse",
-        "--sort=name",
-        "--owner=0",
-        "--group=0",
-        "--numeric-owner",
-        "-cJf",
-    ]);
-    tar.arg(release.join(ARCHIVE)).args(folders);
+    let tar = Cli::program("tar").dir(fixture.path(""));
+    let tar = tar.line("--sparse --sort=name --owner=0 --group=0 --numeric-owner -cJf");
+    let tar = tar.arg(release.join(ARCHIVE)).args(folders);
     // A window that spans the archive: the log, the tables and the backup repeat the components.
-    output(tar.env("XZ_OPT", "-9").current_dir(fixture.path("")));
+    tar.env("XZ_OPT", "-9").ok();
 }
 
 /// The files in `folders` that hold one of these texts, one a line.
 fn files_with(fixture: &Fixture, texts: &[OsString], folders: &[&str]) -> String {
-    let mut grep = Command::new("grep");
-    for text in texts {
-        grep.arg("-e").arg(text);
-    }
-    let found = grep.arg("-rlF").args(folders).current_dir(fixture.path(""));
-    let found = found.output().unwrap();
+    let grep = Cli::program("grep").dir(fixture.path(""));
+    let grep = texts.iter().fold(grep, |grep, it| grep.arg("-e").arg(it));
+    let found = grep.arg("-rlF").args(folders).run();
     assert!(found.stderr.is_empty(), "{found:?}");
-    String::from_utf8(found.stdout).unwrap()
+    found.stdout
 }

@@ -1,4 +1,4 @@
-//! The data directory and the backup of each release open whole, and everything in them works.
+//! The data directory and the backup of each release open without loss, and their resources work.
 
 use std::fs;
 use std::path::Path;

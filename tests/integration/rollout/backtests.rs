@@ -1,54 +1,18 @@
-//! A plugin version is compared with that of a subscription on events that the topic keeps.
+//! Backtests compare a plugin version with a subscription's current one on retained events.
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::rollout::guards::Follower;
 use crate::scene::{
-    counter, eventually, publish, queue, shipped, subscribe, topic, upload, upload_version,
+    counter, french, orders, publish, queue, rules, run, said, shipped, subscribe, topic, upload,
+    wait_for_job,
 };
-use crate::usage::first_minute::{ended, said};
 
 const BACKTESTS: &str = "/v1/topics/orders/subscriptions/route/backtests";
-
-/// Rules that send orders of these countries to `eu`, and all others to `rest`.
-pub(crate) fn rules(countries: &[&str]) -> Value {
-    let rule = |country: &&str| json!({"data": {"/country": country}, "to": ["eu"]});
-    let rules: Vec<Value> = countries.iter().map(rule).collect();
-    json!({"rules": rules, "default": ["rest"]})
-}
-
-/// The body of a batch of so many orders of France.
-pub(crate) fn french(count: u32) -> String {
-    let order = json!({"country": "fr"});
-    let event = |id: u32| {
-        let id = id.to_string();
-        json!({"specversion": "1.0", "id": id, "source": "/t", "type": "a", "data": order})
-    };
-    json!((0..count).map(event).collect::<Vec<_>>()).to_string()
-}
-
-/// A topic whose events a plugin sends to the queues `eu` and `rest`: five orders, of which the
-/// filter takes four.
-pub(crate) fn orders(client: &Client) {
-    topic(client, "orders");
-    ["eu", "rest"].iter().for_each(|name| queue(client, name));
-    for version in ["1.0.0", "1.1.0"] {
-        upload_version(client, "router", version, &shipped("content-router")).expect(201);
-    }
-    let config = json!({
-        "filter": {"match": {"country": [{"anything-but": ["xx"]}]}, "scope": "data"},
-        "plugin": {"name": "router", "version": "1.0.0", "config": rules(&["fr", "de"])},
-        "to": {"destinations": {"eu": {"queue": "eu"}, "rest": {"queue": "rest"}}},
-    });
-    subscribe(client, "orders", "route", &config);
-    for country in ["fr", "us", "xx", "de", "de"] {
-        publish(client, "orders", &json!({"country": country}));
-    }
-}
 
 /// Where a backtest is found.
 fn place(task: &Value) -> String {
@@ -57,11 +21,8 @@ fn place(task: &Value) -> String {
 
 /// The report of a backtest, when it has ended.
 fn compared(client: &Client, asked: &Value) -> Value {
-    let mut task = client.post(BACKTESTS, asked).with(202).json();
-    eventually("end of the backtest", Duration::from_secs(30), || {
-        task = client.get(&place(&task)).with(200).json();
-        task["state"] != "running"
-    });
+    let task = client.post(BACKTESTS, asked).with(202).json();
+    let mut task = wait_for_job(client, &place(&task), Duration::from_secs(30));
     assert_eq!(
         (&task["state"], &task["processed"]),
         (&json!("done"), &task["total"]),
@@ -271,11 +232,8 @@ fn the_command_judges_what_would_change() {
     .concat();
     said(&broker, &held);
     let broken = [&line[..], &["--fail-if", "changed>49%"]].concat();
-    let (code, complaint) = ended(&broker, &broken);
-    assert_eq!(
-        (code, complaint.trim()),
-        (Some(3), "millrace: condition changed>49% is met")
-    );
+    let complaint = run(&broker, &broken).exits(3).stderr;
+    assert_eq!(complaint.trim(), "millrace: condition changed>49% is met");
 }
 
 /// The topic with 40,000 events more, which take a backtest some seconds.

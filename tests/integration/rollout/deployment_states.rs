@@ -5,14 +5,13 @@ mod halted;
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    drain, eventually, gate_text, publish, queue, queue_with, send, subscribe, topic,
+    drain, gate_text, publish, queue, queue_with, refused, said, send, subscribe, topic,
     upload_version,
 };
-use crate::usage::first_minute::{refused, said};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

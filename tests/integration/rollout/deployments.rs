@@ -1,12 +1,13 @@
-//! A subscription gets another plugin version, and the one before comes back.
+//! Deployments and rollbacks of the plugin version of a subscription.
 
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
-use crate::rollout::backtests::{french, orders, rules};
-use crate::scene::{counter, publish, queue, shipped, subscribe, topic, upload_version};
-use crate::usage::first_minute::{ended, refused, said};
+use crate::scene::{
+    counter, french, orders, publish, queue, refused, rules, run, said, shipped, subscribe, topic,
+    upload_version,
+};
 
 pub(crate) const SUBSCRIPTION: &str = "/v1/topics/orders/subscriptions/route";
 
@@ -191,27 +192,18 @@ fn the_command_deploys_only_what_passes() {
         &rules,
     ];
     let careful = |most: &'static str| [&deploy[..], &["--fail-if", most]].concat();
-    let (code, complaint) = ended(&broker, &careful("changed>1%"));
-    assert_eq!(
-        (code, complaint.trim()),
-        (Some(3), "millrace: condition changed>1% is met")
-    );
+    let complaint = run(&broker, &careful("changed>1%")).exits(3).stderr;
+    assert_eq!(complaint.trim(), "millrace: condition changed>1% is met");
     assert_eq!(history(&client).len(), 1);
     let told = said(&broker, &careful("newly_failing>0"));
     let deployed = "router@1.1.0 is deployed (deployment 2)\n";
     for part in [deployed, "│ reads           ┆ data ", "memory 64 MiB"] {
         assert!(told.contains(part), "{part} is missing in {told}");
     }
-    let back = said(
-        &broker,
-        &[
-            "plugin",
-            "rollback",
-            "orders/route",
-            "--reason",
-            "eu is missed",
-        ],
-    );
+    let back = broker
+        .cli("plugin rollback orders/route --reason")
+        .arg("eu is missed")
+        .ok();
     assert_eq!(back, "router@1.0.0 is deployed (deployment 3)\n");
     let told = said(&broker, &["plugin", "history", "orders/route"]);
     for part in ["eu is missed", "1.1.0", "router"] {
@@ -283,17 +275,9 @@ fn a_canary_is_promoted_and_rolled_back() {
     client
         .delete("/v1/plugins/router/versions/1.1.0")
         .refused(409, "in_use");
-    said(
-        &broker,
-        &[
-            "subscription",
-            "update",
-            "orders",
-            "route",
-            "--on-failure",
-            "skip",
-        ],
-    );
+    broker
+        .cli("subscription update orders route --on-failure skip")
+        .ok();
     let shown = client.get(SUBSCRIPTION).with(200).json();
     assert_eq!(
         shown["canary"]["share_percent"], 30,

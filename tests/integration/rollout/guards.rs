@@ -1,17 +1,15 @@
-//! A version is tried beside the present one, and the broker takes it back, or promotes it, by itself.
+//! A guarded version runs beside the current one, and is rolled back or promoted automatically.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
-use crate::rollout::backtests::{orders, rules};
 use crate::rollout::deployments::{PROMOTE, SUBSCRIPTION, at, history, publish_many};
-use crate::scene::{eventually, queue, shipped, subscribe, topic, upload_version};
-use crate::usage::first_minute::{ended, said};
+use crate::scene::{orders, queue, rules, run, said, shipped, subscribe, topic, upload_version};
 
 #[test]
 fn a_canary_that_fails_ends_by_itself() {
@@ -79,12 +77,10 @@ fn a_canary_that_fails_ends_by_itself() {
 
 /// How the newest deployment does, as soon as so many events were compared.
 fn compared(client: &Client, events: u64) -> Value {
-    let mut deployment = Value::Null;
-    eventually("score", Duration::from_secs(20), || {
-        deployment = client.get(&at("deployments/latest")).with(200).json();
-        deployment["score"]["events"].as_u64() >= Some(events)
-    });
-    deployment
+    let latest = || client.get(&at("deployments/latest")).with(200).json();
+    awaited("score", Duration::from_secs(20), latest, |it| {
+        it["score"]["events"].as_u64() >= Some(events)
+    })
 }
 
 #[test]
@@ -155,9 +151,8 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
         let follower = Follower::start(&path);
         publish_many(&client);
         let progress = ["plugin", "progress", "orders/route", "--deployment", &id];
-        let (code, complaint) = ended(&broker, &progress);
-        assert_eq!(code, Some(3), "{complaint}");
-        let (code, _) = ended(&broker, &progress[..3]);
+        let complaint = run(&broker, &progress).exits(3).stderr;
+        let code = run(&broker, &progress[..3]).code;
         assert_eq!(code, Some(3), "the rollback is not reported as a promotion");
         assert!(
             complaint.contains("events had different results"),

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, repository};
+use millrace_tests::{Answer, Broker, eventually, repository};
 use serde_json::{Value, json};
 
-use crate::scene::{eventually, publish, queue, subscribe, topic, upload};
-use crate::usage::first_minute::refused;
+use crate::scene::{publish, queue, refused, subscribe, topic, upload};
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 

@@ -1,4 +1,4 @@
-//! What a plugin made of events that a topic keeps is put right by another version.
+//! Redos correct the output of a plugin by running another version on retained events.
 
 mod property;
 mod record;
@@ -6,27 +6,20 @@ mod scripted;
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
-use crate::rollout::backtests::{french, orders, rules};
 use crate::scene::{
-    counter, drain, eventually, move_to, publish, queue, receive, settle, shipped, subscribe,
-    topic, upload, upload_version,
+    counter, drain, french, move_to, orders, publish, queue, receive, rules, said, settle, shipped,
+    subscribe, topic, upload, upload_version, wait_for_job,
 };
-use crate::usage::first_minute::said;
 
 const REDO: &str = "/v1/topics/orders/subscriptions/route/redo";
 
 /// Waits for the end of a redo.
 fn ended(client: &Client) -> Value {
-    let mut task = Value::Null;
-    eventually("the end of the redo", Duration::from_secs(30), || {
-        task = client.get(REDO).with(200).json();
-        task["state"] != "running"
-    });
-    task
+    wait_for_job(client, REDO, Duration::from_secs(30))
 }
 
 /// Lets the next version of the router decide about all events, by rules for these countries.
@@ -277,9 +270,7 @@ fn a_redo_waits_for_room_and_ends_when_somebody_says_so() {
 
 #[test]
 fn messages_in_another_data_group_are_taken_back_as_well() {
-    let free = "127.0.0.1:0";
-    let mut broker = Broker::idle(&["--listen", free, "--peer-listen", free, "--groups", "2"]);
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     orders(&client);
     for (queue, group) in [("eu", 1), ("rest", 2)] {

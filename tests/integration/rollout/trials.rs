@@ -6,8 +6,7 @@ use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
-use crate::scene::{publish, queue, shipped, subscribe, topic, upload};
-use crate::usage::first_minute::{refused, said};
+use crate::scene::{publish, queue, refused, said, shipped, subscribe, topic, upload};
 
 const TRY: &str = "/v1/plugins/router/versions/1.0.0/try";
 

@@ -1,37 +1,8 @@
-//! What a newcomer sees at a terminal: the greeting, the first commands, and the first mistakes.
+//! A new user's first steps at a terminal: the greeting, the first commands, and common mistakes.
 
-use std::process::{Command, Output, Stdio};
+use millrace_tests::{Broker, Cli, Terminal, closed_address, millrace};
 
-use millrace_tests::{Broker, Terminal, closed_address, millrace};
-
-/// Runs a client command against this broker.
-fn run(broker: &Broker, line: &[&str]) -> Output {
-    let mut command = Command::new(millrace());
-    command.args(line).env("MILLRACE_SERVER", broker.url());
-    command.stdin(Stdio::null());
-    command.output().expect("the binary can be run")
-}
-
-/// What a command printed on standard output.
-pub(crate) fn said(broker: &Broker, line: &[&str]) -> String {
-    let output = run(broker, line);
-    assert!(output.status.success(), "{line:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
-}
-
-/// What a command that fails says on standard error.
-pub(crate) fn refused(broker: &Broker, line: &[&str]) -> String {
-    let (code, complaint) = ended(broker, line);
-    assert_ne!(code, Some(0), "{line:?}: {complaint}");
-    complaint
-}
-
-/// The exit code of a command, and what it says on standard error.
-pub(crate) fn ended(broker: &Broker, line: &[&str]) -> (Option<i32>, String) {
-    let output = run(broker, line);
-    let complaint = String::from_utf8(output.stderr).expect("text");
-    (output.status.code(), complaint)
-}
+use crate::scene::{refused, said};
 
 #[test]
 fn the_first_commands_work_without_flags() {
@@ -46,10 +17,7 @@ fn the_first_commands_work_without_flags() {
         shown.starts_with("q: 2 ready, 0 leased, 0 delayed"),
         "{shown}"
     );
-    let received = said(
-        &broker,
-        &["receive", "q", "--max", "2", "--ack", "--output", "json"],
-    );
+    let received = broker.cli("receive q --max 2 --ack --output json").ok();
     let received: serde_json::Value = serde_json::from_str(&received).expect("JSON");
     for (at, (content_type, data)) in [
         ("application/json", serde_json::json!({"a": 1})),
@@ -168,11 +136,8 @@ fn a_complaint_that_nobody_reads_changes_no_exit_code() {
     let broker = Broker::start();
     // `true` has ended before the command complains.
     let line = "(sleep 0.5; exec $0 queue show none) 2>&1 | true; exit ${PIPESTATUS[0]}";
-    let mut bash = Command::new("bash");
-    bash.args(["-c", line]).arg(millrace());
-    bash.env("MILLRACE_SERVER", broker.url());
-    let status = bash.status().expect("bash is there");
-    assert_eq!(status.code(), Some(1));
+    let bash = Cli::program("bash").args(["-c", line]).arg(millrace());
+    bash.env("MILLRACE_SERVER", broker.url()).run().exits(1);
 }
 
 #[test]
@@ -203,7 +168,7 @@ fn mistakes_are_answered_with_what_to_do() {
     }
     let text = refused(&broker, &["receive", "q", "--max", "5000"]);
     assert!(!text.contains("`pointer`"), "{text}");
-    let (_, note) = ended(&broker, &["queue", "create", "q.fifo"]);
+    let note = broker.cli("queue create q.fifo").run().stderr;
     assert!(note.contains("--kind fifo"), "{note}");
 }
 
@@ -233,14 +198,9 @@ fn a_person_is_greeted_and_the_log_follows() {
         .filter(|line| line.contains(" hello "))
         .map(str::trim);
     let script = steps.collect::<Vec<_>>().join("\n");
-    let mut bash = Command::new("bash");
-    let typed = bash.args(["-ec", &script]).env("MILLRACE_SERVER", server);
-    let typed = typed.stdin(Stdio::null()).output().expect("bash is there");
-    let printed = String::from_utf8_lossy(&typed.stdout);
-    assert!(
-        typed.status.success() && printed.contains("{\"a\":1}"),
-        "{script}: {typed:?}"
-    );
+    let bash = Cli::program("bash").args(["-ec", &script]);
+    let printed = bash.env("MILLRACE_SERVER", server).ok();
+    assert!(printed.contains("{\"a\":1}"), "{script}: {printed}");
     broker.press("\x03");
     let all = broker.wait_for("stopped");
     assert!(broker.succeeds());

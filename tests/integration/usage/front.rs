@@ -1,9 +1,8 @@
-//! `GET /`: what a newcomer reads at the address of a broker.
+//! `GET /`: the front page of a broker.
 
 use std::fmt::Write as _;
-use std::process::Command;
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Cli};
 
 #[test]
 #[ignore = "needs curl; run by tests/run integration"]
@@ -22,10 +21,7 @@ fn the_commands_of_the_front_page_do_what_it_says() {
         assert!(command.contains(broker.url()), "{command}");
         let _ = writeln!(script, "{command}");
     }
-    let output = Command::new("bash").args(["-c", &script]).output();
-    let output = output.expect("bash is there");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{script}{said}");
+    let said = Cli::program("bash").args(["-c", &script]).ok();
     let received = said.rsplit("{\"messages\":[").next().expect("an answer");
     assert!(received.contains("{\"total\": 12.5}"), "{said}");
 }

@@ -1,12 +1,11 @@
-//! Programs that everybody has, as they come: each speaks to a broker that wants tokens, over TLS.
+//! Unmodified curl, openssl and Chromium against a broker that requires tokens and TLS.
 
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Cli};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -16,9 +15,8 @@ const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 fn closed(folder: &Path) -> Broker {
     let tokens = folder.join("tokens");
     std::fs::write(&tokens, TOKEN).expect("written");
-    let local = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let tokens = ["--operator-tokens", tokens.to_str().expect("text")];
-    let mut broker = Broker::idle(&[&local[..], &["--tls-self-signed"], &tokens].concat());
+    let tokens = tokens.to_str().expect("text");
+    let mut broker = Broker::with_flags(&["--tls-self-signed", "--operator-tokens", tokens]);
     broker.spawn();
     broker.try_listen().expect("it starts");
     broker
@@ -30,15 +28,7 @@ fn certificate(broker: &Broker) -> String {
 }
 
 fn run(program: &str, arguments: &[&str], input: &[u8]) -> Output {
-    let mut command = Command::new(program);
-    let command = command.args(arguments).stdin(Stdio::piped());
-    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process = command.spawn().expect("it can be run");
-    let mut stdin = process.stdin.take().expect("a pipe");
-    // It may have ended before.
-    let _ = stdin.write_all(input);
-    drop(stdin);
-    process.wait_with_output().expect("it ends")
+    Cli::program(program).args(arguments).input(input).output()
 }
 
 fn text(output: &Output) -> String {

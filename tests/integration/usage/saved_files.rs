@@ -5,9 +5,9 @@ mod events;
 mod server;
 
 use std::fs;
-use std::process::{Command, Output, Stdio};
+use std::process::Stdio;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, Finished, cli};
 use tempfile::TempDir;
 
 /// Encodes a text in one way.
@@ -62,36 +62,29 @@ impl Folder {
     }
 
     /// Runs `millrace` with these words. A final `< FILE` is its standard input.
-    fn run(&self, line: &str) -> Output {
+    fn run(&self, line: &str) -> Finished {
         let (words, input) = match line.split_once(" < ") {
             Some((words, file)) => (words, fs::File::open(self.path(file)).unwrap().into()),
             None => (line, Stdio::null()),
         };
-        let mut command = Command::new(millrace());
-        command.args(words.split(' ')).stdin(input);
-        command.current_dir(&self.directory);
-        command.env("HOME", self.directory.path());
-        command.env("XDG_CONFIG_HOME", self.directory.path());
-        if !self.server.is_empty() {
-            command.env("MILLRACE_SERVER", &self.server);
-        }
-        command.output().unwrap()
+        let home = ["HOME", "XDG_CONFIG_HOME"].map(|name| (name, self.directory.path()));
+        let server = (!self.server.is_empty()).then_some(("MILLRACE_SERVER", &self.server));
+        let command = cli(words).stdin(input).dir(&self.directory);
+        command.envs(home).envs(server).run()
     }
 
     /// The standard output of a command that succeeds.
     #[track_caller]
     fn ok(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8(output.stdout).unwrap()
+        self.run(line).ok()
     }
 
     /// Asserts whether a command succeeds, and that its standard error has all `parts`.
     #[track_caller]
     fn assert_reports(&self, line: &str, succeeds: bool, parts: &[&str]) {
         let output = self.run(line);
-        let message = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.success(), succeeds, "{line}: {message}");
+        let message = &output.stderr;
+        assert_eq!(output.is_ok(), succeeds, "{line}: {message}");
         for part in parts {
             assert!(message.contains(part), "{line}: no {part:?} in {message}");
         }

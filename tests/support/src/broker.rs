@@ -5,13 +5,15 @@ use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::binary::millrace;
+use crate::cli::{Cli, cli};
 use crate::client::Client;
 use crate::intercept::Installed;
+use crate::wait::Wait;
 use crate::{plugin_cache, shuffle};
 
 /// The data groups of a new broker. A test can also pass `--groups` or set `MILLRACE_GROUPS`.
@@ -69,8 +71,16 @@ impl Broker {
     /// As [`Broker::start`], after `prepare` has changed the broker.
     #[must_use]
     pub fn start_with(prepare: impl FnOnce(&mut Self)) -> Self {
-        let mut broker = Self::idle(&FREE_PORTS);
+        let mut broker = Self::with_flags(&[]);
         prepare(&mut broker);
+        broker.restart();
+        broker
+    }
+
+    /// As [`Broker::start`], with more flags.
+    #[must_use]
+    pub fn start_with_flags(flags: &[&str]) -> Self {
+        let mut broker = Self::with_flags(flags);
         broker.restart();
         broker
     }
@@ -85,6 +95,12 @@ impl Broker {
     #[must_use]
     pub fn start_in(data: &Path) -> Self {
         Self::start_with(|broker| broker.keep_data_in(data.to_path_buf()))
+    }
+
+    /// A broker with free ports and more flags, not started yet.
+    #[must_use]
+    pub fn with_flags(flags: &[&str]) -> Self {
+        Self::idle(&[&FREE_PORTS, flags].concat())
     }
 
     /// A broker with these flags beside `--data`, not started yet.
@@ -289,21 +305,12 @@ impl Broker {
         what: &str,
         mut until: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T, ExitStatus> {
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(START_SECONDS_MAX) {
-            if let Some(found) = until(self) {
-                return Ok(found);
-            }
-            if let Some(end) = self.ended() {
-                self.process = None;
-                return Err(end);
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        panic!(
-            "waited {START_SECONDS_MAX} s for the broker {what}; it said:\n{}",
-            self.log()
-        );
+        let wait = Wait::at_most(Duration::from_secs(START_SECONDS_MAX)).every_ms(5);
+        let result = wait.value(&format!("the broker {what}"), || match until(self) {
+            Some(found) => Ok(Ok(found)),
+            None => self.ended().map(Err).ok_or("it still runs"),
+        });
+        result.inspect_err(|_| self.process = None)
     }
 
     /// Whether the process ended by itself.
@@ -320,6 +327,11 @@ impl Broker {
     #[must_use]
     pub fn client(&self) -> Client {
         Client::new(&self.url)
+    }
+
+    /// `millrace` with the words of `line`, and with this broker in `MILLRACE_SERVER`.
+    pub fn cli(&self, line: &str) -> Cli {
+        cli(line).env("MILLRACE_SERVER", &self.url)
     }
 
     /// `http://127.0.0.1:PORT`, for as long as this process runs.
@@ -395,8 +407,7 @@ impl Broker {
     pub fn signal(&self, name: &str) {
         // Not every system has `kill` as a program.
         let kill = format!("kill -s {name} {}", self.pid());
-        let sent = Command::new("/bin/sh").args(["-c", &kill]).status();
-        assert!(sent.expect("sh runs").success());
+        Cli::program("/bin/sh").args(["-c", &kill]).ok();
     }
 
     /// Sends SIGTERM and waits for the end.
@@ -410,18 +421,10 @@ impl Broker {
     /// # Panics
     /// When it runs on for longer than `most`.
     pub fn wait_for_end(&mut self, most: Duration) -> ExitStatus {
-        let began = Instant::now();
-        while began.elapsed() < most {
-            if let Some(end) = self.ended() {
-                self.process = None;
-                return end;
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        panic!(
-            "the broker still runs after {most:?}; it said:\n{}",
-            self.log()
-        );
+        let wait = Wait::at_most(most).every_ms(5);
+        let end = wait.value("the broker to end", || self.ended().ok_or("it still runs"));
+        self.process = None;
+        end
     }
 }
 

@@ -1,13 +1,11 @@
 //! [`Certificates`]: those of the nodes of a cluster, as `millrace cert` makes them.
 
 use std::path::Path;
-use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::binary::millrace;
 use crate::broker::Broker;
-use crate::program::run;
+use crate::cli::cli;
 
 /// An authority, and the certificates that it has signed.
 #[derive(Debug)]
@@ -37,9 +35,8 @@ impl Certificates {
     }
 
     fn certify(&self, node: u64, clock: &[(String, String)]) {
-        let mut make = Command::new(millrace());
-        make.args(["cert", "cluster", "--node", &format!("{node}=localhost")]);
-        run(make.arg(self.folder()).envs(clock.iter().cloned()));
+        let make = cli(&format!("cert cluster --node {node}=localhost"));
+        make.arg(self.folder()).envs(clock.iter().cloned()).ok();
     }
 
     /// From its next start on, the broker has the certificate of this node.

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -12,19 +11,18 @@ use tempfile::TempDir;
 use crate::binary::millrace;
 use crate::broker::{Broker, Groups};
 use crate::certificates::Certificates;
+use crate::cli::{Finished, cli};
 use crate::client::Client;
 use crate::hosts::Hosts;
 use crate::memory::fast_temp_dir;
 use crate::mount::LoopDisk;
+use crate::wait::Wait;
 
 /// Longest wait for the nodes to agree, before a test gives up.
 const AGREE_MAX: Duration = Duration::from_secs(60);
 
 /// Longest wait for what a node says about the cluster: one that is stopped says nothing.
 const STATUS_MAX: Duration = Duration::from_secs(3);
-
-/// Between two looks at something that is waited for.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// A node listens on these ports plus its number. The two lie far apart, since each node that
 /// replaces another has a new number.
@@ -323,18 +321,13 @@ impl Cluster {
     /// When it does not within a minute; `what` says what was waited for.
     #[track_caller]
     pub fn wait<T>(&self, what: &str, mut found: impl FnMut(&Self) -> Option<T>) -> T {
-        let began = Instant::now();
-        loop {
-            if let Some(found) = found(self) {
-                return found;
-            }
-            if began.elapsed() > AGREE_MAX {
-                let nodes = self.nodes.keys();
-                let views: Vec<_> = nodes.map(|node| (node, self.view(*node))).collect();
-                panic!("waited {AGREE_MAX:?} for {what}: {views:#?}");
-            }
-            std::thread::sleep(LOOK_EVERY);
-        }
+        let wait = Wait::at_most(AGREE_MAX).every_ms(100);
+        let Ok(found) = wait.retry(|| found(self).ok_or(())) else {
+            let nodes = self.nodes.keys();
+            let views: Vec<_> = nodes.map(|node| (node, self.view(*node))).collect();
+            panic!("waited {AGREE_MAX:?} for {what}: {views:#?}");
+        };
+        found
     }
 
     /// Waits until every node has applied all that any node has, the nodes are the voters of every
@@ -369,13 +362,8 @@ impl Cluster {
 
     /// Runs `millrace cluster ARGS` against a node, and waits for its end.
     #[must_use]
-    pub fn command(&self, node: u64, args: &[&str]) -> Output {
-        Command::new(millrace())
-            .arg("cluster")
-            .args(args)
-            .args(["--server", &self.url(node)])
-            .output()
-            .expect("the binary can be run")
+    pub fn command(&self, node: u64, args: &[&str]) -> Finished {
+        cli("cluster").args(args).server(&self.url(node)).run()
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::program::{run, said};
+use crate::cli::Cli;
 
 /// Where Linux keeps the names of network namespaces.
 const NAMES: &str = "/run/netns";
@@ -167,9 +167,10 @@ impl Hosts {
 
     fn nft(&self, node: u64, rule: &str) {
         let words = self.enter(node);
-        run(Command::new(&words[0])
+        Cli::program(&words[0])
             .args(&words[1..])
-            .args(["nft", rule]));
+            .args(["nft", rule])
+            .ok();
     }
 }
 
@@ -180,12 +181,12 @@ impl Drop for Hosts {
 }
 
 fn ip(words: &[&str]) {
-    run(Command::new("ip").args(words));
+    Cli::program("ip").args(words).ok();
 }
 
 /// The beginning of a network that nothing on this machine is in.
 fn free_network() -> (String, u8) {
-    let taken = said(Command::new("ip").args(["-4", "-o", "addr"]));
+    let taken = Cli::program("ip").args(["-4", "-o", "addr"]).ok();
     loop {
         let prefix = format!("{NETWORK}.{}", fastrand::u8(..));
         let base = fastrand::u8(..u8::MAX / ADDRESSES + 1) * ADDRESSES;

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::program::{run, said};
+use crate::cli::Cli;
 
 /// A tmpfs of a few megabytes.
 #[derive(Debug)]
@@ -24,9 +24,10 @@ impl TmpDisk {
     pub fn mount(mebibytes: u32) -> Self {
         let folder = TempDir::new().expect("a temporary folder");
         let size = format!("size={mebibytes}m");
-        run(Command::new("mount")
+        Cli::program("mount")
             .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
-            .arg(folder.path()));
+            .arg(folder.path())
+            .ok();
         Self { folder }
     }
 
@@ -57,7 +58,7 @@ impl LoopDisk {
     /// When that fails: the test needs root, loop devices and mkfs.ext4.
     #[must_use]
     pub fn make(mebibytes: u32) -> Self {
-        Self::formatted(Command::new("mkfs.ext4").args(["-q", "-F"]), mebibytes)
+        Self::formatted(Cli::program("mkfs.ext4").args(["-q", "-F"]), mebibytes)
     }
 
     /// As [`LoopDisk::make`], with btrfs. Its power cannot be cut.
@@ -66,10 +67,10 @@ impl LoopDisk {
     /// When that fails: the test needs root, loop devices and mkfs.btrfs.
     #[must_use]
     pub fn make_btrfs(mebibytes: u32) -> Self {
-        Self::formatted(Command::new("mkfs.btrfs").arg("-q"), mebibytes)
+        Self::formatted(Cli::program("mkfs.btrfs").arg("-q"), mebibytes)
     }
 
-    fn formatted(mkfs: &mut Command, mebibytes: u32) -> Self {
+    fn formatted(mkfs: Cli, mebibytes: u32) -> Self {
         let folder = TempDir::new().expect("a temporary folder");
         let mut disk = Self {
             folder,
@@ -77,10 +78,11 @@ impl LoopDisk {
         };
         std::fs::create_dir(disk.path()).expect("a new folder");
         let size = format!("{mebibytes}M");
-        run(Command::new("truncate")
+        Cli::program("truncate")
             .args(["-s", &size])
-            .arg(disk.image()));
-        run(mkfs.arg(disk.image()));
+            .arg(disk.image())
+            .ok();
+        mkfs.arg(disk.image()).ok();
         disk.mount();
         disk
     }
@@ -101,14 +103,15 @@ impl LoopDisk {
     pub fn cut_power(&self) {
         const SHUTDOWN: &str = "import fcntl, os, struct, sys\n\
             fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
-        run(Command::new("python3")
+        Cli::program("python3")
             .args(["-c", SHUTDOWN])
-            .arg(self.path()));
+            .arg(self.path())
+            .ok();
     }
 
     /// The machine comes back: mounts the file system again, which replays its journal.
     pub fn power_up(&mut self) {
-        run(Command::new("umount").arg(self.path()));
+        Cli::program("umount").arg(self.path()).ok();
         self.mounted = false;
         self.mount();
     }
@@ -117,7 +120,7 @@ impl LoopDisk {
     pub fn fill(&self) {
         // Writing it all takes many seconds on a slow disk. `fallocate` takes nearly all room at
         // once, and then fails.
-        let mut fallocate = Command::new("fallocate");
+        let fallocate = Cli::program("fallocate");
         let _ = fallocate.args(["-l", "1T"]).arg(self.ballast()).output();
         let ballast = File::options().append(true).open(self.ballast());
         let mut ballast = ballast.expect("fallocate has made the file");
@@ -133,8 +136,8 @@ impl LoopDisk {
 
     /// The number of its loop device, as `MAJOR:MINOR`.
     fn device(&self) -> String {
-        let mut findmnt = Command::new("findmnt");
-        let device = said(findmnt.args(["-n", "-o", "MAJ:MIN"]).arg(self.path()));
+        let findmnt = Cli::program("findmnt");
+        let device = findmnt.args(["-n", "-o", "MAJ:MIN"]).arg(self.path()).ok();
         device.trim().to_owned()
     }
 
@@ -144,12 +147,12 @@ impl LoopDisk {
 
     /// Holds up everything that writes, until [`LoopDisk::thaw`].
     pub fn freeze(&self) {
-        run(Command::new("fsfreeze").arg("-f").arg(self.path()));
+        Cli::program("fsfreeze").arg("-f").arg(self.path()).ok();
     }
 
     /// Ends what [`LoopDisk::freeze`] began.
     pub fn thaw(&self) {
-        run(Command::new("fsfreeze").arg("-u").arg(self.path()));
+        Cli::program("fsfreeze").arg("-u").arg(self.path()).ok();
     }
 
     /// As [`LoopDisk::thaw`], for a test that ended early.
@@ -159,10 +162,11 @@ impl LoopDisk {
     }
 
     fn mount(&mut self) {
-        run(Command::new("mount")
+        Cli::program("mount")
             .args(["-o", "loop"])
             .arg(self.image())
-            .arg(self.path()));
+            .arg(self.path())
+            .ok();
         self.mounted = true;
     }
 }

@@ -1,10 +1,25 @@
 //! What most tests begin with: topics, queues, subscriptions and events of the plainest kind.
 
+mod batches;
+mod brokers;
+mod plugins;
+
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::{Answer, Client, repository};
+use crate::{Answer, Client, awaited, eventually};
+
+pub use self::batches::{BATCH, assert_in_key_order, consume, numbered, numbers, post_all};
+pub use self::brokers::{TOKEN, audit, file_of_tokens, guarded, refused, run, said, three_groups};
+pub use self::plugins::{
+    french, gate_text, moody_text, orders, padded, rules, shipped, upload, upload_version,
+};
+
+/// The id of an account.
+pub const SHOP: &str = "123456789012";
+/// The id of another account.
+pub const BANK: &str = "222222222222";
 
 /// Creates a queue with the defaults.
 #[track_caller]
@@ -117,72 +132,6 @@ pub fn outrun<T>(mut steps: impl FnMut(u64) -> T) -> T {
     panic!("the steps took longer than every timer");
 }
 
-/// Waits until something holds.
-#[track_caller]
-pub fn eventually(what: &str, most: Duration, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < most, "not within {most:?}: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// A plugin that ships with the broker, as `plugins/build` made it.
-pub fn shipped(name: &str) -> Vec<u8> {
-    let path = repository().join(format!("plugins/guests/dist/{name}.wasm"));
-    std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Uploads a component as NAME 1.0.0.
-#[track_caller]
-pub fn upload(client: &Client, name: &str, component: &[u8]) -> Answer {
-    upload_version(client, name, "1.0.0", component)
-}
-
-/// Uploads a component.
-#[track_caller]
-pub fn upload_version(client: &Client, name: &str, version: &str, component: &[u8]) -> Answer {
-    let path = format!("/v1/plugins/{name}/versions/{version}");
-    client.send(
-        "PUT",
-        &path,
-        &[("content-type", "application/wasm")],
-        component,
-    )
-}
-
-/// The text of a file in `plugins/host/tests/host/fixtures`.
-fn fixture(name: &str) -> String {
-    let folder = repository().join("plugins/host/tests/host/fixtures");
-    std::fs::read_to_string(folder.join(name)).expect("a fixture")
-}
-
-/// The source of a router plugin that does what the first letter of an event's type says.
-pub fn moody_text() -> String {
-    fixture("shell.wat").replace("{{core module}}", &fixture("moody.wat"))
-}
-
-/// The source of an admission plugin that refuses the events whose type starts with `letter`. It
-/// traps on `t`, and replaces the data for `c`.
-pub fn gate_text(letter: char) -> String {
-    let letter = format!("(i32.const {})", u32::from(letter));
-    fixture("gate.wat").replace("(i32.const 114)", &letter)
-}
-
-/// The router, made so large by a section that nobody reads.
-pub fn padded(bytes: usize) -> Vec<u8> {
-    let mut component = shipped("content-router");
-    // The section has a number, its length in four groups of seven bits, and zeros.
-    let length = bytes - component.len() - 5;
-    component.push(0);
-    component.extend((0..4).map(|group| {
-        let bits = (length >> (7 * group) & 0x7f) as u8;
-        if group < 3 { bits | 0x80 } else { bits }
-    }));
-    component.resize(bytes, 0);
-    component
-}
-
 /// Moves a `topic` or `queue` to a data group, and waits until it has arrived.
 #[track_caller]
 pub fn move_to(client: &Client, (kind, name): (&str, &str), group: u32) {
@@ -192,4 +141,47 @@ pub fn move_to(client: &Client, (kind, name): (&str, &str), group: u32) {
         assert!([200, 202, 409].contains(&response.status), "{response:?}");
         response.json()["is_moving"] == false
     });
+}
+
+/// The JSON at `/v1/PATH`.
+#[track_caller]
+pub fn get(client: &Client, path: &str) -> Value {
+    client.get(&format!("/v1/{path}")).with(200).json()
+}
+
+/// The number of ready messages in a queue.
+#[track_caller]
+pub fn ready(client: &Client, queue: &str) -> Value {
+    get(client, &format!("queues/{queue}"))["counters"]["ready"].take()
+}
+
+/// Repeats a request to `/v1/cluster/move` until the move is complete.
+#[track_caller]
+pub fn relocate(client: &Client, request: &Value) {
+    eventually("the move", Duration::from_secs(120), || {
+        let response = client.post("/v1/cluster/move", request);
+        assert!(
+            response.status < 300 || response.status > 500,
+            "{}",
+            response.text()
+        );
+        response.status == 200
+    });
+}
+
+/// Posts JSON with an idempotency key.
+#[track_caller]
+pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
+    let headers = [
+        ("content-type", "application/json"),
+        ("idempotency-key", key),
+    ];
+    client.send("POST", path, &headers, body.to_string().as_bytes())
+}
+
+/// Waits until the job or deployment at `path` no longer runs, and returns it.
+#[track_caller]
+pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
+    let job = || client.get(path).with(200).json();
+    awaited(path, most, job, |job| job["state"] != "running")
 }

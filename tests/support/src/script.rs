@@ -34,14 +34,13 @@ mod step;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::cli::Cli;
 use crate::client::Client;
 use crate::endpoint::Endpoint;
-use crate::program::said;
 pub use pattern::differences;
 use step::{Request, Step};
 
@@ -201,15 +200,15 @@ impl Session {
 
     fn send_signed(&self, action: &str, request: &Request) -> (u16, Value) {
         let key = request.option("key").expect("sqs= comes with key=");
-        let mut curl = Command::new("curl");
-        curl.envs(self.clock.iter().cloned())
+        let output = Cli::program("curl")
+            .envs(self.clock.iter().cloned())
             .args(["--silent", "--show-error", "--noproxy", "*"])
             .args(["--aws-sigv4", "aws:amz:us-east-1:sqs", "--user", key])
             .args(["--header", "content-type: application/x-amz-json-1.0"])
             .args(["--header", &format!("x-amz-target: AmazonSQS.{action}")])
             .args(["--data", &request.body, "--write-out", "\n%{http_code}"])
-            .arg(format!("{}{}", self.url, request.path));
-        let output = said(&mut curl);
+            .arg(format!("{}{}", self.url, request.path))
+            .ok();
         let (body, status) = output.rsplit_once('\n').expect("a status");
         (status.parse().expect("a status"), json_or_text(body))
     }

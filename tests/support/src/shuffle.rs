@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::intercept::{self, Installed, Interceptor};
-use crate::scene::eventually;
+use crate::wait::eventually;
 
 /// A write starts moves with a probability of 1 / (this number + the rounds of moves so far).
 const FIRST_ODDS: u32 = 3;

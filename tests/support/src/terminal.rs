@@ -2,11 +2,11 @@
 
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use crate::millrace;
+use crate::{Wait, millrace};
 
 const PRINT_MAX: Duration = Duration::from_secs(60);
 
@@ -36,16 +36,15 @@ impl Terminal {
 
     /// Waits until the command has printed `part`, and returns all that it has printed.
     pub fn wait_for(&self, part: &str) -> String {
-        let began = Instant::now();
-        loop {
+        Wait::at_most(PRINT_MAX).every_ms(50).value(part, || {
             let printed = std::fs::read(self.printed.path()).expect("readable");
             let text = String::from_utf8_lossy(&printed).replace('\r', "");
             if text.contains(part) {
-                return text;
+                Ok(text)
+            } else {
+                Err(text)
             }
-            assert!(began.elapsed() < PRINT_MAX, "no {part} in {text}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        })
     }
 
     /// Types `keys`; `\x03` is Ctrl-C.

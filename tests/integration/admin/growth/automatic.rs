@@ -2,11 +2,14 @@
 
 use std::thread;
 
-use millrace_tests::{Broker, Client, Cluster, Groups};
+use millrace_tests::{Broker, Client, Cluster, Groups, eventually};
 use serde_json::json;
 
-use super::{BALANCING, PATIENCE, consume, get, numbered, post_all, ready, relocate, three_groups};
-use crate::scene::{eventually, queue, queue_with, subscribe, topic};
+use super::{BALANCING, PATIENCE};
+use crate::scene::{
+    consume, get, numbered, post_all, queue, queue_with, ready, relocate, subscribe, three_groups,
+    topic,
+};
 
 pub(super) fn balanced() -> Broker {
     let broker = three_groups();
@@ -88,8 +91,7 @@ fn a_removed_node_cannot_turn_balancing_on() {
     let mut cluster = Cluster::start_with(3, Groups::Fixed(1));
     assert!(cluster.node(3).stop().success());
     cluster.wait("the removal", |it| {
-        let removal = it.command(1, &["remove", "3"]);
-        removal.status.success().then_some(())
+        it.command(1, &["remove", "3"]).is_ok().then_some(())
     });
     cluster.node(3).set("MILLRACE_BALANCE", "true");
     cluster.node(3).spawn();

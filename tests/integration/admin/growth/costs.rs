@@ -3,8 +3,7 @@
 use millrace_tests::{Client, Cluster, Groups};
 use serde_json::json;
 
-use super::{numbered, post_all};
-use crate::scene::{queue_with, subscribe, topic};
+use crate::scene::{numbered, post_all, queue_with, subscribe, topic};
 
 const REQUESTS: u32 = 100;
 

@@ -1,16 +1,14 @@
 //! Groups that are emptied and removed.
 
-use std::process::Command;
-
-use millrace_tests::{Broker, Client, millrace};
+use millrace_tests::{Broker, Cli, Client, eventually};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{
-    BALANCING, PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all,
-    ready, relocate, three_groups,
+use super::{BALANCING, PATIENCE};
+use crate::scene::{
+    assert_in_key_order, audit, consume, get, numbered, numbers, post_all, queue, queue_with,
+    ready, receive_with, relocate, subscribe, three_groups, topic,
 };
-use crate::scene::{eventually, queue, queue_with, receive_with, subscribe, topic};
 
 fn resize(client: &Client, expected: &[u64]) {
     client
@@ -27,21 +25,9 @@ fn resize(client: &Client, expected: &[u64]) {
 
 fn restart_and_restore(broker: &mut Broker, folder: &TempDir) -> [Broker; 2] {
     broker.kill();
-    let run = |args: &[&str]| {
-        let output = Command::new(millrace())
-            .args(args)
-            .current_dir(folder)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
-    run(&[
-        "backup",
-        "--to",
-        "offline",
-        "--data",
-        broker.data().to_str().unwrap(),
-    ]);
+    let run = |args: &[&str]| Cli::new(args).dir(folder).ok();
+    let data = broker.data().to_str().unwrap();
+    run(&["backup", "--to", "offline", "--data", data]);
     broker.restart();
     run(&["backup", "--to", "online", "--server", broker.url()]);
     let restore = |name: &str| {

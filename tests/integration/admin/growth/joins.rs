@@ -1,16 +1,13 @@
-//! What a join checks and records, and what a cluster says when it lacks nodes.
+//! The checks and records of a join, and the diagnosis of a cluster with too few nodes.
 
-use std::process::Command;
-
-use millrace_tests::{Cluster, millrace};
+use millrace_tests::{Cluster, cli};
 use serde_json::json;
 
-use super::{QUEUES, assert_join_fails, get, run, scattered};
+use super::{QUEUES, assert_join_fails, run, scattered};
+use crate::scene::get;
 
 fn doctor(cluster: &Cluster, node: u64) -> String {
-    let mut command = Command::new(millrace());
-    let output = command.args(["doctor", "--server", &cluster.url(node)]);
-    String::from_utf8(output.output().unwrap().stdout).unwrap()
+    cli("doctor").server(&cluster.url(node)).run().stdout
 }
 
 #[test]

@@ -4,13 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, Groups};
+use millrace_tests::{Broker, Client, Groups, eventually};
 use serde_json::{Value, json};
 
 use super::automatic::{balanced, group};
-use super::{BALANCING, PATIENCE, get, numbered, post_all, ready, relocate};
-use crate::rollout::backtests::{french, orders, rules};
-use crate::scene::{eventually, queue, queue_with, receive_with, subscribe, topic};
+use super::{BALANCING, PATIENCE};
+use crate::scene::{
+    french, get, numbered, orders, post_all, queue, queue_with, ready, receive_with, relocate,
+    rules, subscribe, topic,
+};
 
 /// Runs `steps` while a resource moves back and forth.
 fn while_moving(mut broker: Broker, (kind, name): (&str, &str), steps: impl FnOnce(&Client)) {

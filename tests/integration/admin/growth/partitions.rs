@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use millrace_tests::{Broker, Client, Endpoint};
+use millrace_tests::{Broker, Client, Endpoint, eventually};
 use serde_json::{Value, json};
 
-use super::{
-    PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all, ready,
-    relocate, scattered, three_groups,
-};
+use super::{PATIENCE, scattered};
 use crate::scene::{
-    counter, eventually, queue, queue_with, receive, receive_with, send, settle, subscribe, topic,
+    assert_in_key_order, audit, consume, counter, get, numbered, numbers, post_all, queue,
+    queue_with, ready, receive, receive_with, relocate, send, settle, subscribe, three_groups,
+    topic,
 };
 
 fn partitions_of(messages: &[Value]) -> BTreeSet<u64> {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use millrace_tests::Client;
+use millrace_tests::{Client, eventually};
 use serde_json::json;
 
-use super::{
-    PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all, ready,
-    three_groups,
+use super::PATIENCE;
+use crate::scene::{
+    assert_in_key_order, audit, consume, counter, get, numbered, numbers, post_all, queue_with,
+    ready, receive, subscribe, three_groups, topic,
 };
-use crate::scene::{counter, eventually, queue_with, receive, subscribe, topic};
 
 fn set_partitions(client: &Client, count: u32) {
     let mut config = get(client, "queues/q");

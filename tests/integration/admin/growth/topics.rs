@@ -1,17 +1,16 @@
 //! Topics that move between groups.
 
-use std::process::Command;
 use std::thread;
 
-use millrace_tests::{Broker, Client, millrace};
+use millrace_tests::{Broker, Cli, Client, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{
-    BALANCING, PATIENCE, assert_in_key_order, audit, consume, get, numbered, numbers, post_all,
-    relocate, three_groups,
+use super::{BALANCING, PATIENCE};
+use crate::scene::{
+    assert_in_key_order, audit, consume, get, numbered, numbers, post_all, queue, queue_with,
+    relocate, subscribe, three_groups, topic,
 };
-use crate::scene::{eventually, queue, queue_with, subscribe, topic};
 
 fn move_topic(client: &Client, name: &str, group: u32) {
     relocate(client, &json!({"topic": name, "group": group}));
@@ -197,14 +196,7 @@ fn a_backup_during_moves_restores_the_topic_and_the_partitions() {
         "s",
         &json!({"run": "from_events", "to": {"queue": "q"}}),
     );
-    let cli = |args: &[&str]| {
-        let output = Command::new(millrace())
-            .args(args)
-            .current_dir(&folder)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
+    let cli = |args: &[&str]| Cli::new(args).dir(&folder).ok();
     for (count, group) in [(500, 2), (1_000, 3)] {
         let (backup, data) = (format!("backup-{group}"), format!("data-{group}"));
         post_all(

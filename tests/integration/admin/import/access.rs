@@ -1,15 +1,12 @@
 //! Credentials, TLS and accounts of the source.
 
-use std::process::Command;
-
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, cli, eventually};
 use serde_json::json;
 
-use super::{command, ended, import, started, with_flags};
-use crate::auth::accounts::{BANK, SHOP};
-use crate::auth::tokens::{TOKEN, file_of_tokens};
+use super::{command, import};
 use crate::scene::{
-    counter, drain, queue, queue_with, receive, send, settle, shipped, subscribe, topic, upload,
+    BANK, SHOP, TOKEN, counter, drain, file_of_tokens, queue, queue_with, receive, send, settle,
+    shipped, subscribe, topic, upload,
 };
 use crate::{catalog::components, plugins::hostile};
 
@@ -21,34 +18,25 @@ fn the_source_has_its_own_token_and_certificate() {
         "--operator-tokens",
         tokens.to_str().unwrap(),
     ];
-    let (mut source, target) = (with_flags(&flags), Broker::start());
+    let (mut source, target) = (Broker::with_flags(&flags), Broker::start());
     source.spawn();
     source.try_listen().unwrap();
     let ca = source.data().join("tls/certificate.pem");
     for line in ["queue create q", "send q hello"] {
-        crate::scene::eventually(line, super::PATIENCE, || {
-            let mut own = Command::new(millrace());
-            own.args(line.split(' ')).args(["--server", source.url()]);
-            let own = own.env("MILLRACE_TOKEN", TOKEN).env("MILLRACE_CA", &ca);
-            own.output().unwrap().status.success()
+        eventually(line, super::PATIENCE, || {
+            let own = cli(line).server(source.url()).token(Some(TOKEN));
+            own.env("MILLRACE_CA", &ca).run().is_ok()
         });
     }
     let import = || command(source.url(), &target);
-    let (_, errors) = ended(&mut import(), 1);
+    let errors = import().run().exits(1).stderr;
     assert!(errors.contains("--from-ca"), "{errors}");
     // The token of the target is not sent to the source.
-    let (_, errors) = ended(
-        import()
-            .arg("--from-ca")
-            .arg(&ca)
-            .env("MILLRACE_TOKEN", TOKEN),
-        1,
-    );
+    let trusting = || import().arg("--from-ca").arg(&ca);
+    let errors = trusting().token(Some(TOKEN)).run().exits(1).stderr;
     assert!(errors.contains("unauthenticated"), "{errors}");
     assert!(errors.contains("--from-token-file"), "{errors}");
-    let mut allowed = import();
-    allowed.arg("--from-ca").arg(&ca);
-    ended(allowed.arg("--from-token-file").arg(&tokens), 0);
+    trusting().arg("--from-token-file").arg(&tokens).ok();
     assert_eq!(drain(&target.client(), "q"), ["hello"]);
 }
 
@@ -89,10 +77,9 @@ fn all_accounts_are_copied_or_the_one_that_is_named() {
     }
     to.get("/v1/queues/q").expect(404);
 
-    ended(
-        command(source.url(), &target).args(["--from-account", BANK]),
-        0,
-    );
+    command(source.url(), &target)
+        .args(["--from-account", BANK])
+        .ok();
     assert_eq!(counter(&to, "dead", "ready"), 1);
 }
 
@@ -103,7 +90,7 @@ fn a_plugin_that_the_target_refuses_is_not_replaced_by_a_shipped_one() {
     let keys = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(keys.path(), pem).unwrap();
     let source = Broker::start();
-    let target = started(&["--plugin-keys", keys.path().to_str().unwrap()]);
+    let target = Broker::start_with_flags(&["--plugin-keys", keys.path().to_str().unwrap()]);
     let (from, to) = (source.client(), target.client());
     topic(&from, "t");
     queue(&from, "q");

@@ -2,45 +2,44 @@
 
 mod faults;
 
-use std::process::Command;
-
-use millrace_tests::{Broker, Endpoint, millrace};
+use millrace_tests::{Broker, Cli, Endpoint, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, ended, started};
-use crate::auth::tokens::{TOKEN, file_of_tokens};
-use crate::scene::{counter, eventually};
+use super::PATIENCE;
+use crate::scene::{TOKEN, counter, file_of_tokens};
 
 const FLAGS: [&str; 2] = ["--aws-account=123456789012", "--push-allow=127.0.0.0/8"];
 const QUEUE: &str = "arn:aws:sqs:us-east-1:123456789012";
 const TOPIC: &str = "arn:aws:sns:us-east-1:123456789012";
 
-fn with_credentials() -> Command {
-    let mut command = Command::new(millrace());
-    command.env_clear().envs([
+fn started() -> Broker {
+    Broker::start_with_flags(&FLAGS)
+}
+
+fn with_credentials(args: &[&str]) -> Cli {
+    Cli::new(args).env_clear().envs([
         ("AWS_REGION", "us-east-1"),
         ("AWS_ACCESS_KEY_ID", "AKIDhidden"),
         ("AWS_SECRET_ACCESS_KEY", "hidden"),
         ("TENCENTCLOUD_REGION", "ap-guangzhou"),
         ("TENCENTCLOUD_SECRET_ID", "AKIDhidden"),
         ("TENCENTCLOUD_SECRET_KEY", "hidden"),
-    ]);
-    command
+    ])
 }
 
-fn import(cloud: &str, url: &str) -> Command {
-    let mut command = with_credentials();
-    command.args(["import", "--from", cloud, "--endpoint", url]);
-    if cloud == "cmq" {
-        command.args(["--data-endpoint", url]);
+fn import(cloud: &str, url: &str) -> Cli {
+    let command = with_credentials(&["import", "--from", cloud, "--endpoint", url]);
+    match cloud {
+        "cmq" => command.args(["--data-endpoint", url]),
+        _ => command,
     }
-    command
 }
 
 /// The file and the findings.
 #[track_caller]
-fn converted(command: &mut Command, code: i32) -> (Value, String) {
-    let (file, findings) = ended(command, code);
+fn converted(command: Cli, code: i32) -> (Value, String) {
+    let import = command.run().exits(code);
+    let (file, findings) = (import.stdout, import.stderr);
     assert!(
         !file.contains("hidden") && !file.contains("Token="),
         "{file}"
@@ -50,8 +49,7 @@ fn converted(command: &mut Command, code: i32) -> (Value, String) {
 
 #[track_caller]
 fn run(broker: &Broker, arguments: &[&str]) -> String {
-    let server = ["--server", broker.url()];
-    ended(with_credentials().args(arguments).args(server), 0).0
+    with_credentials(arguments).server(broker.url()).ok()
 }
 
 fn apply(broker: &Broker, file: &Value) {
@@ -176,7 +174,7 @@ fn declare_aws(broker: &Broker) {
 
 #[test]
 fn sqs_and_sns_resources_equal_those_created_through_their_apis() {
-    let (source, target) = (started(&FLAGS), started(&FLAGS));
+    let (source, target) = (started(), started());
     declare_aws(&source);
     let (file, findings) = converted(
         import("aws", source.url()).args(["--server", target.url()]),
@@ -205,7 +203,7 @@ fn sqs_and_sns_resources_equal_those_created_through_their_apis() {
 
 #[test]
 fn a_selection_includes_referenced_queues_without_links() {
-    let source = started(&FLAGS);
+    let source = started();
     declare_aws(&source);
     let select =
         |cloud, prefix| converted(import(cloud, source.url()).args(["--prefix", prefix]), 0);
@@ -223,7 +221,7 @@ fn a_selection_includes_referenced_queues_without_links() {
 
 #[test]
 fn subscriptions_that_cannot_move_are_listed_and_not_contacted() {
-    let (source, hook) = (started(&FLAGS), Endpoint::answering(200));
+    let (source, hook) = (started(), Endpoint::answering(200));
     sns(&source, "CreateTopic&Name=sales", &[]);
     subscribe(&source, "sales", &format!("{}?hidden", hook.url()), &[]);
     subscribe(
@@ -235,7 +233,7 @@ fn subscriptions_that_cannot_move_are_listed_and_not_contacted() {
     eventually("the source's request", PATIENCE, || {
         hook.posted().len() == 1
     });
-    let (file, findings) = converted(&mut import("sns", source.url()), 0);
+    let (file, findings) = converted(import("sns", source.url()), 0);
     assert_eq!(names(&file), ["topics"]);
     assert_contains(
         &findings,
@@ -246,7 +244,7 @@ fn subscriptions_that_cannot_move_are_listed_and_not_contacted() {
 
 #[test]
 fn cmq_resources_equal_those_created_through_its_api() {
-    let (source, target, hook) = (started(&FLAGS), started(&FLAGS), Endpoint::answering(200));
+    let (source, target, hook) = (started(), started(), Endpoint::answering(200));
     // More than one page.
     let plain = (0..51).map(|number| json!({"QueueName": format!("q{number}")}));
     for queue in plain.chain([
@@ -276,7 +274,7 @@ fn cmq_resources_equal_those_created_through_its_api() {
     let (part, _) = converted(import("cmq", source.url()).arg("--prefix=order"), 0);
     assert_eq!(names(&part["queues"]), ["orders", "q1", "q9"]);
     assert_eq!(names(&part["links"]), ["cmq-orders"]);
-    let (file, findings) = converted(&mut import("cmq", source.url()), 0);
+    let (file, findings) = converted(import("cmq", source.url()), 0);
     assert_contains(
         &findings,
         &["54 links", "queue b, Transaction", "--push-allow"],
@@ -306,20 +304,16 @@ fn profiles_give_the_credentials_and_the_region() {
         )
     });
     let run = |profile: &str| {
-        let mut command = import("sqs", source.url());
-        command
-            .env_clear()
-            .env("HOME", home.path())
-            .env("AWS_PROFILE", profile);
-        command.output().unwrap()
+        let command = import("sqs", source.url()).env_clear();
+        let command = command.env("HOME", home.path());
+        command.env("AWS_PROFILE", profile).run()
     };
     for profile in ["keys", "process"] {
-        let output = run(profile);
-        assert!(output.status.success(), "{output:?}");
+        run(profile).ok();
         let signed = &source.posted().pop().unwrap().headers["authorization"];
         assert!(signed.contains(&format!("AKID{profile}/")) && signed.contains("/eu-west-1/"));
     }
-    assert!(String::from_utf8_lossy(&run("sso").stderr).contains("credential_process"));
+    assert!(run("sso").stderr.contains("credential_process"));
 }
 
 #[test]
@@ -338,8 +332,7 @@ fn a_rewind_period_of_tdmq_raises_the_retention() {
         );
         std::io::Write::write_all(&mut stream, response.as_bytes())
     });
-    let mut command = with_credentials();
-    command.args(["import", "--from", "cmq", "--endpoint", source.url()]);
+    let command = with_credentials(&["import", "--from", "cmq", "--endpoint", source.url()]);
     let (file, findings) = converted(command.args(["--data-endpoint", "https://cmq.invalid"]), 0);
     assert_eq!(file["queues"]["jobs"]["rewind_seconds"], 86_400);
     assert_contains(&findings, &["raised to 86400 s"]);
@@ -349,7 +342,7 @@ fn a_rewind_period_of_tdmq_raises_the_retention() {
 fn requests_are_signed_and_need_only_read_access() {
     let (_folder, tokens) = file_of_tokens(TOKEN);
     let tokens = tokens.to_str().unwrap();
-    let source = started(&["--operator-tokens", tokens]);
+    let source = Broker::start_with_flags(&["--operator-tokens", tokens]);
     let operator = |line: &str| {
         let words = line.split(' ').chain(["--token-file", tokens]);
         run(&source, &words.collect::<Vec<_>>())
@@ -373,10 +366,10 @@ fn requests_are_signed_and_need_only_read_access() {
             "AuthFailure",
         ),
     ] {
-        let mut command = import(cloud, source.url());
-        command.env(id, key["access_key_id"].as_str().unwrap());
-        assert_contains(&ended(&mut command, 1).1, &[code]);
-        command.env(secret, key["secret_access_key"].as_str().unwrap());
-        assert_contains(&converted(&mut command, 0).1, &["1 queue, 1 topic"]);
+        let with_id =
+            || import(cloud, source.url()).env(id, key["access_key_id"].as_str().unwrap());
+        assert_contains(&with_id().run().exits(1).stderr, &[code]);
+        let signed = with_id().env(secret, key["secret_access_key"].as_str().unwrap());
+        assert_contains(&converted(signed, 0).1, &["1 queue, 1 topic"]);
     }
 }

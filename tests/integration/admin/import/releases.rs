@@ -1,13 +1,12 @@
-//! One scene with what every release offers, imported from each of them.
+//! Imports the same resources and messages from each release.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use millrace_tests::{Broker, Client, millrace, repository};
+use millrace_tests::{Broker, Cli, Client, cli, repository};
 use serde_json::{Value, json};
 
-use super::{command, ended, events, import, listed, messages, send_numbers, with_flags};
+use super::{command, events, import, listed, messages, send_numbers};
 use crate::plugins::hostile::publish_kinds;
 use crate::scene::{
     counter, drain, queue, queue_with, receive, receive_with, settle, subscribe, topic, upload,
@@ -62,7 +61,8 @@ pub(super) fn check_import_from(source: &Broker, plugin: &[u8]) {
     let (from, to) = (source.client(), target.client());
     fill(&from, plugin);
     let before = contents(&from);
-    let (report, progress) = ended(&mut command(source.url(), &target), 0);
+    let first = command(source.url(), &target).run().exits(0);
+    let (report, progress) = (first.stdout, first.stderr);
     assert!(progress.contains("queue q: 1101 copied"), "{progress}");
     assert!(report.contains("queue q: 3 leases"), "{report}");
     assert!(contents(&from) == before, "the source has changed");
@@ -113,16 +113,18 @@ pub(super) fn check_import_from(source: &Broker, plugin: &[u8]) {
 fn released_plugin(commit: &str) -> Vec<u8> {
     let [shell, core] = ["shell", "moody"].map(|name| {
         let file = format!("{commit}:plugins/host/tests/host/fixtures/{name}.wat");
-        let mut git = Command::new("git");
-        ended(git.current_dir(repository()).args(["show", &file]), 0).0
+        Cli::program("git")
+            .dir(repository())
+            .args(["show", &file])
+            .ok()
     });
     wat::parse_str(shell.replace("{{core module}}", &core)).unwrap()
 }
 
 fn released(commit: &str, flags: &[&str]) -> Broker {
-    let mut script = Command::new(repository().join("tests/release/binary"));
-    let (path, _) = ended(script.arg(commit), 0);
-    let mut broker = with_flags(flags);
+    let script = Cli::program(repository().join("tests/release/binary"));
+    let path = script.arg(commit).ok();
+    let mut broker = Broker::with_flags(flags);
     broker.use_binary(repository().join(path.trim()));
     broker.restart();
     broker
@@ -184,11 +186,11 @@ const IDENTITIES: [&str; 4] = [
 /// `serve` and `check` name the steps, and write nothing.
 fn check_refusal(data: &Path) {
     let before = files(data);
-    let mut broker = with_flags(&["--tls-self-signed"]);
+    let mut broker = Broker::with_flags(&["--tls-self-signed"]);
     broker.keep_data_in(data.to_owned());
     broker.spawn();
     assert!(broker.try_listen().is_err());
-    let (_, checked) = ended(Command::new(millrace()).arg("check").arg(data), 1);
+    let checked = cli("check").arg(data).run().exits(1).stderr;
     for refusal in [broker.log(), checked] {
         assert!(refusal.contains("millrace import --from"), "{refusal}");
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_tests::{Broker, Endpoint};
+use millrace_tests::{Broker, Endpoint, eventually};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow, deny};
@@ -228,7 +228,7 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     let log = "/v1/plugins/jq/versions/1.1.0/logs";
     let shows = |caller: &Caller| caller.read(log).to_string().contains("4111 1111");
     let most = std::time::Duration::from_secs(120);
-    crate::scene::eventually("the line", most, || shows(&operator));
+    eventually("the line", most, || shows(&operator));
     let user = operator.user("user", &[allow("subscription:* plugin:get", "*")]);
     assert!(!shows(&user));
     let user = operator.user("unlinked", &[allow("*", "*"), deny("link:put", "*")]);
@@ -287,7 +287,7 @@ fn failures_quote_events_only_to_those_who_may_peek() {
         "/v1/queues/pay/diagnosis",
         "/v1/topics/t/subscriptions/s/redo",
     ] {
-        crate::scene::eventually(path, super::SOON, || {
+        eventually(path, super::SOON, || {
             operator.get(path).text().contains(CARD)
         });
         assert!(!viewer.get(path).with(200).text().contains(CARD), "{path}");

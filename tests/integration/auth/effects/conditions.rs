@@ -4,8 +4,7 @@ use millrace_tests::{Answer, Broker};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow};
-use crate::auth::accounts::SHOP;
-use crate::messaging::idempotency::broker_with;
+use crate::scene::SHOP;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
@@ -80,7 +79,7 @@ fn a_request_without_tls_is_denied_in_every_protocol() {
 
 #[test]
 fn behind_an_https_proxy_requests_count_as_tls_unless_the_proxy_says_otherwise() {
-    let broker = broker_with(&["--public-url", "https://broker.test"]);
+    let broker = Broker::start_with_flags(&["--public-url", "https://broker.test"]);
     let operator = Caller::operator(&broker);
     operator.create("/v1/queues/q", &json!({}));
     let ann = operator.user("ann", &[allow("*", "*")]);
@@ -216,7 +215,7 @@ fn conditions_give_no_more_than_they_say() {
 
 #[test]
 fn format_1_refuses_conditions_before_it_creates_anything() {
-    let broker = broker_with(&["--format-version-max", "1"]);
+    let broker = Broker::start_with_flags(&["--format-version-max", "1"]);
     let operator = Caller::operator(&broker);
     let policy = document(&[tls_only("sqs:*")]);
     let request = json!({"QueueName": "q", "Attributes": {"Policy": policy}});

@@ -4,7 +4,7 @@ use millrace_tests::{Answer, Broker};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow};
-use crate::auth::accounts::{BANK, SHOP};
+use crate::scene::{BANK, SHOP};
 
 fn statement(effect: &str, action: &str, resource: &str) -> Value {
     let actions: Vec<_> = action.split(' ').collect();

@@ -1,10 +1,10 @@
 //! The diagnosis and sorted lists reveal only what the caller may read.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
 use super::caller::{Caller, allow};
-use crate::scene::{eventually, queue_with, send};
+use crate::scene::{queue_with, send};
 
 #[test]
 fn a_user_gets_only_the_findings_of_readable_resources() {

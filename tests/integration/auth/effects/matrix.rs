@@ -2,13 +2,13 @@
 //! one takes the actions whose effect other calls have too, and tries those calls: as a user who is
 //! denied only that action, and then as an administrator, who must achieve the effect.
 
-use millrace_tests::{Answer, Broker, Endpoint};
+use millrace_tests::{Answer, Broker, Endpoint, eventually};
 use serde_json::{Value, json};
 
 use super::SOON;
 use super::caller::{Caller, DEFAULT, allow, deny};
 use crate::jobs::push;
-use crate::scene::eventually;
+use crate::scene::orders;
 
 const PAY: &str = "/v1/queues/pay";
 const NEW: &str = "/v1/topics/t/subscriptions/new";
@@ -305,7 +305,7 @@ fn stored_settings_can_be_confirmed_and_relaxed_with_put_alone() {
 #[test]
 fn a_redo_needs_peek_and_respects_a_denied_purge() {
     let broker = Broker::start();
-    crate::rollout::backtests::orders(&broker.client());
+    orders(&broker.client());
     let operator = Caller::operator(&broker);
     let redo = |caller: &Caller, dry_run: bool| {
         let order = json!({"from": {"sequence": 1}, "dry_run": dry_run});

@@ -4,7 +4,7 @@ use millrace_tests::Broker;
 use serde_json::{Value, json};
 
 use super::caller::{Caller, DEFAULT, allow, deny};
-use crate::auth::accounts::{BANK, SHOP};
+use crate::scene::{BANK, SHOP};
 
 const ROUTE: &str = "/v1/topics/t/subscriptions/s";
 

@@ -1,13 +1,12 @@
 //! Responses leave out what their reader may not `get`.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
 use super::SOON;
 use super::caller::{Caller, allow};
-use crate::auth::accounts::{BANK, SHOP};
 use crate::plugins::hostile::{publish_kinds, set_up};
-use crate::scene::eventually;
+use crate::scene::{BANK, SHOP};
 
 #[test]
 fn a_publisher_of_another_account_learns_no_names() {

@@ -4,13 +4,12 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Instant;
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
 use super::SOON;
 use super::caller::{Caller, allow};
-use crate::auth::tokens::{TOKEN, file_of_tokens, guarded};
-use crate::scene::eventually;
+use crate::scene::{TOKEN, file_of_tokens, guarded};
 
 const KEPT: &str = "fedcba9876543210fedcba9876543210";
 

@@ -1,13 +1,12 @@
 //! The messages, links and tokens of SNS.
 
-use millrace_tests::{Broker, Endpoint, Posted};
+use millrace_tests::{Broker, Endpoint, Posted, eventually};
 use serde_json::{Value, json};
 
 use super::SOON;
 use super::caller::{Caller, allow, deny};
-use crate::auth::accounts::SHOP;
 use crate::jobs::push;
-use crate::scene::{eventually, shipped, upload};
+use crate::scene::{SHOP, shipped, upload};
 
 const ROUTE: &str = "/v1/topics/t/subscriptions/s";
 

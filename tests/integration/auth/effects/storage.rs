@@ -1,13 +1,11 @@
-//! The limits of an account, a queue and a topic hold on every way in.
+//! The limits of an account, a queue and a topic apply however an event arrives.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, eventually};
 use serde_json::{Value, json};
 
 use super::SOON;
 use super::caller::Caller;
-use crate::auth::accounts::SHOP;
-use crate::rollout::backtests::rules;
-use crate::scene::{drain, eventually, queue_with, send, shipped};
+use crate::scene::{SHOP, drain, queue_with, rules, send, shipped};
 
 const FOLLOW: &str = "/v1/topics/t/subscriptions/follow";
 

@@ -4,8 +4,7 @@ use millrace_tests::Broker;
 use serde_json::{Value, json};
 
 use super::{apply, export, file, path, run};
-use crate::auth::accounts::SHOP;
-use crate::scene::{queue, queue_with, shipped, subscribe, topic, upload};
+use crate::scene::{SHOP, queue, queue_with, shipped, subscribe, topic, upload};
 
 /// One resource for each kind of refusal, beside good ones that they depend on.
 fn mixed_file() -> Value {

@@ -4,7 +4,7 @@ use millrace_tests::{Broker, closed_address};
 use serde_json::json;
 
 use super::{SECRET, apply, export, run, three_accounts};
-use crate::auth::accounts::{BANK, SHOP};
+use crate::scene::{BANK, SHOP};
 
 #[test]
 fn all_accounts_move_to_another_broker_and_omissions_are_named() {

@@ -3,12 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, Setting, closed_address};
+use millrace_tests::{Broker, Client, Cluster, Setting, closed_address, eventually};
 use serde_json::{Value, json};
 
 use super::{file, path, run, three_accounts};
-use crate::auth::accounts::{BANK, SHOP};
-use crate::scene::{counter, eventually, queue, send};
+use crate::scene::{BANK, SHOP, counter, queue, send};
 
 const TOKEN: &str = "a-token-of-the-operator-for-tests";
 

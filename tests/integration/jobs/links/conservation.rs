@@ -3,8 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Site;
-use crate::admin::growth::{get, numbered, post_all, relocate};
-use crate::scene::{queue, queue_with};
+use crate::scene::{get, numbered, numbers, post_all, queue, queue_with, relocate};
 
 fn event_with(number: u64, name: &str, value: impl Into<Value>) -> Value {
     let mut event = numbered(number);
@@ -14,7 +13,7 @@ fn event_with(number: u64, name: &str, value: impl Into<Value>) -> Value {
 
 fn retained(site: &Site) -> Vec<u64> {
     let events = get(&site.client, "topics/t/events?limit=1000")["items"].take();
-    crate::admin::growth::numbers(events.as_array().unwrap())
+    numbers(events.as_array().unwrap())
 }
 
 #[test]

@@ -4,12 +4,14 @@ use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, Site};
-use crate::admin::growth::{consume, get, numbered, numbers, post_all, ready};
-use crate::scene::{counter, eventually, queue, queue_with, receive, receive_with, settle};
+use crate::scene::{
+    consume, counter, get, numbered, numbers, post_all, queue, queue_with, ready, receive,
+    receive_with, settle,
+};
 
 fn receive_counts(site: &Site, queue: &str) -> Vec<u64> {
     let items = get(&site.client, &format!("queues/{queue}/messages?limit=1000"))["items"].take();

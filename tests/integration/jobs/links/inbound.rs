@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, Site};
-use crate::admin::growth::{assert_in_key_order, audit, consume, numbered, numbers, post_all};
-use crate::scene::{counter, eventually, queue, receive, receive_with};
+use crate::scene::{
+    assert_in_key_order, audit, consume, counter, numbered, numbers, post_all, queue, receive,
+    receive_with,
+};
 
 fn pull(site: &Site, other: &Site, kind: &str, flags: &str) {
     let rest = if kind == "sqs" {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use millrace_tests::{cli, eventually};
 use serde_json::json;
 
 use super::Site;
-use crate::admin::growth::{audit, consume, get, numbered, post_all, relocate};
-use crate::scene::{counter, queue};
+use crate::scene::{audit, consume, counter, get, numbered, post_all, queue, relocate};
 
 #[test]
 fn events_arrive_once_and_in_order_through_cuts_moves_and_restarts() {
@@ -78,16 +78,9 @@ fn a_filter_keeps_a_link_from_relaying_and_a_plugin_changes_what_leaves() {
         .expect(200);
     b.post("topics/t", [3]);
     assert_eq!(b.until("/state", "failing")["lag"], 2);
-    let doctor = || {
-        let mut command = std::process::Command::new(millrace_tests::millrace());
-        let output = command
-            .args(["doctor", "--server", b.broker.url()])
-            .output()
-            .unwrap();
-        String::from_utf8(output.stdout).unwrap()
-    };
+    let doctor = || cli("doctor").server(b.broker.url()).run().stdout;
     let await_failing = |value: &str| {
-        crate::scene::eventually("the series", super::PATIENCE, || {
+        eventually("the series", super::PATIENCE, || {
             b.client
                 .get("/metrics/objects?kind=link")
                 .text()

@@ -1,12 +1,11 @@
 //! Links as resources: validation, rights, credentials, accounts, export.
 
-use millrace_tests::{Broker, closed_address};
+use millrace_tests::{Broker, closed_address, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{PATIENCE, Site, run};
-use crate::admin::growth::{audit, consume, get};
-use crate::scene::{eventually, queue};
+use crate::scene::{audit, consume, get, queue};
 
 fn outbound(url: &str) -> Value {
     json!({"direction": "outbound", "local": {"topic": "t"}, "remote": {"urls": [url], "topic": "t"}})

@@ -1,6 +1,6 @@
-//! Either end of an outbound link goes back in time.
+//! Outbound links whose source or target is restored from a backup.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Cli};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -63,14 +63,10 @@ fn new_events_of_a_restored_or_copied_source_are_not_taken_for_duplicates() {
         if is_copy {
             let copy = folder.path().join("copy");
             a.kill();
-            assert!(
-                std::process::Command::new("cp")
-                    .arg("-a")
-                    .args([a.broker.data(), &copy])
-                    .status()
-                    .unwrap()
-                    .success()
-            );
+            Cli::program("cp")
+                .arg("-a")
+                .args([a.broker.data(), &copy])
+                .ok();
             old.keep_data_in(copy);
             a.restart();
         }

@@ -1,15 +1,14 @@
-//! Whatever the other end sends, and whatever one account holds, other accounts are served.
+//! Neither the remote end of a link nor one account can keep other accounts from being served.
 
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::json;
 
 use super::{PATIENCE, Site};
-use crate::admin::growth::{get, numbered, post_all};
-use crate::scene::{eventually, receive_with, send, settle};
+use crate::scene::{get, numbered, post_all, receive_with, send, settle};
 
 const TENANT: &str = "111111111111";
 const SECRET: &str = "open/sesame+42";

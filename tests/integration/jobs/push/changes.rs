@@ -1,10 +1,10 @@
 //! Queues whose `push` changes while they push.
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::json;
 
 use super::{SOON, broker, is_empty, pushed};
-use crate::scene::{eventually, send};
+use crate::scene::send;
 
 #[test]
 fn an_endpoint_gets_nothing_that_is_sent_after_its_replacement() {

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use millrace_tests::{Endpoint, Posted};
+use millrace_tests::{Endpoint, Posted, eventually};
 use serde_json::json;
 
 use super::{SOON, broker, is_empty, pushed};
-use crate::scene::{eventually, publish, queue_with, receive, subscribe, topic};
+use crate::scene::{publish, queue_with, receive, subscribe, topic};
 
 #[test]
 fn a_dead_letter_does_not_take_the_rest_of_its_batch_along() {

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::json;
 
 use super::{
     TIMEOUT, broker_at, event, event_ids, events, has_bad, put_hook, send_all, stored, text,
 };
-use crate::scene::{counter, eventually, move_to, queue, queue_with, receive};
+use crate::scene::{counter, move_to, queue, queue_with, receive};
 
 const BUSY: &str = "retry-after: 1\r\n";
 

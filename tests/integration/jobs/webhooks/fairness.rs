@@ -2,16 +2,14 @@
 
 use std::net::TcpListener;
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::json;
 
 use super::{
     TIMEOUT, accepted, broker_at, event_ids, events, has_bad, put_hook, refusing_bad, send_all,
     stored,
 };
-use crate::scene::{
-    counter, eventually, publish, queue, queue_with, receive, send, subscribe, topic,
-};
+use crate::scene::{counter, publish, queue, queue_with, receive, send, subscribe, topic};
 
 #[test]
 fn good_messages_pass_those_that_always_fail() {

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::process::{Command, Output};
 
-use millrace_tests::{Client, Endpoint, Posted, millrace};
+use millrace_tests::{Cli, Client, Endpoint, Posted, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{TIMEOUT, broker_at, idle_broker, put_hook};
-use crate::scene::{counter, eventually, queue, send};
+use crate::scene::{counter, queue, send};
 
 const SECRET: &str = "s3cr3t-of-the-endpoint";
 const BEARER: &str = "Bearer s3cr3t-of-the-endpoint";
@@ -27,18 +26,6 @@ fn pushed(client: &Client, endpoint: &Endpoint) -> Posted {
     let find = || endpoint.posted().into_iter().find(|it| it.body == body);
     eventually("the message is posted", TIMEOUT, || find().is_some());
     find().expect("it was posted")
-}
-
-fn run(words: &[&str]) -> Output {
-    let output = Command::new(millrace()).args(words).output();
-    output.expect("the binary can be run")
-}
-
-#[track_caller]
-fn done(words: &[&str]) -> String {
-    let output = run(words);
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
 }
 
 #[test]
@@ -88,7 +75,7 @@ fn values_are_sent_and_kept_and_never_shown() {
     });
     let dead = client.post("/v1/queues/dead/receive", &json!({})).text();
     assert!(dead.contains("answered 401"), "{dead}");
-    let export = done(&["config", "export", "--server", broker.url()]);
+    let export = Cli::new(&["config", "export", "--server", broker.url()]).ok();
     let responses = ["/v1/queues", "/v1/audit"].map(|it| client.get(it).with(200).text());
     for text in [confirmed.to_string(), dead, export, broker.log()] {
         assert!(!text.contains(SECRET) && !text.contains("base64"), "{text}");
@@ -173,8 +160,8 @@ fn values_survive_moves_restores_and_a_new_shared_secret() {
     });
     assert_eq!(pushed(&client, &endpoint).headers["authorization"], BEARER);
 
-    done(&["backup", "--server", broker.url(), "--to", &backup]);
-    done(&["restore", &backup, "--data", &data]);
+    Cli::new(&["backup", "--server", broker.url(), "--to", &backup]).ok();
+    Cli::new(&["restore", &backup, "--data", &data]).ok();
     broker.kill();
     broker.keep_data_in(data.into());
     fs::write(&secrets, format!("{new}\n{old}")).expect("written");
@@ -220,26 +207,27 @@ fn the_command_line_sets_headers_and_an_import_leaves_them_out() {
     let server = ["--server", broker.url()];
     let create = ["queue", "create", "hook", "--push-url", endpoint.url()];
     let create = [&create[..], &["--push-header-file", &file], &server].concat();
-    done(&create);
-    done(
+    Cli::new(&create).ok();
+    Cli::new(
         &[
             &["queue", "update", "hook", "--push-max-in-flight", "2"][..],
             &server,
         ]
         .concat(),
-    );
+    )
+    .ok();
     let request = pushed(&broker.client(), &endpoint);
     assert_eq!(request.headers["authorization"], BEARER);
 
-    let again = run(&create);
+    let again = Cli::new(&create).run();
     fs::write(&file, BEARER).expect("written");
-    for (output, expected) in [(again, "`update`"), (run(&create), "line 1")] {
-        let said = String::from_utf8_lossy(&output.stderr);
+    for (output, expected) in [(again, "`update`"), (Cli::new(&create).run(), "line 1")] {
+        let said = output.stderr;
         assert!(said.contains(expected) && !said.contains(SECRET), "{said}");
     }
 
     let target = broker_at(2);
-    let report = done(&["import", "--from", broker.url(), "--server", target.url()]);
+    let report = Cli::new(&["import", "--from", broker.url(), "--server", target.url()]).ok();
     assert!(report.contains("headers"), "{report}");
     let push = &target.client().get(HOOK).with(200).json()["push"];
     assert_eq!(

@@ -1,9 +1,8 @@
 //! An id names one message: in any broker, after a restore, a move and an upgrade.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
-use millrace_tests::{Client, Endpoint, millrace};
+use millrace_tests::{Cli, Client, Endpoint, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -11,7 +10,7 @@ use super::{
     TIMEOUT, broker_at, event, event_ids, events, idle_broker, put_hook, refusing_bad, send_all,
     stored, text,
 };
-use crate::scene::{eventually, publish, queue, queue_with, subscribe, topic};
+use crate::scene::{publish, queue, queue_with, subscribe, topic};
 
 #[track_caller]
 fn sqs(client: &Client, action: &str, input: &Value) -> Value {
@@ -47,13 +46,6 @@ fn next_webhook_id(endpoint: &Endpoint, action: impl FnOnce()) -> String {
     endpoint.posted()[before].headers["webhook-id"].clone()
 }
 
-#[track_caller]
-fn run(arguments: &[&str]) {
-    let output = Command::new(millrace()).args(arguments).output();
-    let output = output.expect("the binary runs");
-    assert!(output.status.success(), "{arguments:?}: {output:?}");
-}
-
 #[test]
 fn new_messages_get_new_ids_after_a_restore_and_in_another_broker() {
     let endpoint = Endpoint::answering(200);
@@ -86,8 +78,8 @@ fn new_messages_get_new_ids_after_a_restore_and_in_another_broker() {
     let [backup, data] = ["backup", "data"].map(|it| format!("{}/{it}", folder.path().display()));
     let original = broker_at(2);
     let saved = set_up(&original.client());
-    run(&["backup", "--server", original.url(), "--to", &backup]);
-    run(&["restore", &backup, "--data", &data]);
+    Cli::new(&["backup", "--server", original.url(), "--to", &backup]).ok();
+    Cli::new(&["restore", &backup, "--data", &data]).ok();
     let mut restored = idle_broker();
     restored.keep_data_in(data.into());
     restored.restart();

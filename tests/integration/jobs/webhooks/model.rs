@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::sync::{Arc, Mutex};
 
-use millrace_tests::{Client, Endpoint, History, Posted};
+use millrace_tests::{Client, Endpoint, History, Posted, eventually};
 use serde_json::json;
 
 use super::{TIMEOUT, broker_at, event, event_ids, has_bad, put_hook, send_all, stored, text};
-use crate::scene::{eventually, queue_with, receive};
+use crate::scene::{queue_with, receive};
 
 const EVENTS: usize = 40;
 const KEYS: usize = 4;

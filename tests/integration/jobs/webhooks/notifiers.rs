@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, MailServer};
+use millrace_tests::{Broker, Client, Endpoint, MailServer, eventually};
 use serde_json::json;
 
 use super::{TIMEOUT, idle_broker};
-use crate::scene::{eventually, queue, send};
+use crate::scene::{queue, send};
 
 fn mailing_broker(server: &MailServer) -> Broker {
     let mut broker = idle_broker();

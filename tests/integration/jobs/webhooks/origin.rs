@@ -1,10 +1,10 @@
 //! The broker names itself in the handshake and in each delivery.
 
-use millrace_tests::Endpoint;
+use millrace_tests::{Endpoint, eventually};
 use serde_json::json;
 
 use super::{TIMEOUT, idle_broker, put_hook};
-use crate::scene::{eventually, send};
+use crate::scene::send;
 
 #[test]
 fn deliveries_name_the_origin_that_the_endpoint_agreed_to() {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use millrace_tests::eventually;
 use serde_json::{Map, Value, json};
 
 use super::monitor::Monitored;
-use crate::scene::{counter, drain, eventually, publish, queue, subscribe, topic};
+use crate::scene::{counter, drain, publish, queue, subscribe, topic};
 
 fn on_data(policy: impl Into<Value>) -> Value {
     json!({"to": {"queue": "q"}, "filter": {"scope": "data", "match": policy.into()}})

@@ -30,10 +30,8 @@ pub(super) struct Cost {
 
 impl Monitored {
     pub(super) fn start() -> Self {
-        let listen = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
         let more = ["--threads", "1", "--push-allow", "127.0.0.1/32"];
-        let mut broker = Broker::idle(&[listen, more].concat());
-        broker.restart();
+        let broker = Broker::start_with_flags(&more);
         let (peak_mib, is_done) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
         let (pid, peak, done) = (broker.pid(), Arc::clone(&peak_mib), Arc::clone(&is_done));
         let sampler = std::thread::spawn(move || {

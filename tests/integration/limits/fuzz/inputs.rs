@@ -1,4 +1,4 @@
-//! Inputs that nobody would send: those of a corpus, changed at random.
+//! Random mutations of a corpus of inputs.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -1,12 +1,11 @@
 //! Printed commands run as they are printed.
 
 use std::path::Path;
-use std::process::Command;
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::{Broker, Cli, millrace};
 use serde_json::json;
 
-use crate::usage::first_minute::said;
+use crate::scene::said;
 
 const ACCOUNT: &str = "111111111111";
 
@@ -14,17 +13,8 @@ const ACCOUNT: &str = "111111111111";
 #[track_caller]
 fn shell(home: &Path, line: &str) -> String {
     let arguments = line.strip_prefix("millrace ").expect("a command");
-    let mut command = Command::new("/bin/sh");
-    command
-        .args(["-c", &format!("\"$0\" {arguments}")])
-        .arg(millrace());
-    let output = command
-        .env_clear()
-        .env("HOME", home)
-        .output()
-        .expect("sh runs");
-    assert!(output.status.success(), "{line}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    let shell = Cli::program("/bin/sh").args(["-c", &format!("\"$0\" {arguments}")]);
+    shell.arg(millrace()).env_clear().env("HOME", home).ok()
 }
 
 #[test]

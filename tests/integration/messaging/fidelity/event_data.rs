@@ -2,14 +2,12 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::process::{Command, Stdio};
 
-use millrace_tests::{Broker, millrace};
+use millrace_tests::Broker;
 use serde_json::{Value, json};
 
 use super::post_text;
-use crate::scene::{counter, queue, shipped, subscribe, topic, upload};
-use crate::usage::first_minute::{refused, said};
+use crate::scene::{counter, queue, refused, said, shipped, subscribe, topic, upload};
 
 /// Valid JSON that does not survive a round trip through `serde_json::Value`.
 const DATA: [&str; 3] = [
@@ -74,11 +72,8 @@ fn follow_prints_one_line_per_event_and_warns_that_it_deletes() {
         for data in DATA {
             post_text(&client, &path, data);
         }
-        let mut command = Command::new(millrace());
-        command.args(["receive", form, "--follow", "--output", form]);
-        command.env("MILLRACE_SERVER", broker.url());
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("it runs");
+        let line = format!("receive {form} --follow --output {form}");
+        let mut child = broker.cli(&line).spawn();
         let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
         let lines: Vec<_> = lines.take(4).map(|line| line.expect("text")).collect();
         child.kill().expect("it ran");

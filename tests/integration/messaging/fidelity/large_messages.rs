@@ -3,7 +3,6 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use super::broker_with;
 use super::protocols::{TOPIC_ARN, sns, sqs, url};
 use crate::scene::queue;
 
@@ -47,7 +46,7 @@ fn large_bodies_and_attributes_of_sqs_arrive_as_sent() {
 
 #[test]
 fn format_1_stores_large_attributes_only_in_the_form_that_all_nodes_read() {
-    let broker = broker_with(&["--format-version-max", "1"]);
+    let broker = Broker::start_with_flags(&["--format-version-max", "1"]);
     let client = broker.client();
     queue(&client, "q");
     let input = with_attribute("x", &"\"".repeat(600_000));

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
-
-use super::broker_with;
-use crate::scene::eventually;
 
 #[test]
 fn a_record_is_one_line_without_control_characters_in_every_log_format() {
     for format in ["text", "json"] {
-        let broker = broker_with(&["--log-format", format]);
+        let broker = Broker::start_with_flags(&["--log-format", format]);
         let client = broker.client();
         let schema = json!({"schema": {"pattern": "^z\nFORGED\r\u{1b}\u{9b}\u{202e}\u{2028}"}});
         client.put("/v1/topics/t", &schema).expect(201);

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
-use super::broker_with;
 use crate::scene::{counter, drain, queue, receive, send};
 
 pub(super) const TOPIC_ARN: &str = "arn:aws:sns:us-east-1:000000000000:t";
@@ -122,7 +121,7 @@ fn json_with_white_space_passes_filters_and_schemas_and_arrives_as_sent() {
 #[test]
 fn bodies_and_digests_stay_as_sent_in_every_format() {
     for (format, content_type) in [("1", "text/plain"), ("2", "application/json")] {
-        let broker = broker_with(&["--format-version-max", format]);
+        let broker = Broker::start_with_flags(&["--format-version-max", format]);
         let client = broker.client();
         queue(&client, "q");
         let sent = PADDED.map(|body| {
@@ -199,7 +198,7 @@ fn both_forms_of_a_receipt_work_in_both_apis() {
 
 #[test]
 fn receipt_handles_are_base64url_while_the_cluster_is_at_format_1() {
-    let broker = broker_with(&["--format-version-max", "1"]);
+    let broker = Broker::start_with_flags(&["--format-version-max", "1"]);
     let client = broker.client();
     queue(&client, "q");
     send(&client, "q", &json!(1));

@@ -3,7 +3,6 @@
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
-use super::broker_with;
 use super::protocols::{sns, sqs, url};
 use crate::scene::queue_with;
 
@@ -38,7 +37,7 @@ fn assert_refused(response: Answer, parts: &[&str]) {
 
 #[test]
 fn redrive_policies_are_returned_compact_and_as_set() {
-    let mut broker = broker_with(&["--format-version-max", "1"]);
+    let mut broker = Broker::start_with_flags(&["--format-version-max", "1"]);
     let client = broker.client();
     create(&client, "dead", &json!({})).expect(200);
     let spaced = format!(
@@ -190,7 +189,7 @@ fn refusals_name_the_attributes_of_aws() {
 fn only_a_strict_broker_refuses_harmless_requests_that_sqs_refuses() {
     let per_group = json!({"FifoQueue": "true", "FifoThroughputLimit": "perMessageGroupId"});
     for (flags, status) in [(&[][..], 200), (&["--aws-strict"][..], 400)] {
-        let broker = broker_with(flags);
+        let broker = Broker::start_with_flags(flags);
         let client = broker.client();
         create(&client, "q", &json!({})).expect(200);
         for name in ["FifoQueue", "ContentBasedDeduplication"] {

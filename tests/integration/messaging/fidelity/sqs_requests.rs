@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::protocols::{sqs, url};
-use crate::scene::{counter, eventually, queue, queue_with};
+use crate::scene::{counter, queue, queue_with};
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 

@@ -3,9 +3,8 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Command;
 
-use millrace_tests::{Broker, LoopDisk, millrace};
+use millrace_tests::{Broker, Cli, LoopDisk, millrace};
 use serde_json::json;
 
 use crate::scene::{drain, queue, receive, send, settle};
@@ -15,12 +14,6 @@ const USUAL_UMASK: [&str; 4] = ["sh", "-c", "umask 022 && exec \"$@\"", "sh"];
 
 const BTRFS_MEBIBYTES: u32 = 600;
 const EVENTS: u32 = 30;
-
-#[track_caller]
-fn succeeds(command: &mut Command) {
-    let output = command.output().expect("it runs");
-    assert!(output.status.success(), "{command:?}: {output:?}");
-}
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).expect("it exists").permissions().mode() & 0o777
@@ -37,7 +30,7 @@ fn assert_private(path: &Path) {
 
 #[test]
 fn data_backups_and_restored_data_are_private() {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     broker.skip_plugin_cache();
     broker.run_in(USUAL_UMASK.map(str::to_owned).into());
     broker.restart();
@@ -45,16 +38,9 @@ fn data_backups_and_restored_data_are_private() {
     send(&broker.client(), "q", &json!("private"));
     let folder = tempfile::tempdir().expect("a directory");
     for line in ["backup --to backup", "restore backup --data restored"] {
-        let mut command = Command::new(USUAL_UMASK[0]);
-        command
-            .args(&USUAL_UMASK[1..])
-            .arg(millrace())
-            .args(line.split(' '));
-        succeeds(
-            command
-                .current_dir(&folder)
-                .env("MILLRACE_SERVER", broker.url()),
-        );
+        let shell = Cli::program(USUAL_UMASK[0]).args(&USUAL_UMASK[1..]);
+        let command = shell.arg(millrace()).line(line).dir(&folder);
+        command.env("MILLRACE_SERVER", broker.url()).ok();
     }
     assert!(broker.stop().success());
     assert!(!broker.log().contains("chmod"), "{}", broker.log());
@@ -85,16 +71,9 @@ fn consume_on_a_full_disk(broker: &Broker, disk: &LoopDisk) {
     // btrfs returns reserved space at each sync, so one round does not fill it.
     for size in ["bs=1M", "bs=4k", "bs=4k"] {
         let ballast = format!("of={}", disk.path().join(size).display());
-        let mut fill = Command::new("dd");
-        fill.args([
-            "if=/dev/zero",
-            size,
-            &ballast,
-            "oflag=append",
-            "conv=notrunc",
-        ]);
-        assert!(!fill.output().expect("dd runs").status.success());
-        succeeds(Command::new("sync").arg("-f").arg(disk.path()));
+        let fill = Cli::program("dd").args(["if=/dev/zero", size, &ballast]);
+        fill.line("oflag=append conv=notrunc").run().failed();
+        Cli::program("sync").arg("-f").arg(disk.path()).ok();
     }
     let client = broker.client();
     for number in 0..EVENTS {
@@ -135,11 +114,8 @@ fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
     assert!(broker.stop().success());
     // Copies lack the attribute that disables copy-on-write.
     let data = disk.path().join("data");
-    succeeds(
-        Command::new("cp")
-            .args(["-r", "--sparse=never"])
-            .args([broker.data(), &data]),
-    );
+    let copy = Cli::program("cp").line("-r --sparse=never");
+    copy.args([broker.data(), &data]).ok();
     broker.keep_data_in(data);
     broker.restart();
     consume_on_a_full_disk(&broker, &disk);

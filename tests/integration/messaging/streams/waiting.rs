@@ -1,14 +1,14 @@
-//! Long polls and streams while their queue changes or has a limit of messages a second.
+//! Long polls and streams on a queue that changes or has a rate limit.
 
 use std::io::Write as _;
 use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, eventually, queue, queue_with, receive, send};
+use crate::scene::{counter, queue, queue_with, receive, send};
 
 const HANG: Duration = Duration::from_secs(25);
 

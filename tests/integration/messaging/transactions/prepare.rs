@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::{end, event, furnish, prepare};
-use crate::messaging::idempotency::{broker_with, keyed, move_to};
-use crate::scene::{counter, drain, eventually, queue_with, subscribe, topic};
+use crate::messaging::idempotency::move_to;
+use crate::scene::{counter, drain, keyed, queue_with, subscribe, topic};
 
 const PREPARE: &str = "/v1/queues/tx/transactions";
 
@@ -68,7 +68,7 @@ fn a_prepare_refuses_what_its_commit_would_refuse() {
 
 #[test]
 fn a_transaction_and_its_topics_stay_in_one_group() {
-    let broker = broker_with(&["--groups", "2"]);
+    let broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     topic(&client, "a");
     topic(&client, "b");
@@ -119,7 +119,7 @@ fn a_transaction_and_its_topics_stay_in_one_group() {
 #[test]
 fn a_repeated_prepare_gets_the_same_transaction() {
     // The key is that of a send, so it needs no new format.
-    let mut broker = broker_with(&["--format-version-max", "1", "--groups", "1"]);
+    let mut broker = Broker::start_with_flags(&["--format-version-max", "1", "--groups", "1"]);
     let client = broker.client();
     furnish(&client, &json!({"transactions": {}}));
     let body =

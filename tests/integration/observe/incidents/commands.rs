@@ -1,11 +1,10 @@
-//! Commands that do what was shown, and say what they did.
+//! Commands change only what they showed, and report what they changed.
 
 use millrace_tests::Broker;
 use serde_json::json;
 
 use super::{assert_has, cli};
-use crate::admin::growth::{get, numbered};
-use crate::scene::{counter, publish, queue, subscribe, topic};
+use crate::scene::{counter, get, numbered, publish, queue, subscribe, topic};
 
 #[test]
 fn inputs_are_understood_or_their_effect_is_named() {

@@ -1,15 +1,12 @@
 //! Counting, selecting and explaining dead letters.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, assert_has, cli, items, scan, sum};
-use crate::admin::growth::{
-    assert_in_key_order, audit, consume, get, numbered, numbers, post_all, ready, relocate,
-    three_groups,
-};
 use crate::scene::{
-    drain, eventually, queue_with, receive, receive_with, settle, subscribe, topic,
+    assert_in_key_order, audit, consume, drain, get, numbered, numbers, post_all, queue_with,
+    ready, receive, receive_with, relocate, settle, subscribe, three_groups, topic,
 };
 
 fn source(kind: &str) -> Value {

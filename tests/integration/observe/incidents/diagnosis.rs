@@ -1,20 +1,19 @@
 //! The diagnosis of all resources, and lists that cover all of them.
 
-use millrace_tests::{Broker, Client, Cluster, Endpoint, closed_address};
+use millrace_tests::{Broker, Client, Cluster, Endpoint, awaited, closed_address, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, assert_has, cli};
-use crate::admin::growth::{get, numbered, post_all, three_groups};
-use crate::scene::{eventually, publish, queue, queue_with, send, subscribe, topic};
+use crate::scene::{
+    get, numbered, post_all, publish, queue, queue_with, send, subscribe, three_groups, topic,
+};
 
 /// Waits until the first finding is this one, and returns it.
 fn first(client: &Client, name: &str, code: &str) -> Value {
-    let mut found = Value::Null;
-    eventually(&format!("{code} for {name}"), PATIENCE, || {
-        found = get(client, "diagnosis")["findings"][0].clone();
-        found["name"] == name && found["code"] == code
-    });
-    found
+    let first = || get(client, "diagnosis")["findings"][0].clone();
+    awaited(&format!("{code} for {name}"), PATIENCE, first, |it| {
+        it["name"] == name && it["code"] == code
+    })
 }
 
 /// Runs the command in the advice of a finding.

@@ -1,29 +1,20 @@
 //! Commands with several addresses.
 
 use std::io::{self, Write};
-use std::process::Command;
 
-use millrace_tests::{Broker, Cluster, Endpoint, closed_address, millrace};
+use millrace_tests::{Broker, Cli, Cluster, Endpoint, closed_address, eventually};
 use tempfile::TempDir;
 
 use super::{PATIENCE, assert_has, cli};
-use crate::admin::growth::ready;
-use crate::scene::{eventually, queue};
+use crate::scene::{queue, ready};
 
 #[test]
 fn a_profile_survives_a_frozen_node_and_the_doctor_a_lost_majority() {
     let (mut cluster, home) = (Cluster::start(3), TempDir::new().unwrap());
     let all = cluster.urls().join(",");
     let with_profile = |args: &[&str]| {
-        let mut command = Command::new(millrace());
-        command
-            .args(args)
-            .args(["--profile", "p"])
-            .env("XDG_CONFIG_HOME", home.path())
-            .output()
-            .unwrap()
-            .status
-            .success()
+        let command = Cli::new(args).line("--profile p");
+        command.env("XDG_CONFIG_HOME", home.path()).run().is_ok()
     };
     eventually("the login", PATIENCE, || {
         with_profile(&["login", "--server", &all])

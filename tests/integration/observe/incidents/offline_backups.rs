@@ -8,10 +8,10 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{assert_has, cli};
-use crate::admin::growth::{
-    assert_in_key_order, audit, consume, get, numbered, numbers, post_all, three_groups,
+use crate::scene::{
+    assert_in_key_order, audit, consume, get, move_to, numbered, numbers, post_all, queue_with,
+    subscribe, three_groups, topic,
 };
-use crate::scene::{move_to, queue_with, subscribe, topic};
 
 fn back_up(dirs: &[&Path], to: &Path) -> Result<String, String> {
     let mut args = vec!["backup", "--to", to.to_str().unwrap(), "--data"];

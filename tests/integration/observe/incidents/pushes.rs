@@ -2,12 +2,11 @@
 
 use std::io::Write;
 
-use millrace_tests::{Cluster, Endpoint, Setting, closed_address};
+use millrace_tests::{Cluster, Endpoint, Setting, closed_address, eventually};
 use serde_json::json;
 
 use super::{PATIENCE, assert_has, cli};
-use crate::admin::growth::{get, three_groups};
-use crate::scene::{eventually, queue_with, send};
+use crate::scene::{get, queue_with, send, three_groups};
 
 #[test]
 fn every_node_names_a_refused_connection_first_until_the_endpoint_works() {

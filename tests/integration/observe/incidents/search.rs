@@ -1,11 +1,13 @@
 //! Searches of topics and queues.
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
 use super::{PATIENCE, assert_has, cli, items, scan, sum};
-use crate::admin::growth::{get, numbered, numbers, post_all, ready, relocate, three_groups};
-use crate::scene::{eventually, queue, queue_with, receive, subscribe, topic};
+use crate::scene::{
+    get, numbered, numbers, post_all, queue, queue_with, ready, receive, relocate, subscribe,
+    three_groups, topic,
+};
 
 #[test]
 fn a_search_resumes_after_a_move_and_a_restart_and_ignores_later_events() {

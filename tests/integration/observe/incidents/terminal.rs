@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Line, Terminal};
+use millrace_tests::{Broker, Line, Terminal, eventually};
 use serde_json::{Map, Value, json};
 
 use super::dead_letters::{fail, queues};
 use super::{PATIENCE, assert_has, cli};
-use crate::admin::growth::{get, numbered, ready};
-use crate::scene::{counter, eventually, queue};
+use crate::scene::{counter, get, numbered, queue, ready};
 
 #[test]
 #[ignore = "needs the program `script`; run by tests/run integration"]

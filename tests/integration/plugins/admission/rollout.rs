@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{eventually, gate_text, topic, upload_version};
-use crate::usage::first_minute::{ended, refused, said};
+use crate::scene::{gate_text, refused, said, topic, upload_version, wait_for_job};
 
 const TOPIC: &str = "/v1/topics/t";
 
@@ -62,12 +61,8 @@ fn publish(client: &Client, kind: &str, id: u32) -> u16 {
 
 /// Waits until the deployment with this id satisfies `holds`.
 fn deployment(client: &Client, id: u64, holds: impl Fn(&Value) -> bool) -> Value {
-    let mut found = Value::Null;
-    eventually("the deployment", PATIENCE, || {
-        found = get(client, &format!("deployments/{id}"));
-        holds(&found)
-    });
-    found
+    let found = || get(client, &format!("deployments/{id}"));
+    awaited("the deployment", PATIENCE, found, holds)
 }
 
 fn score(client: &Client, id: u64, events: u64) -> Value {
@@ -75,12 +70,8 @@ fn score(client: &Client, id: u64, events: u64) -> Value {
 }
 
 fn backtest(client: &Client, request: &Value) -> Value {
-    let mut task = client.post(&at("backtests"), request).with(202).json();
-    let path = format!("backtests/{}", task["id"]);
-    eventually("the backtest", PATIENCE, || {
-        task = get(client, &path);
-        task["state"] != "running"
-    });
+    let task = client.post(&at("backtests"), request).with(202).json();
+    let mut task = wait_for_job(client, &at(&format!("backtests/{}", task["id"])), PATIENCE);
     assert_eq!(task["state"], "done", "{task}");
     task["report"].take()
 }
@@ -230,8 +221,7 @@ fn a_backtest_reports_refusals_failures_and_changes() {
     assert_eq!(get(&client, "backtests")["items"][0]["report"], report);
 
     let line = "plugin deploy gate@1 --on t/@admission --fail-if newly_failing>0";
-    let (code, _) = ended(&broker, &Vec::from_iter(line.split(' ')));
-    assert_eq!(code, Some(3));
+    broker.cli(line).run().exits(3);
     assert_eq!(get(&client, "deployments")["items"], json!([]));
 
     let schema = json!({"schema": {"required": ["id"]}});

@@ -1,10 +1,10 @@
 //! How events pass through the stages.
 
-use millrace_tests::Client;
+use millrace_tests::{Client, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, Scene, each, rename, router, splits, stage, upload_splits, with_data};
-use crate::scene::{counter, eventually};
+use crate::scene::counter;
 
 pub(super) fn stages_see_the_outputs_before_them(client: &Client) {
     let scene = Scene::new(client, "flow");

@@ -1,10 +1,10 @@
-//! No plugin is a version: the first deployment and the removal of a plugin are guarded.
+//! Running without a plugin counts as a version, so adding the first plugin and removing the last
+//! are guarded.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, Scene, rename, splits, stage, upload_splits, with_data};
-use crate::scene::eventually;
 
 const ROLLBACK: &str = "/deployments/latest/rollback";
 
@@ -102,9 +102,7 @@ pub(super) fn a_first_stateful_pipeline_is_guarded(client: &Client) {
 
 #[test]
 fn format_1_has_neither_pipelines_nor_empty_versions() {
-    let addresses = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let mut broker = Broker::idle(&[&addresses[..], &["--format-version-max", "1"]].concat());
-    broker.restart();
+    let broker = Broker::start_with_flags(&["--format-version-max", "1"]);
     let client = broker.client();
     upload_splits(&client, "1", |text| text);
     let scene = Scene::new(&client, "t");

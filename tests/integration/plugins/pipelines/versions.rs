@@ -4,8 +4,8 @@ use millrace_tests::{Broker, Client, repository};
 use serde_json::{Value, json};
 
 use super::{Scene, each, rename, router, splits, stage};
-use crate::auth::accounts::{Person, SHOP};
-use crate::scene::upload;
+use crate::auth::accounts::Person;
+use crate::scene::{SHOP, upload};
 
 pub(super) fn invalid_pipelines_are_refused_at_their_stage(client: &Client) {
     let gate = repository().join("plugins/host/tests/host/fixtures/gate.wat");

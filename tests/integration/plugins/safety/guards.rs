@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use millrace_tests::{Broker, Client, repository};
+use millrace_tests::{Broker, Client, eventually, repository};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, at, deploy, get, publish_batch, publish_events, score_of};
-use crate::scene::{eventually, queue, queue_with, shipped, subscribe, topic, upload_version};
+use crate::scene::{queue, queue_with, shipped, subscribe, topic, upload_version};
 
 /// Most extensions of an event.
 const EXTENSIONS_MAX: usize = 64;

@@ -1,12 +1,12 @@
 //! A full queue makes the group apply only a part of a step. The other events are planned again.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, deploy, get, publish_batch, score_of};
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    eventually, move_to, queue_with, receive, settle, shipped, subscribe, topic, upload_version,
+    move_to, queue_with, receive, settle, shipped, subscribe, topic, upload_version,
 };
 
 /// A subscription into a queue with space for five messages, and a deployment of the same counter

@@ -1,13 +1,12 @@
 //! A slow or throttled plugin delays only its own subscription, whose cursor reports the cause.
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::{PATIENCE, SUBSCRIPTION, at, deploy, get, publish_batch, wait_for_cursor};
-use crate::auth::accounts::SHOP;
-use crate::scene::moody_text;
-use crate::scene::{counter, eventually, queue, shipped, subscribe, topic, upload_version};
-use crate::usage::first_minute::said;
+use crate::scene::{
+    SHOP, counter, moody_text, queue, said, shipped, subscribe, topic, upload_version,
+};
 
 /// The letters on which the fixture `moody` loops and fails, and the one of the type `order`.
 const LOOPS: &str = "(local.get $letter) (i32.const 108)";

@@ -8,16 +8,12 @@ use serde_json::{Value, json};
 use super::counting::{consume, counter, deliver, once, prepare, start_over};
 use super::guards::upload_splits;
 use super::{PATIENCE, at, get, publish_batch, publish_events};
-use crate::scene::eventually;
-use crate::usage::first_minute::{ended, said};
+use crate::scene::wait_for_job;
 
 /// The report of a completed backtest.
 fn backtest(client: &Client, request: &Value) -> Value {
-    let mut task = client.post(&at("backtests"), request).with(202).json();
-    eventually("the end of the backtest", PATIENCE, || {
-        task = get(client, &format!("backtests/{}", task["id"]));
-        task["state"] != "running"
-    });
+    let task = client.post(&at("backtests"), request).with(202).json();
+    let mut task = wait_for_job(client, &at(&format!("backtests/{}", task["id"])), PATIENCE);
     assert_eq!(task["state"], "done", "{task}");
     task["report"].take()
 }
@@ -56,12 +52,9 @@ fn each_version_has_its_own_state(client: &Client) {
 
 fn the_command_names_the_initial_state(broker: &Broker) {
     let line = "plugin backtest counter@1 --on t/s --from-sequence 2";
-    let mut line = Vec::from_iter(line.split(' '));
-    let output = said(broker, &line);
+    let output = broker.cli(line).ok();
     assert!(output.contains("an empty state at sequence 2"), "{output}");
-    line.extend(["--follow", "600"]);
-    let (code, output) = ended(broker, &line);
-    assert_eq!(code, Some(2), "{output}");
+    broker.cli(line).line("--follow 600").run().exits(2);
 }
 
 fn values_expire_by_the_time_of_each_event(client: &Client) {

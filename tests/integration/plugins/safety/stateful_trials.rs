@@ -1,11 +1,11 @@
 //! The stored state has the writes of whichever version decided each event.
 
-use millrace_tests::{Broker, Client, Cluster};
+use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
 use super::counting::{counter, deliver, once, prepare, start_over};
 use super::{PATIENCE, at, deploy, get, score_of};
-use crate::scene::eventually;
+use crate::scene::wait_for_job;
 
 /// Promotes or rolls back the latest deployment.
 fn end(client: &Client, verb: &str) {
@@ -118,12 +118,9 @@ fn the_deployed_version_migrates_its_state(client: &Client) {
     };
     let migrate = || {
         let request = json!({"plugin": folding, "state": "migrate"});
-        let mut deployment = client.post(&at("deployments"), &request).with(201).json();
-        eventually("the end of the migration", PATIENCE, || {
-            deployment = get(client, &format!("deployments/{}", deployment["id"]));
-            deployment["state"] != "running"
-        });
-        deployment
+        let deployment = client.post(&at("deployments"), &request).with(201).json();
+        let path = at(&format!("deployments/{}", deployment["id"]));
+        wait_for_job(client, &path, PATIENCE)
     };
     set(json!([{"key": "Ann", "value": "1"}, {"key": "ann", "value": "no number"}]));
     assert_eq!(migrate()["state"], "rolled_back");

@@ -1,8 +1,6 @@
 //! The facts of the command line, read from the help of the program, and those of its settings.
 
-use std::process::Command;
-
-use millrace_tests::millrace;
+use millrace_tests::Cli;
 use serde_json::{Value, json};
 
 use super::{Facts, lost};
@@ -12,8 +10,7 @@ const ARGUMENT_INDENT_MAX: usize = 6;
 
 /// The standard output of the program without any `MILLRACE_` variable; empty if it fails.
 fn run(args: &[&str]) -> String {
-    let output = Command::new(millrace()).env_clear().args(args).output();
-    String::from_utf8(output.unwrap().stdout).unwrap()
+    Cli::new(args).env_clear().run().stdout
 }
 
 /// The facts of each command that has a heading on the page of commands.

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
+use millrace_tests::eventually;
 use serde_json::{Value, json};
 
 use super::scripted::{PATIENCE, Scene, broker};
-use crate::scene::{eventually, settle};
+use crate::scene::settle;
 
 const QUEUES: [&str; 4] = ["a", "b", "c", "dead"];
 

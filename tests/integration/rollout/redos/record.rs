@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use millrace_tests::{awaited, eventually};
 use serde_json::{Value, json};
 
 use super::scripted::{FORMAT, PATIENCE, Scene, broker, plugin};
-use crate::scene::{drain, eventually, receive, settle};
+use crate::scene::{drain, receive, settle};
 
 const THREE: [(usize, usize); 3] = [(1, 0), (2, 0), (3, 0)];
 
@@ -33,10 +34,9 @@ fn backtests_drift_and_redos_agree_on_the_same_output() {
             .post(&scene.path("/deployments"), &shadow)
             .expect(201);
         scene.publish(&events);
-        let mut latest = Value::Null;
-        eventually("the score", PATIENCE, || {
-            latest = client.get(&scene.path("/deployments/latest")).json();
-            latest["score"]["events"] == 4
+        let latest = || client.get(&scene.path("/deployments/latest")).json();
+        let latest = awaited("the score", PATIENCE, latest, |it| {
+            it["score"]["events"] == 4
         });
         assert_eq!(latest["score"]["drifted"], changed, "{latest}");
         let rollback = scene.path("/deployments/latest/rollback");

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, repository};
+use millrace_tests::{Broker, Client, eventually, repository};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, eventually, queue, queue_with, topic, upload};
+use crate::scene::{counter, queue, queue_with, topic, upload, wait_for_job};
 
 /// How long a test waits before it takes the broker for stuck.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
@@ -157,11 +157,7 @@ impl Scene {
     }
 
     fn done(&self, rest: &str) -> Value {
-        let mut task = Value::Null;
-        eventually("the end of the job", PATIENCE, || {
-            task = self.client.get(&self.path(rest)).with(200).json();
-            task["state"] != "running"
-        });
+        let task = wait_for_job(&self.client, &self.path(rest), PATIENCE);
         assert_eq!(task["state"], "done", "{task}");
         task
     }

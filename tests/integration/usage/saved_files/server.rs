@@ -1,15 +1,13 @@
 //! The files that the broker reads: settings, secrets and certificates.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
-use millrace_tests::Broker;
+use millrace_tests::{Broker, Cli, eventually};
 use serde_json::Value;
 
 use super::{FORMS, Folder, marked, powershell};
-use crate::auth::tokens::TOKEN;
-use crate::scene::eventually;
+use crate::scene::TOKEN;
 
 /// Made by `openssl x509 -req` without extensions.
 const VERSION_1_CERTIFICATE: &str = "\
@@ -33,7 +31,7 @@ g2w9HNgQLc7b4wZ29z7tHTNq0/d0kfT9ovySAodq4CUdYNYA
 
 /// A broker that is not started yet, with these settings as files of the folder.
 fn broker_with(folder: &Folder, files: &[(&str, &str)]) -> Broker {
-    let mut broker = Broker::idle(&["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]);
+    let mut broker = Broker::with_flags(&[]);
     for (setting, file) in files {
         broker.set(&format!("MILLRACE_{setting}"), &folder.path(file));
     }
@@ -78,11 +76,10 @@ fn settings_take_their_usual_spellings() {
 /// Whether the broker accepts a request that is signed with this access key.
 fn accepts(broker: &Broker, key: &Value) -> bool {
     let [id, secret] = ["access_key_id", "secret_access_key"].map(|it| key[it].as_str().unwrap());
-    let mut curl = Command::new("curl");
-    curl.args(["--silent", "--fail", "--noproxy", "*"]);
-    curl.args(["--aws-sigv4", "aws:amz:us-east-1:sqs", "--user"]);
-    curl.args([format!("{id}:{secret}"), format!("{}/v1/me", broker.url())]);
-    curl.output().unwrap().status.success()
+    let curl = Cli::program("curl").line("--silent --fail --noproxy *");
+    let curl = curl.line("--aws-sigv4 aws:amz:us-east-1:sqs --user");
+    let url = format!("{}/v1/me", broker.url());
+    curl.args([format!("{id}:{secret}"), url]).run().is_ok()
 }
 
 #[test]
@@ -138,11 +135,7 @@ fn assert_refused(folder: &Folder, files: &[(&str, &str)], parts: &[&str]) {
 fn errors_about_pem_files_name_the_file_and_the_fix() {
     let folder = Folder::new();
     folder.ok("cert cluster --node 1=localhost .");
-    let openssl = |line: &str| {
-        let mut command = Command::new("openssl");
-        command.args(line.split(' ')).current_dir(folder.path(""));
-        assert!(command.output().unwrap().status.success(), "{line}");
-    };
+    let openssl = |line: &str| Cli::program("openssl").line(line).dir(folder.path("")).ok();
     for form in ["", " -traditional"] {
         openssl(&format!(
             "pkey -in node-1-key.pem -aes128 -passout pass:word -out locked.pem{form}"
@@ -193,6 +186,6 @@ fn certificates_and_providers_are_read_in_every_form() {
     folder.connect(&broker);
     let whoami = "whoami --ca bundle.pem --token-file operator-token";
     eventually("a response over TLS", Duration::from_secs(60), || {
-        folder.run(whoami).status.success()
+        folder.run(whoami).is_ok()
     });
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use millrace_tests::Endpoint;
 use serde_json::{Value, json};
 
-use super::{QUEUE, TOPIC, assert_contains, converted, ended, import, names};
+use super::{QUEUE, TOPIC, assert_contains, converted, import, names};
 
 type Response = (u16, String);
 
@@ -120,7 +120,7 @@ fn sns_is_paged_and_a_rejected_filter_omits_its_subscription() {
         sns_result("ListTagsForResource", "<Tags/>"),
         sqs_error("QueueDoesNotExist", ""),
     ]);
-    let (file, findings) = converted(&mut import("sns", &url), 0);
+    let (file, findings) = converted(import("sns", &url), 0);
     assert_eq!(names(&file), ["topics"]);
     assert_contains(&findings, &["protocol lambda", "FilterPolicy"]);
     assert_contains(&source.posted()[2].body, &["NextToken=a%2Bb%26"]);
@@ -168,9 +168,9 @@ fn a_bad_response_gives_an_error_and_no_file() {
             "between pages",
         ),
     ] {
-        let (file, errors) = ended(&mut import(cloud, &mock(vec![response]).1), 1);
-        assert_contains(&errors, &[error]);
-        assert_eq!(file, "");
+        let failed = import(cloud, &mock(vec![response]).1).run().exits(1);
+        assert_contains(&failed.stderr, &[error]);
+        assert_eq!(failed.stdout, "");
     }
 }
 
@@ -186,13 +186,13 @@ fn bad_arguments_are_refused_before_any_request() {
         (aws().arg("--keep-existing"), "another Millrace"),
         (aws().args(["--data-endpoint", &url]), "requires --from cmq"),
         (
-            &mut import("aws", &url.replace("//", "//a:b@")),
+            import("aws", &url.replace("//", "//a:b@")),
             "--endpoint must",
         ),
-        (&mut import("cmq", source.url()), "must not have a path"),
-        (&mut import(&url, &url), "require --from aws"),
+        (import("cmq", source.url()), "must not have a path"),
+        (import(&url, &url), "require --from aws"),
     ] {
-        assert_contains(&ended(command, 2).1, &[error]);
+        assert_contains(&command.run().exits(2).stderr, &[error]);
     }
     assert!(source.posted().is_empty());
 }
