@@ -27,6 +27,9 @@
 //! The rules of queues and topics are in `millrace-machine`, and storage is in `millrace-store`. No
 //! openraft type leaves this crate.
 
+// The nested futures of a membership change exceed the default depth in optimized builds.
+#![recursion_limit = "256"]
+
 mod admin;
 mod backup;
 mod cluster;

@@ -22,8 +22,11 @@ fn each_named_resource_has_a_command_a_script_a_page_and_docs() {
     });
     let kinds = Vec::from_iter(kinds);
     assert!(kinds.len() >= 12, "{kinds:?}");
+    let mut missing = Vec::new();
     for (kind, plural) in kinds {
-        cli(kind).arg("list").server(broker.url()).ok();
+        if cli(kind).arg("list").server(broker.url()).run().code != Some(0) {
+            missing.push(format!("no command lists {plural}"));
+        }
         for (path, text) in [
             ("broker/machine/tests/scripts", format!("put-{kind} ")),
             ("broker/console/web/src", format!("/v1/{plural}")),
@@ -33,7 +36,10 @@ fn each_named_resource_has_a_command_a_script_a_page_and_docs() {
             ),
         ] {
             let has_no_page = text == "/v1/collaborators";
-            assert!(has_no_page || is_in(path, &text), "{path} lacks {text}");
+            if !has_no_page && !is_in(path, &text) {
+                missing.push(format!("{path} lacks {text}"));
+            }
         }
     }
+    assert!(missing.is_empty(), "{missing:#?}");
 }

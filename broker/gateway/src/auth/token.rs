@@ -15,10 +15,10 @@ use crate::http::exchange::Client;
 use crate::http::state::GatewayState;
 use crate::problem::Failure;
 
-/// What everybody may ask: whether the broker runs, and how to speak to it.
+/// The routes that need no authentication: health checks and descriptions of the API.
 const OPEN: [&str; 4] = ["/", "/livez", "/readyz", "/openapi.json"];
 
-/// Who asks, as far as this node knows.
+/// The caller, as far as this node can verify it.
 pub(crate) enum Caller {
     /// The caller is known.
     Known(Who),
@@ -26,7 +26,7 @@ pub(crate) enum Caller {
     Unsure(Proof),
 }
 
-/// The proof of who sends a request.
+/// The credential of a request.
 pub(crate) enum Proof {
     Token(Box<[u8]>),
     /// The certificate of the connection.
@@ -47,19 +47,19 @@ pub(crate) fn check_once(headers: &HeaderMap) -> Result<(), Failure> {
     Err(Failure::new("invalid_header", detail).at(AUTHORIZATION.as_str()))
 }
 
-/// Whether a request says that it is signed as AWS has it.
+/// Whether a request claims to have an AWS signature.
 pub(crate) fn is_signed(head: &Parts) -> bool {
     let header = head.headers.get(AUTHORIZATION);
     header.is_some_and(|it| it.as_bytes().starts_with(sigv4::SCHEME.as_bytes()))
 }
 
-/// Whether everybody may ask our route of this path. Other protocols have requests at the same
+/// Whether the native route of this path is public. Other protocols have requests at the same
 /// paths, which are not open.
 pub(crate) fn is_open(path: &str) -> bool {
     path.starts_with("/console") || path.starts_with("/docs") || OPEN.contains(&path)
 }
 
-/// Finds out who sends a request, which everybody may send if it `is_open`.
+/// Identifies the caller. A request that `is_open` needs no credential.
 ///
 /// # Errors
 /// 401 `unauthenticated`.
@@ -115,12 +115,12 @@ fn unauthenticated() -> Failure {
     challenged(Failure::new("unauthenticated", detail).at(AUTHORIZATION.as_str()))
 }
 
-/// The refusal with the schemes that the broker knows: clients ask for a password then.
+/// The 401 response. It lists the supported schemes, so that clients prompt for a password.
 pub fn challenged(failure: Failure) -> Failure {
     failure.with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer, Basic"))
 }
 
-/// The token that a request sends itself.
+/// The token in a request's own headers.
 pub fn sent_by(head: &Parts) -> Option<Cow<'_, [u8]>> {
     head.headers.get(AUTHORIZATION).and_then(sent)
 }

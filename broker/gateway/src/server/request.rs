@@ -32,11 +32,11 @@ use crate::response::{Body, Charged, Response};
 use crate::server::adapter::{self, ProtocolAdapter};
 use crate::server::gateway::Gateway;
 
-/// The header that names a request in answers and logs.
+/// The header that identifies a request in responses and logs.
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// Most headers of a request: hyper's own bound, as long as it is not given another, which would
-/// cost every request memory.
+/// Most headers of a request. This is hyper's default: another value would make every request
+/// allocate.
 const HEADERS_MAX: usize = 100;
 
 /// Longest path with query, in bytes: hyper's own bound.
@@ -45,10 +45,10 @@ const URI_BYTES_MAX: usize = 65_534;
 /// Longest id that a client may give its request, in bytes.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// Answers up to so many bytes are not counted against the room for answers.
+/// Responses up to this size are not charged to the memory budget.
 const SMALL_BYTES_MAX: usize = 16 * 1024;
 
-/// Answers a request that came over the connection of `exchange`.
+/// Handles a request that came over the connection of `exchange`.
 pub fn answer<B>(
     gateway: &Gateway,
     exchange: Arc<Exchange>,
@@ -130,10 +130,10 @@ async fn delegate(reply: Reply, adapter: Arc<dyn ProtocolAdapter>, head: Parts) 
     reply.finish(response).await
 }
 
-/// Finds out who asks, and refuses web pages that may not use the broker.
+/// Authenticates the caller, and refuses web pages that may not use the broker.
 fn caller(reply: &Reply, head: &Parts) -> Result<Caller, Failure> {
     let client = reply.exchange.client();
-    // HTTP/1 has refused a head that is too large before it was whole.
+    // With HTTP/1, hyper has already refused an oversized head.
     if head.version == Version::HTTP_2 && client.preauth().is_some() {
         let bytes = head
             .headers
@@ -185,7 +185,7 @@ fn handle(
     let gateway = &reply.gateway;
     let admitted = match &caller {
         Caller::Known(who) => admit(gateway, route, *who).map(|permit| (*who, permit)),
-        // No unauthenticated client takes room from others.
+        // Unauthenticated clients must not use up others' memory.
         Caller::Unsure(_) => Ok((Who::Anybody, Permit::default())),
     };
     let (who, permit) = match admitted {
@@ -221,7 +221,7 @@ fn handle(
     }
 }
 
-/// Lets a request in, if its route holds requests back when there are too many.
+/// Admits a request under the load limit, if its route has one.
 fn admit(gateway: &GatewayState, route: &Route, who: Who) -> Result<Permit, ServiceError> {
     if !route.is_held_back {
         return Ok(Permit::default());
@@ -231,7 +231,7 @@ fn admit(gateway: &GatewayState, route: &Route, who: Who) -> Result<Permit, Serv
     gateway.service().context().admit(account)
 }
 
-/// Takes a request to its handler once it is known who asks.
+/// Passes an authenticated request to its handler.
 async fn enter_unsure(
     route: &'static Route,
     mut call: Call,
@@ -239,7 +239,7 @@ async fn enter_unsure(
     account: Arc<OnceLock<Account>>,
 ) -> Result<Response, Failure> {
     call.principal.who = verify::authenticate(&mut call, route.takes, &proof).await?;
-    // A large body that was read for its signature keeps its room until the answer.
+    // A large body that was read for its signature stays charged until the response.
     if call.permit.bytes() <= SMALL_BYTES_MAX {
         call.permit = admit(&call.gateway, route, call.principal.who)?;
     }
@@ -264,7 +264,7 @@ impl Payer {
     }
 }
 
-/// What an answer takes from its request, whatever it says.
+/// The parts of a request that every response needs.
 struct Reply {
     gateway: GatewayState,
     exchange: Arc<Exchange>,
@@ -277,14 +277,14 @@ struct Reply {
 }
 
 impl Reply {
-    /// The answer that refuses a request.
+    /// The error response to a request.
     fn refused(&self, failure: &Failure) -> Response {
         self.gateway.metrics().refused(failure.code());
         problem::tell(failure.code(), &self.id);
         failure.response()
     }
 
-    /// Charges a large answer of a `GET` to the memory budget for answers. Answers of other methods
+    /// Charges a large response to a `GET` to the memory budget. Responses to other methods
     /// report a change, so they always go out; they are small.
     ///
     /// # Errors
@@ -307,8 +307,8 @@ impl Reply {
         }))
     }
 
-    /// The answer as it goes out. The unread body of the request is discarded first. If that fails,
-    /// the answer gets `Connection: close`.
+    /// Completes a response. The unread body of the request is discarded first. If that fails,
+    /// the response gets `Connection: close`.
     async fn finish(self, mut response: Response) -> Response {
         if let Some(preauth) = self.exchange.client().preauth() {
             Box::pin(preauth.wait()).await;
@@ -341,24 +341,24 @@ impl Reply {
     }
 }
 
-/// A path that is none of ours.
+/// The error for an unknown path.
 fn not_found() -> Failure {
     let detail = "no route has this path: GET /openapi.json lists all routes";
     Failure::new("not_found", detail)
 }
 
-/// A path with a part that cannot be read.
+/// The error for a path with an invalid segment.
 fn not_text() -> Failure {
     bad_name("path", "the path is not valid percent-encoded UTF-8")
 }
 
-/// A path of ours, with another method.
+/// The error for a known path with an unsupported method.
 fn method_not_allowed() -> Failure {
     let detail = "the path does not support this method: the Allow header lists the supported ones";
     Failure::new("method_not_allowed", detail)
 }
 
-/// Answers for what hyper could not read as a request, and gave `status` to.
+/// The response to a request that hyper could not parse, and rejected with `status`.
 pub(crate) fn unreadable(config: &GatewayConfig, status: StatusCode) -> Failure {
     let head = config.head_bytes_max;
     match status {
@@ -383,7 +383,7 @@ pub(crate) fn unreadable(config: &GatewayConfig, status: StatusCode) -> Failure 
     }
 }
 
-/// The client's own id if it is a sane one, else a new one: the node's start and a count.
+/// The client's own id if it is valid, else a new one from the node's start time and a counter.
 fn request_id(gateway: &GatewayState, headers: &HeaderMap) -> HeaderValue {
     let own = headers.get(X_REQUEST_ID);
     let sane = |id: &&HeaderValue| {

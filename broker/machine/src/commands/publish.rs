@@ -145,9 +145,9 @@ impl Machine<dyn Tables> {
         Ok(result)
     }
 
-    /// Why plans cannot be followed: they are not for the revision that this group adopted, or name
-    /// a queue that it does not know yet. So a change of the topic's subscriptions is in force from
-    /// the entry on that adopts it, and for none of the events before.
+    /// Refuses plans that are not for the revision that this group has adopted, or that name a queue
+    /// that it does not know yet. A changed subscription therefore applies to exactly the events
+    /// after the log entry that adopts it.
     pub(crate) fn stale<'a>(
         &self,
         revisions: RangeInclusive<Revision>,
@@ -186,7 +186,7 @@ impl Machine<dyn Tables> {
         self.accept_plan(planned, &plan, places)
     }
 
-    /// The plan of an event, parted by groups.
+    /// The plan of an event, split by the groups of its destinations.
     pub(crate) fn parted<'a>(
         &self,
         topic: Option<TopicId>,
@@ -384,7 +384,7 @@ pub(crate) fn is_new(result: &EventResult) -> bool {
     result.as_ref().is_ok_and(|accepted| !accepted.is_duplicate)
 }
 
-/// A count of things of one event, which limits keep small.
+/// A count of an event's deliveries or payloads, which limits keep small.
 pub(crate) fn count(things: usize) -> u32 {
     u32::try_from(things).expect("limits keep the deliveries of an event few")
 }

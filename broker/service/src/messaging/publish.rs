@@ -80,7 +80,7 @@ impl Published {
     }
 }
 
-/// Where each event of a request stands.
+/// The status of an event after the checks.
 #[derive(Debug)]
 pub(crate) enum Slot {
     /// The event passed the checks. The number is its index in `CheckedEvents`.
@@ -144,7 +144,7 @@ impl Request {
 }
 
 impl Messaging<'_> {
-    /// The topic of this name, for [`Self::publish`]: asked before the events are read, so that
+    /// Looks up a topic for [`Self::publish`]. Call it before the events are read, so that
     /// an unknown topic costs nothing.
     ///
     /// # Errors
@@ -165,7 +165,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// When nothing of the request was accepted for a reason that holds for all events, or when the
-    /// outcome is not known. What is wrong with one event is told by its result.
+    /// outcome is not known. What is wrong with one event is in its result.
     pub async fn publish(
         self,
         topic: &Arc<Topic>,

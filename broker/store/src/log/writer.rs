@@ -1,5 +1,5 @@
-//! The one thread that writes: takes everything that waits, writes it, syncs once, and tells
-//! everybody.
+//! The log's writer thread: takes all waiting operations, writes them, syncs once, and runs their
+//! callbacks.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::log::watermark::{Mark, Watermark};
 use crate::log::{LogError, LogId, SegmentId};
 
 /// Kept free at the end of a segment beside two checkpoints: the end record, a seal, and growth
-/// between two looks.
+/// between two checks.
 const HEADROOM_BYTES: usize = 1024;
 
-/// Where the writer begins.
+/// The writer's position in the log.
 pub(crate) struct Start {
     pub(crate) watermark: Watermark,
     pub(crate) log: u64,
@@ -43,7 +43,7 @@ pub(crate) struct Writer {
     at: Start,
     /// Operations taken from the queue and not yet framed.
     todo: VecDeque<Op>,
-    /// What the framed records change once they are synced.
+    /// The changes to apply once the framed records are synced.
     effects: Vec<Effect>,
 }
 
@@ -244,7 +244,7 @@ impl Writer {
             .fits(record_bytes(self.at.stream.encoded_bytes()) + record_bytes(0))
     }
 
-    /// Makes everything framed durable and tells everybody.
+    /// Syncs all framed records, and runs their callbacks.
     fn flush(&mut self) -> Result<(), LogError> {
         if !self.at.tail.is_written() {
             self.write()?;
@@ -358,7 +358,7 @@ impl Writer {
         self.set_watermark()
     }
 
-    /// Ends the active segment and begins the next, which has room for `bytes` of records; waits
+    /// Ends the active segment and begins the next, which has space for `bytes` of records; waits
     /// while there is none.
     fn rotate(&mut self, bytes: usize) -> Result<(), LogError> {
         self.flush()?;
@@ -463,7 +463,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Tells everybody who waits, in order, that nothing will be written any more.
+    /// Fails all waiting operations in order: nothing will be written any more.
     fn fail(&mut self, error: LogError) -> Arc<LogError> {
         tracing::error!(%error, "the log has failed");
         let error = Arc::new(error);

@@ -1,4 +1,4 @@
-//! `POST /v1/topics/{topic}/messages`, and the answers to events.
+//! `POST /v1/topics/{topic}/messages`, and its response.
 
 mod answer;
 

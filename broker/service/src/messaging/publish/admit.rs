@@ -13,7 +13,7 @@ use crate::messaging::event::{CheckedEvent, missing_key, too_large};
 use crate::schema::{self, Budget, Schema};
 use crate::{Incoming, Messaging, Refused, ServiceError};
 
-/// After so long, a request's checks give their slot in the lane to the next request. If its client
+/// After this time, a request's checks give their slot in the lane to the next request. If its client
 /// has left, they end there.
 const TURN: Duration = Duration::from_millis(20);
 
@@ -78,7 +78,7 @@ impl Messaging<'_> {
             match answers.next().expect("their number was looked at") {
                 Ok(None) => {}
                 Ok(Some(mut changed)) => {
-                    // Without its path, an event of a link would echo.
+                    // Without its path, an event of a link could be sent back to its source.
                     let path = Path::of(&incoming.event);
                     if !path.is_empty() {
                         path.write(&mut changed);
@@ -119,7 +119,7 @@ impl Messaging<'_> {
         self.in_turns(topic, events, bytes, check).await
     }
 
-    /// Runs `check` on each item in the lane of the topic's account. The items have so many `bytes`
+    /// Runs `check` on each item in the lane of the topic's account. The items have `bytes`
     /// of data together.
     async fn in_turns<T: Send + 'static, R: Send + 'static>(
         self,

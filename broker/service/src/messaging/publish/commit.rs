@@ -28,7 +28,7 @@ use crate::{Incoming, Messaging, Options, Permit, ServiceError};
 #[derive(Clone, Copy)]
 pub(super) struct Publishing<'a> {
     pub(super) messaging: Messaging<'a>,
-    /// The topic as it was when it took the events.
+    /// The topic as it was when the events were checked.
     pub(super) topic: &'a Topic,
     pub(super) request: &'a Request,
     pub(super) options: Options,
@@ -299,7 +299,7 @@ impl Publishing<'_> {
     }
 }
 
-/// What an event brings into the command beside its plan: its options, and the checksum of its id.
+/// The parts of an event that the command needs beside its plan: its options, and the checksum of its id.
 type EventHeader = (EventOptions, [u8; 4]);
 
 /// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins
