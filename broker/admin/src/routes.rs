@@ -230,17 +230,17 @@ pub(crate) fn all() -> &'static [Route] {
         let groups = [
             routes::<Topic>(),
             routes::<Queue>(),
-            Vec::from_iter(
-                for_each_named!(C => routes::<Named<C>>())
-                    .into_iter()
-                    .flatten(),
-            ),
             millrace_gateway::messaging_routes(),
             table(),
             subscribing(),
             admission(),
             watching(),
             operating(),
+            Vec::from_iter(
+                for_each_named!(C => routes::<Named<C>>())
+                    .into_iter()
+                    .flatten(),
+            ),
             rights(),
         ];
         let mut routes: Vec<_> = groups.into_iter().flatten().collect();

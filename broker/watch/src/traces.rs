@@ -1,8 +1,8 @@
 //! Spans of requests for collectors that take OTLP, the protocol of OpenTelemetry, over HTTP.
 //!
-//! Other rooms make spans of `tracing` with the target [`millrace_model::observe::trace::SPANS`]. [`layer`]
-//! hands them to the SDK of OpenTelemetry, which samples them, and sends them away in batches from
-//! a thread of its own: 2,048 may wait, and what comes on top is dropped.
+//! Other rooms make spans of `tracing` with the target [`millrace_model::observe::trace::SPANS`].
+//! [`layer`] hands them to the SDK of OpenTelemetry, which samples them, and sends them away in
+//! batches from a thread of its own: 2,048 may wait, and what comes on top is dropped.
 
 mod collector;
 mod counted;

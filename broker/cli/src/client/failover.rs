@@ -101,8 +101,8 @@ impl Client {
         Ok(())
     }
 
-    /// Selects a node, and sends all later requests to it. A diagnosis describes one node's view, and
-    /// must not wait for an election on every request.
+    /// Selects a node, and sends all later requests to it. A diagnosis describes one node's view,
+    /// and must not wait for an election on every request.
     pub(crate) async fn keep_node(&mut self) -> Result<()> {
         if let Some(authority) = self.probe_all().await? {
             self.authority = authority;

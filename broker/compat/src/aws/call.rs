@@ -99,8 +99,8 @@ impl Call {
         read.map_err(|error| Fault::new(&Kind::MALFORMED, error.to_string()))
     }
 
-    /// As [`Self::input`]. Half of a surrogate pair is read as U+FFFF, which no message may contain,
-    /// so that it fails only its own entry.
+    /// As [`Self::input`]. Half of a surrogate pair is read as U+FFFF, which no message may
+    /// contain, so that it fails only its own entry.
     pub(crate) fn input_with_messages<T: DeserializeOwned>(&self) -> Result<T, Fault> {
         self.input().or_else(|fault| match &self.input {
             Input::Json(text) => {

@@ -29,7 +29,8 @@ type Moved<'a> = (&'a Destinations, &'a Destinations);
 /// the last one is added to `before`.
 ///
 /// The oldest deployments go when there are more than [`limit::DEPLOYMENTS_KEPT_MAX`], or when the
-/// plugin configurations and destinations take more than [`limit::CONFIG_BYTES_MAX`]; the last two stay.
+/// plugin configurations and destinations take more than [`limit::CONFIG_BYTES_MAX`]; the last two
+/// stay.
 pub(super) fn record(
     before: &[Deployment],
     (settings, moved): (&Versioned<impl Versions>, Option<Moved<'_>>),

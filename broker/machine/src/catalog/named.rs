@@ -15,7 +15,8 @@ use crate::scan::json_rows;
 
 /// The rules of a kind of resource. All have defaults.
 pub(super) trait Plain: NamedConfig {
-    /// Whether each account has its own share of [`NamedConfig::MAX`], so that none crowds out another.
+    /// Whether each account has its own share of [`NamedConfig::MAX`], so that none crowds out
+    /// another.
     const IS_LIMITED_BY_ACCOUNT: bool = false;
 
     /// The configuration that replaces `before`, from which it may inherit values.

@@ -145,9 +145,9 @@ impl Machine<dyn Tables> {
         Ok(result)
     }
 
-    /// Refuses plans that are not for the revision that this group has adopted, or that name a queue
-    /// that it does not know yet. A changed subscription therefore applies to exactly the events
-    /// after the log entry that adopts it.
+    /// Refuses plans that are not for the revision that this group has adopted, or that name a
+    /// queue that it does not know yet. A changed subscription therefore applies to exactly the
+    /// events after the log entry that adopts it.
     pub(crate) fn stale<'a>(
         &self,
         revisions: RangeInclusive<Revision>,

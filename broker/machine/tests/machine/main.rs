@@ -14,6 +14,7 @@ mod moves;
 mod moves_across;
 mod moves_leased;
 mod naive;
+mod named;
 mod outbox;
 mod plans;
 mod properties;

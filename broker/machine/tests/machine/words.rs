@@ -15,8 +15,8 @@ use millrace_model::log::command::{
 };
 use millrace_model::rollout::deployment::{Cause, OldState};
 use millrace_model::{
-    Command, Declined, DeduplicationKey, FormatVersion, GroupId, Name, NamedConfig, PluginVersion,
-    Proposal, QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId, for_each_named,
+    Command, Declined, DeduplicationKey, FormatVersion, GroupId, Name, PluginVersion, Proposal,
+    QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId,
 };
 use serde::de::DeserializeOwned;
 
@@ -337,7 +337,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         },
         "start-at-version" => CatalogCommand::StartAtVersion { to: format() },
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
-        _ => named(line)
+        _ => crate::named::command(line)
             .or_else(|| rights::command(line))
             .or_else(|| alarms::command(line))
             .or_else(|| links::catalog(line))?,
@@ -488,14 +488,4 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
     };
     let command = links::wrap(line, keyed::wrap(line, command));
     Some(Proposal { command, payloads })
-}
-
-/// The put or delete of a named resource, such as `put-team`.
-fn named(line: &Line<'_>) -> Option<CatalogCommand> {
-    let commands = for_each_named!(C => match line.verb.split_once('-') {
-        Some(("put", C::KIND)) => Some(line.config::<C>().put(line.name(0), line.expect())),
-        Some(("delete", C::KIND)) => Some(C::delete(line.name(0), line.expect())),
-        _ => None,
-    });
-    commands.into_iter().flatten().next()
 }

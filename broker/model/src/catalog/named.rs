@@ -67,7 +67,10 @@ macro_rules! for_each_named {
     ($config:ident => $body:expr) => {
         $crate::named_resources!([$config $body] $crate::for_each_named)
     };
-    ([$config:ident $body:expr] $($(#[$doc:meta])* $name:ident($($path:ident)::+): $($rest:expr),+;)*) => {
+    (
+        [$config:ident $body:expr]
+        $($(#[$doc:meta])* $name:ident($($path:ident)::+): $($rest:expr),+;)*
+    ) => {
         [$({
             type $config = $crate::$($path)::+;
             $body

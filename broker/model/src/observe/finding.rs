@@ -116,6 +116,12 @@ pub enum Cause {
     NoReceivers,
     /// The limit of leased messages is reached.
     LeasedLimit,
+    /// Messages are leased, and the ready ones have not been received for long.
+    ReceiversStalled,
+    /// The ready messages of a FIFO queue wait behind delayed ones.
+    KeysBlocked,
+    /// More messages expire than are acked.
+    MessagesExpire,
     /// Pushing is paused.
     PushPaused,
     /// A subscription that delivers to the queue is blocked or throttled.

@@ -184,7 +184,7 @@ impl CatalogApi<'_> {
 
     /// Counts one partition. Its group knows how old the oldest one was at the last batch,
     /// which may be long ago: the age is told by the clock of this node.
-    async fn count_partition(self, queue: &Queue) -> GroupResult<QueueCounters> {
+    pub(crate) async fn count_partition(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let query = Query::Counters(queue.id);
         let counted = self.context.read::<QueueCounters>(queue.group, query);
         let mut counted = match counted.await? {

@@ -112,11 +112,7 @@ impl Observe<'_> {
         let (mut counters, mut partitions) = (QueueCounters::default(), Vec::new());
         for index in 0..queue.partition_count() {
             let partition = queue.partition(index);
-            let Ok(Ok(own)) = self
-                .context
-                .read(partition.group, Query::Counters(partition.id))
-                .await
-            else {
+            let Ok(Ok(own)) = self.catalog().count_partition(partition).await else {
                 return vec![findings::no_leader(partition)];
             };
             counters.add(&own);
@@ -145,6 +141,7 @@ impl Observe<'_> {
         };
         let facts = Facts {
             pushes,
+            now: self.context.clock().now(),
             queue,
             account: self.context.account(),
             counters,
@@ -235,7 +232,9 @@ impl Observe<'_> {
                 feeds.push(Feed {
                     topic: route.topic.id,
                     name: topic.to_string(),
-                    waits_for_queue: own.iter().any(|it| !it.is_follower())
+                    waits_for_queue: own
+                        .iter()
+                        .any(|it| !it.is_follower() && !it.settings.config.paused)
                         && queue.partitions().all(|it| it.group == route.topic.group),
                     followers: own
                         .iter()

@@ -82,10 +82,8 @@ impl Observe<'_> {
         explainer.add_log_lines(&event.items).await;
         let mut subscriptions = explainer.explained;
         self.redact_decisions(principal, name, &mut subscriptions);
-        let home = route.topic.left.is_empty().then_some(route.topic.group);
-        self.find_messages(principal, home, &event.items, &mut subscriptions)
+        self.find_messages(principal, &route.topic, &event.items, &mut subscriptions)
             .await;
-        subscriptions.iter_mut().for_each(drop_superseded);
         let explained = subscriptions
             .iter()
             .map(SubscriptionDecision::bytes)
@@ -131,16 +129,6 @@ impl Observe<'_> {
             self.auth().may_get(principal, subscription)
         });
     }
-}
-
-/// Drops the copies from before a replay, unless they may still exist and are not shown already.
-fn drop_superseded(decision: &mut SubscriptionDecision) {
-    let found = |it: &DeliveryStatus| it.found.as_ref().map(|(q, it)| (q.clone(), it.sequence));
-    let current = decision.to.iter().filter(|it| !it.is_superseded);
-    let mut shown = BTreeSet::from_iter(current.filter_map(found));
-    decision.to.retain(|it| {
-        !it.is_superseded || found(it).map_or(it.is_search_incomplete, |it| shown.insert(it))
-    });
 }
 
 /// Puts decisions into words.

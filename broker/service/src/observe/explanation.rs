@@ -65,7 +65,8 @@ pub struct DeliveryStatus {
     pub found: Option<(Name, Peeked)>,
     /// Whether a queue that could have it was not searched to its end.
     pub is_search_incomplete: bool,
-    /// Whether a replay has delivered a later copy. Such a message is shown only while it may exist.
+    /// Whether a replay has delivered a later copy. Such a message is shown only while it may
+    /// exist.
     pub(crate) is_superseded: bool,
     /// What the topic recorded of the message, and of its copies from before a replay. A search
     /// identifies it by these.

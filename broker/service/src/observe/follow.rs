@@ -1,11 +1,12 @@
 //! Finds the messages of an event that are no longer where its topic recorded them: dead letters,
 //! redriven ones, and those that another group has numbered.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::auth::access::{Action, Resource};
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Queue, Topic};
 use millrace_model::log::delivered::Message;
 use millrace_model::log::query::{KeptEvent, Peeked};
 use millrace_model::messaging::output::{self, UNTOUCHED};
@@ -16,7 +17,7 @@ use super::Observe;
 use super::explanation::{DeliveryState, DeliveryStatus, SubscriptionDecision};
 use crate::messaging::scan::{QueueScan, SCAN_TIME};
 use crate::messaging::search::stop_if;
-use crate::{Messaging, Principal, ServiceError};
+use crate::{EventSelection, Messaging, Principal, ServiceError};
 
 /// Queues that one explanation searches.
 const QUEUES_MAX: u32 = 32;
@@ -34,7 +35,8 @@ struct Trace {
     /// Its payload, which an unedited message shares with the topic within one group.
     payload: Option<(GroupId, PayloadRef)>,
     event: Arc<Event>,
-    /// Whether the message has the event's own data: no plugin, envelope or earlier topic changed it.
+    /// Whether the message has the event's own data: no plugin, envelope or earlier topic changed
+    /// it.
     is_unedited: bool,
     records: Vec<Message>,
     /// The messages that were found for other deliveries of the event, which look the same.
@@ -45,6 +47,59 @@ impl Observe<'_> {
     /// Sets `found` or `is_search_incomplete` for the deliveries that are gone or carried. After a
     /// replay it sets both: the search ends at the first copy.
     pub(super) async fn find_messages(
+        self,
+        principal: Principal,
+        topic: &Topic,
+        event: &[(KeptEvent, Bytes)],
+        decisions: &mut [SubscriptionDecision],
+    ) {
+        let home = topic.left.is_empty().then_some(topic.group);
+        self.search_all(principal, home, event, decisions).await;
+        decisions.iter_mut().for_each(drop_superseded);
+        let places = decisions.iter_mut().flat_map(|it| &mut it.to);
+        let by_content = places.filter(|it| it.found.is_some() && it.sequence.is_none());
+        let by_content = Vec::from_iter(by_content);
+        if !by_content.is_empty() && self.has_twin(principal, topic, event).await {
+            by_content
+                .into_iter()
+                .for_each(|it| it.is_search_incomplete = true);
+        }
+    }
+
+    /// Whether the topic has another event with this id and data, whose messages look the same.
+    async fn has_twin(
+        self,
+        principal: Principal,
+        topic: &Topic,
+        event: &[(KeptEvent, Bytes)],
+    ) -> bool {
+        let read = |(kept, stored): &(KeptEvent, Bytes)| {
+            Some((kept.sequence, Event::from_stored(stored.clone()).ok()?))
+        };
+        let Some((sequence, event)) = event.first().and_then(read) else {
+            return false;
+        };
+        for before in [u64::MAX, sequence] {
+            let wanted = EventSelection::WithId {
+                id: &event.id,
+                before,
+            };
+            let found = self
+                .messaging()
+                .topic_events(principal, topic.name.as_str(), wanted, 1);
+            let found = found
+                .await
+                .ok()
+                .and_then(|it| it.items.first().and_then(read));
+            if found.is_some_and(|(at, it)| at != sequence && it.data.bytes() == event.data.bytes())
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn search_all(
         self,
         principal: Principal,
         home: Option<GroupId>,
@@ -77,7 +132,9 @@ impl Observe<'_> {
                 place.is_search_incomplete = first.settings.updated_at > kept.accepted_at
                     && !place.is_superseded
                     && (is_gone || is_carried);
-                let can_return = is_gone && first.settings.config.dead_letter.is_some();
+                let config = &first.settings.config;
+                let can_return =
+                    is_gone && (config.dead_letter.is_some() || config.rewind_seconds > 0);
                 if !can_return && !is_carried {
                     continue;
                 }
@@ -101,6 +158,16 @@ impl Observe<'_> {
             }
         }
     }
+}
+
+/// Drops the copies from before a replay, unless they may still exist and are not shown already.
+fn drop_superseded(decision: &mut SubscriptionDecision) {
+    let found = |it: &DeliveryStatus| it.found.as_ref().map(|(q, it)| (q.clone(), it.sequence));
+    let current = decision.to.iter().filter(|it| !it.is_superseded);
+    let mut shown = BTreeSet::from_iter(current.filter_map(found));
+    decision.to.retain(|it| {
+        !it.is_superseded || found(it).map_or(it.is_search_incomplete, |it| shown.insert(it))
+    });
 }
 
 /// The searches of one explanation, with what is left of their limits.

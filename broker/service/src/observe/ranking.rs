@@ -46,8 +46,8 @@ impl Ranking<'_> {
             && (text.is_empty() || parts.any(|it| it.eq_ignore_ascii_case(text)))
     }
 
-    /// The first of `all`, which come in the order of their names. Without `sort`, one more than the
-    /// limit is returned if the list continues.
+    /// The first of `all`, which come in the order of their names. Without `sort`, one more than
+    /// the limit is returned if the list continues.
     fn select<'c, T>(
         &self,
         span: Span<'_>,
@@ -103,7 +103,8 @@ impl Observe<'_> {
             let found = ranking.select(span, catalog.queues.iter(), value);
             return Ok(found.into_iter().cloned().collect());
         }
-        // Most queues of a large account have the value 0, and only the first of those can be shown.
+        // Most queues of a large account have the value 0, and only the first of those can be
+        // shown.
         let used = survey.queues.values().filter(|it| value(&it.queue) != 0);
         let used = used.filter_map(|it| catalog.queues.get_key_value(&it.queue.name));
         let others = catalog.queues.iter();

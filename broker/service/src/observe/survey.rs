@@ -44,7 +44,7 @@ pub(super) struct QueueRow {
     pub(super) now: QueueFigures,
     /// Change of the ready messages within [`RECENT`].
     pub(super) change: i128,
-    /// Messages received, acked and dead-lettered within [`RECENT`].
+    /// Messages received, acked, dead-lettered and expired within [`RECENT`].
     pub(super) recent: Recent,
 }
 
@@ -53,6 +53,7 @@ pub(super) struct Recent {
     pub(super) received: u64,
     pub(super) acked: u64,
     pub(super) dead_lettered: u64,
+    pub(super) expired: u64,
 }
 
 #[derive(Default)]
@@ -159,6 +160,7 @@ impl QueueRow {
             recent: Recent {
                 received: last.received.saturating_sub(first.received),
                 acked: last.acked.saturating_sub(first.acked),
+                expired: last.expired.saturating_sub(first.expired),
                 dead_lettered: last.dead_lettered.saturating_sub(first.dead_lettered),
             },
         })

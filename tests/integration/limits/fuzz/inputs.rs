@@ -17,8 +17,8 @@ const CHANGES_MAX: usize = 6;
 /// Longest input, in bytes.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// Gives `check` each input of a corpus below `tests/integration/limits/fuzz/corpora`, and then changed ones until the time is
-/// over. `words` are what changes put in.
+/// Gives `check` each input of a corpus below `tests/integration/limits/fuzz/corpora`, and then
+/// changed ones until the time is over. `words` are what changes put in.
 ///
 /// An input that `check` has something against is written into the corpus, to be kept there when the
 /// fault is mended.

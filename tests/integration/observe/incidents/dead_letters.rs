@@ -356,3 +356,28 @@ fn explain_follows_the_parts_of_a_split_event_and_no_namesake() {
         repair(&client, "purge", json!({}));
     }
 }
+
+#[test]
+fn explain_finds_a_rewound_message_and_doubts_between_twins() {
+    let broker = three_groups();
+    let client = broker.client();
+    queue_with(&client, "work", &json!({"rewind_seconds": 600}));
+    topic(&client, "t");
+    relocate(&client, &json!({"topic": "t", "group": 1}));
+    relocate(&client, &json!({"queue": "work", "group": 1}));
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "work"}}));
+    let place = |sequence: u64| {
+        let path = format!("topics/t/events/{sequence}?explain=true");
+        get(&client, &path)["subscriptions"][0]["to"][0].take()
+    };
+    post_all(&client, "topics/t", None, [numbered(1)]);
+    drain(&client, "work");
+    client
+        .post("/v1/queues/work/rewind", &json!({"sequence": 1}))
+        .expect(200);
+    assert_eq!(place(1)["found"]["state"], "ready");
+    relocate(&client, &json!({"queue": "work", "group": 2}));
+    post_all(&client, "topics/t", None, [numbered(2), numbered(2)]);
+    eventually("the twins", PATIENCE, || ready(&client, "work") == 3);
+    assert_eq!(place(2)["search_incomplete"], true);
+}

@@ -258,3 +258,24 @@ fn a_topic_that_refuses_its_publishes_is_not_healthy() {
         "`schema` of t",
     );
 }
+
+#[test]
+fn time_alone_reveals_a_missing_consumer_and_a_dead_webhook() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let is_first = std::sync::atomic::AtomicBool::new(true);
+    let endpoint = Endpoint::start(move |_| {
+        let works = is_first.swap(false, std::sync::atomic::Ordering::SeqCst);
+        (if works { 200 } else { 503 }, String::new())
+    });
+    let config = json!({"push": {"url": endpoint.url()}, "retry_seconds": [600]});
+    queue_with(&client, "hook", &config);
+    queue(&client, "idle");
+    for name in ["hook", "hook", "idle"] {
+        send(&client, name, &json!(1));
+    }
+    eventually("both findings", PATIENCE, || {
+        let findings = get(&client, "diagnosis")["findings"].take();
+        [0, 1].map(|at| findings[at]["code"].clone()) == ["push_fails", "no_receivers"]
+    });
+}

@@ -13,8 +13,8 @@ use crate::messaging::event::{CheckedEvent, missing_key, too_large};
 use crate::schema::{self, Budget, Schema};
 use crate::{Incoming, Messaging, Refused, ServiceError};
 
-/// After this time, a request's checks give their slot in the lane to the next request. If its client
-/// has left, they end there.
+/// After this time, a request's checks give their slot in the lane to the next request. If its
+/// client has left, they end there.
 const TURN: Duration = Duration::from_millis(20);
 
 impl Messaging<'_> {

@@ -299,7 +299,8 @@ impl Publishing<'_> {
     }
 }
 
-/// The parts of an event that the command needs beside its plan: its options, and the checksum of its id.
+/// The parts of an event that the command needs beside its plan: its options, and the checksum of
+/// its id.
 type EventHeader = (EventOptions, [u8; 4]);
 
 /// Why an event with this delay cannot go to all queues of its plan. The delay of a delivery wins

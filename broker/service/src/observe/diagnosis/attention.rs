@@ -203,7 +203,10 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
         is_push && is_stuck && (has_entries || row.recent.dead_lettered > 0),
         is_unattended && !has_letters || state.leased >= limit::QUEUE_LEASED_MAX,
         has_letters && state.ready > 0,
-        row.recent.dead_lettered > 0 || receivers.again > 0 || state.fill >= NEARLY_FULL,
+        row.recent.dead_lettered > 0
+            || row.recent.expired > row.recent.acked
+            || receivers.again > 0
+            || state.fill >= NEARLY_FULL,
         age >= BEHIND_MIN || is_push && has_entries,
         is_stuck && (has_entries && totals.redelivered > 0 || is_push),
     ];

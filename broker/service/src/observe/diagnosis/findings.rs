@@ -1,13 +1,14 @@
 //! The rules that turn the facts about a queue into findings.
 
 mod push;
+mod stuck;
 
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::{Overflow, QueueCounters};
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushHistory;
-use millrace_model::{Account, Name, limit};
+use millrace_model::{Account, Name, Timestamp, limit};
 
 use super::throughput::{Throughput, number};
 
@@ -55,6 +56,7 @@ pub(super) struct Facts<'q> {
     pub(super) refusing: Vec<String>,
     pub(super) flow: Throughput,
     pub(super) pushes: PushHistory,
+    pub(super) now: Timestamp,
 }
 
 /// The finding of a queue whose group cannot be asked.
@@ -81,8 +83,8 @@ impl Facts<'_> {
         let delivery = match &self.queue.settings.config.push {
             Some(push) => self.push_findings(push),
             None => [
-                self.receivers(),
-                self.leased_limit(),
+                self.blocked_keys().or_else(|| self.receivers()),
+                self.leased_limit().or_else(|| self.holding()),
                 self.again(),
                 self.poison(),
                 self.growing(),
@@ -95,6 +97,7 @@ impl Facts<'_> {
             self.full_partition().or_else(|| self.room()),
             self.letters(),
             self.dying(),
+            self.expiring(),
             self.stalled(),
             self.jumped(),
             self.moving(),

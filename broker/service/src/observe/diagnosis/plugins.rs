@@ -52,7 +52,8 @@ impl Observe<'_> {
         failing.take(EXAMINED_MAX).collect()
     }
 
-    /// The first of the subscriptions `ids` that skip or reject an event on which this plugin fails.
+    /// The first of the subscriptions `ids` that skip or reject an event on which this plugin
+    /// fails.
     fn losing_subscriptions(
         self,
         scope: Scope<'_>,

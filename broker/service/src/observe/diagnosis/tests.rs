@@ -45,6 +45,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
         partitions: Vec::new(),
         receives: 0,
         pushes: Default::default(),
+        now: Timestamp::default(),
         has_letters: false,
         has_others: false,
         letters_of: Vec::new(),
@@ -171,4 +172,46 @@ fn dead_letters_wait_for_somebody_and_for_no_consumer() {
     assert_eq!(text(&facts), "Unhandled: 2 dead letters.");
     facts.letters_of = vec!["mails".to_owned()];
     assert_eq!(text(&facts), "Unhandled: 2 dead letters from mails.");
+}
+
+#[test]
+fn a_steady_backlog_that_nobody_consumes_is_not_healthy() {
+    let standard = queue(QueueConfig::default());
+    let expiring = Point {
+        came: 10,
+        left: 10,
+        expired: 10,
+        ..Point::default()
+    };
+    assert_eq!(
+        causes(&facts(&standard, 20, 20, expiring)),
+        [Cause::MessagesExpire]
+    );
+
+    let mut held = facts(&standard, 400, 80, Point::default());
+    held.counters.leased = 100;
+    assert_eq!(causes(&held), [Cause::ReceiversStalled]);
+
+    let config = |it| serde_json::from_value(it).expect("a configuration");
+    let fifo = queue(config(serde_json::json!({"kind": "fifo"})));
+    for (polls, cause) in [(10, Cause::KeysBlocked), (0, Cause::NoReceivers)] {
+        let mut blocked = facts(
+            &fifo,
+            49,
+            80,
+            Point {
+                polls,
+                ..Point::default()
+            },
+        );
+        blocked.counters.delayed = 1;
+        assert_eq!(causes(&blocked), [cause]);
+    }
+
+    let push = queue(config(
+        serde_json::json!({"push": {"url": "https://shop.example/"}}),
+    ));
+    let mut hanging = facts(&push, 0, 0, Point::default());
+    hanging.counters.leased = 16;
+    assert_eq!(causes(&hanging), [Cause::PushFails]);
 }

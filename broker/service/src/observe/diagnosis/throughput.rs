@@ -29,6 +29,10 @@ pub(super) struct Point {
     pub(super) received: u64,
     pub(super) redelivered: u64,
     pub(super) dead_lettered: u64,
+    pub(super) acked: u64,
+    pub(super) expired: u64,
+    /// Receive requests, also empty ones.
+    pub(super) polls: u64,
 }
 
 /// The totals of the last hour, in order.
@@ -54,7 +58,7 @@ impl Throughput {
     }
 
     /// What happened in the last `seconds`, and in how many seconds; nothing if that is not known.
-    fn since(&self, seconds: u64) -> Option<(Point, u64)> {
+    pub(super) fn since(&self, seconds: u64) -> Option<(Point, u64)> {
         let last = self.0.last()?;
         let first = self.0.iter().find(|point| point.at + seconds >= last.at)?;
         between(first, last)
@@ -118,6 +122,9 @@ fn between(first: &Point, last: &Point) -> Option<(Point, u64)> {
         received: last.received.saturating_sub(first.received),
         redelivered: last.redelivered.saturating_sub(first.redelivered),
         dead_lettered: last.dead_lettered.saturating_sub(first.dead_lettered),
+        acked: last.acked.saturating_sub(first.acked),
+        expired: last.expired.saturating_sub(first.expired),
+        polls: last.polls.saturating_sub(first.polls),
     };
     Some((point, seconds))
 }
@@ -131,7 +138,9 @@ fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
             ..Point::default()
         });
     }
-    let totals = QueueFigures::read(figures)?.totals;
+    let QueueFigures {
+        totals, receivers, ..
+    } = QueueFigures::read(figures)?;
     Some(Point {
         at,
         came: totals.entered(),
@@ -139,6 +148,9 @@ fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
         received: totals.received,
         redelivered: totals.redelivered,
         dead_lettered: totals.dead_lettered,
+        acked: totals.acked,
+        expired: totals.expired,
+        polls: receivers.receives,
     })
 }
 
@@ -165,6 +177,9 @@ impl Throughput {
                 received: sum.received + step.received,
                 redelivered: sum.redelivered + step.redelivered,
                 dead_lettered: sum.dead_lettered + step.dead_lettered,
+                acked: sum.acked + step.acked,
+                expired: sum.expired + step.expired,
+                polls: sum.polls + step.polls,
             };
             points.push(sum);
         }

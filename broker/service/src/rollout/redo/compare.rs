@@ -57,8 +57,8 @@ fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
 }
 
 /// The id of an output depends on its place among the outputs. So a missing message can have the id
-/// of one that stays in the same queue or that an earlier redo found consumed, and a consumer would drop it as a duplicate.
-/// With new ids, every missing message is renamed.
+/// of one that stays in the same queue or that an earlier redo found consumed, and a consumer would
+/// drop it as a duplicate. With new ids, every missing message is renamed.
 fn rename(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str, mode: RedoMode) {
     for at in &compared.difference.missing {
         let (wanted, delivery) = (&mut compared.wanted[*at], &mut plan.deliveries[*at]);

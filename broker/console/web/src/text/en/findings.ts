@@ -104,6 +104,15 @@ export const findings: Record<Cause, Words> = {
     title: 'Lease limit reached',
     why: `${some(it.messages ?? 0, 'message')} leased. No more are delivered until some are acknowledged.`,
   }),
+  receivers_stalled: (it) => ({
+    title: 'Consumers may hang',
+    why: `${some(it.messages ?? 0, 'message')} leased, none received for ${age(it)}.`,
+  }),
+  keys_blocked: () => ({ title: 'Messages wait behind delayed ones', why: '' }),
+  messages_expire: (it) => ({
+    title: 'Messages expire',
+    why: `${some(it.messages ?? 0, 'message')} within ${age(it)}.`,
+  }),
   push_paused: (it) => ({
     title: 'Push is paused',
     why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint. Resume push in the settings.`,

@@ -91,6 +91,12 @@ export const findings: Record<Cause, Words> = {
     title: '处理中的消息已达上限',
     why: `${count(it)} 条消息在处理中。确认其中一些之后，才能继续接收。`,
   }),
+  receivers_stalled: (it) => ({
+    title: '消费者可能卡住了',
+    why: `${count(it)} 条消息在处理中，已有 ${age(it)}没有接收新消息。`,
+  }),
+  keys_blocked: () => ({ title: '消息排在延迟消息之后', why: '' }),
+  messages_expire: (it) => ({ title: '消息正在过期', why: `${age(it)}内有 ${count(it)} 条过期。` }),
   push_paused: (it) => ({
     title: '推送已暂停',
     why: `${count(it)} 条消息在等待推送。可在设置中恢复。`,

@@ -4,9 +4,9 @@ use millrace_model::Push;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushAttempt;
 
-use super::{Facts, Fix, are, became, counted, finding};
+use super::{Facts, Fix, WAITED_MIN, are, became, counted, finding};
 
-/// After a success, this many failures in a row count as an outage.
+/// After a success, this many failures in a row count as an outage at once.
 const OUTAGE_FAILURES_MIN: usize = 3;
 
 impl Facts<'_> {
@@ -18,7 +18,11 @@ impl Facts<'_> {
             "Check the endpoint. {} shows its responses.",
             self.command("attempts", &self.queue.name)
         );
-        if let Some(outage) = self.outage().or_else(|| self.outage_without_attempts()) {
+        if let Some(outage) = self
+            .outage()
+            .or_else(|| self.outage_without_attempts())
+            .or_else(|| self.unanswered())
+        {
             let fix = match self.counters.entries() {
                 0 => format!("{fix} If it works again, the next message ends this finding."),
                 _ => fix,
@@ -83,8 +87,9 @@ impl Facts<'_> {
         let is_one_message = streak().all(|it| {
             sequence(it) == sequence(last) && matches!(it.status, Some(400 | 413 | 415 | 422 | 500))
         });
-        let may_work = !self.pushes.successes.is_empty()
-            && (is_one_message || streak().count() < OUTAGE_FAILURES_MIN);
+        let is_brief =
+            streak().count() < OUTAGE_FAILURES_MIN && self.now.since(since) < WAITED_MIN * 1_000;
+        let may_work = !self.pushes.successes.is_empty() && (is_one_message || is_brief);
         let entries = self.counters.entries();
         // After an update, such as of the URL, an empty queue has had no occasion to succeed.
         let is_outdated = entries == 0 && last.at < self.queue.settings.updated_at;

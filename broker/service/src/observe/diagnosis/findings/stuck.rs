@@ -1,0 +1,89 @@
+//! The findings for a queue whose backlog looks steady although its messages are not consumed.
+
+use millrace_model::QueueKind;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+
+use super::{Facts, Fix, WAITED_MIN, are, counted, finding, time};
+
+impl Facts<'_> {
+    /// A short retention or time to live keeps the queue small and its messages young.
+    pub(super) fn expiring(&self) -> Option<Finding> {
+        let (lately, seconds) = self.flow.lately().filter(|(it, _)| it.expired > it.acked)?;
+        let (expired, acked) = (lately.expired, lately.acked);
+        let text = format!(
+            "Messages expire before they are consumed: {expired} expired within {}, and {acked} \
+             were acked.",
+            time(seconds)
+        );
+        let evidence = Evidence {
+            seconds: Some(seconds),
+            ..counted(expired)
+        };
+        let fix = "Run more consumers, or raise the queue's `ttl_seconds` or `retention_seconds`.";
+        Some(finding(Cause::MessagesExpire, Severity::Warn, text, evidence).with(fix))
+    }
+
+    /// Consumers ask, but each ready message is behind a delayed one with its key.
+    pub(super) fn blocked_keys(&self) -> Option<Finding> {
+        let is_polled = self
+            .flow
+            .since(WAITED_MIN)
+            .is_some_and(|(it, _)| it.polls > 0);
+        let is_fifo = self.queue.settings.config.kind == QueueKind::Fifo;
+        let text = format!(
+            "{} waiting behind earlier messages with the same key, which are delayed.",
+            are(self.counters.ready)
+        );
+        let fix = format!(
+            "Inspect the delayed messages with {}, or shorten `retry_seconds`.",
+            self.command("peek", &self.queue.name)
+        );
+        let found = finding(
+            Cause::KeysBlocked,
+            Severity::Warn,
+            text,
+            counted(self.counters.ready),
+        );
+        (is_fifo && is_polled && self.counters.delayed > 0 && self.is_unattended())
+            .then(|| found.with(fix))
+    }
+
+    /// Consumers hold messages, and take no further ones although these have waited long.
+    pub(super) fn holding(&self) -> Option<Finding> {
+        let (leased, idle) = (self.counters.leased, self.flow.idle_seconds());
+        let text = format!(
+            "{} leased and {} ready, but none was received for {}.",
+            are(leased),
+            self.counters.ready,
+            time(idle)
+        );
+        let evidence = Evidence {
+            seconds: Some(idle),
+            ..counted(leased)
+        };
+        let fix = "Check whether the consumers hang. If their work is just slow, run more of them.";
+        let found = finding(Cause::ReceiversStalled, Severity::Warn, text, evidence);
+        (leased > 0 && !self.has_letters && self.age().min(idle) >= WAITED_MIN)
+            .then(|| found.with(fix))
+    }
+
+    /// Pushes wait for responses, and a long timeout has not yet made them fail.
+    pub(super) fn unanswered(&self) -> Option<Finding> {
+        let (leased, idle) = (self.counters.leased, self.flow.idle_seconds());
+        let has_ended_any = self
+            .flow
+            .since(WAITED_MIN)
+            .is_none_or(|(it, _)| it.left > 0);
+        let cause = format!("no response for {}", time(idle));
+        let text = format!(
+            "The endpoint has sent {cause}: {} being pushed.",
+            are(leased)
+        );
+        let evidence = Evidence {
+            cause: Some(cause),
+            ..counted(self.counters.entries())
+        };
+        (leased > 0 && idle >= WAITED_MIN && !has_ended_any)
+            .then(|| finding(Cause::PushFails, Severity::Bad, text, evidence))
+    }
+}
