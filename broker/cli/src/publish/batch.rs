@@ -36,12 +36,15 @@ struct Tally {
     errors: Vec<(usize, Problem)>,
     /// The indexes of all rejected events.
     rejected: Vec<Range<usize>>,
+    /// Whether the last request had a rejection that a later one may not get.
+    is_backed_up: bool,
 }
 
 /// Sends every event of the file, with a progress bar, and reports how many were accepted.
 ///
 /// # Errors
-/// When one was refused, after all were tried; at once when the broker cannot be reached.
+/// When one was refused, after all were tried. At once when the broker cannot be reached, or when
+/// later events could overtake refused ones with their key.
 pub(super) async fn post(
     client: &mut Client,
     out: Output,
@@ -76,7 +79,13 @@ pub(super) async fn post(
         }
         sent?;
         bar.inc(batch.len() as u64);
+        let has_keys = || batch.iter().any(|it| it.get().contains("\"partitionkey\""));
         first += batch.len();
+        if std::mem::take(&mut tally.is_backed_up) && first < events.len() && has_keys() {
+            bar.finish_and_clear();
+            failure::note(&tally.order_advice(first));
+            break;
+        }
     }
     bar.finish_and_clear();
     tally.report(out)
@@ -144,6 +153,9 @@ impl Tally {
 
     fn refused(&mut self, index: usize, count: u64, error: Problem) {
         self.failed += count;
+        self.is_backed_up |= matches!(error.status, 429 | 503 | 507)
+            || error.code.ends_with("_full")
+            || error.code == "rate_limited";
         let end = index + usize::try_from(count).expect("events of one request");
         match self.rejected.last_mut().filter(|last| last.end == index) {
             Some(last) => last.end = end,
@@ -152,6 +164,18 @@ impl Tally {
         if self.errors.len() < SHOWN_MAX {
             self.errors.push((index, error));
         }
+    }
+
+    /// How to go on after a stop before the event with the index `next`.
+    fn order_advice(&self, next: usize) -> String {
+        let how = match &self.rejected[..] {
+            [only] if only.end == next => format!("resume with `--skip {}`", only.start),
+            _ => format!("send the rejected ones again, then resume with `--skip {next}`"),
+        };
+        format!(
+            "stopped after event {next}, so that later events with the same key do not overtake \
+             the rejected ones; when the destination accepts events again, {how}"
+        )
     }
 
     /// What is done and in doubt when the request for the events `pending` has no result.

@@ -164,7 +164,9 @@ impl Observe<'_> {
 fn drop_superseded(decision: &mut SubscriptionDecision) {
     let found = |it: &DeliveryStatus| it.found.as_ref().map(|(q, it)| (q.clone(), it.sequence));
     let current = decision.to.iter().filter(|it| !it.is_superseded);
-    let mut shown = BTreeSet::from_iter(current.filter_map(found));
+    let mut shown = BTreeSet::from_iter(
+        current.filter_map(|it| found(it).or(it.queue.clone().zip(it.sequence))),
+    );
     decision.to.retain(|it| {
         !it.is_superseded || found(it).map_or(it.is_search_incomplete, |it| shown.insert(it))
     });

@@ -96,3 +96,20 @@ fn half_an_emoji_fails_only_its_entry_of_an_sqs_batch() {
     assert_eq!(sent["Failed"][0]["Code"], "InvalidMessageContents");
     assert_eq!(sent["Successful"][0]["Id"], "ok");
 }
+
+#[test]
+fn a_batch_with_keys_stops_where_a_full_queue_refuses_it() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let config = json!({"kind": "fifo", "max_entries": 995});
+    client.put("/v1/queues/q", &config).expect(201);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &file,
+        json!(Vec::from_iter((0..1_005).map(numbered))).to_string(),
+    )
+    .unwrap();
+    let sent = broker.cli("send q --batch-file").arg(file.path()).run();
+    assert_has(&sent.stderr, "stopped after event 1000");
+    assert_has(&sent.stderr, "995`");
+}

@@ -239,6 +239,9 @@ fn explain_shows_a_dead_letter_beside_the_copy_of_a_replay() {
     let text = cli(broker.url(), &["explain", "t", "7"]).unwrap();
     assert_has(&text, "a dead letter in dead 1");
     assert_has(&text, "work 2");
+    drain(&client, "dead");
+    let to = get(&client, "topics/t/events/1?explain=true")["subscriptions"][0]["to"].take();
+    assert_eq!(to.as_array().unwrap().len(), 1, "{to}");
 }
 
 #[test]
@@ -285,7 +288,7 @@ fn a_queue_in_another_group_is_explained_and_diagnosed_as_it_behaves() {
     post_all(&client, "topics/t", None, [numbered(7)]);
     eventually("both copies", PATIENCE, || ready(&client, "work") == 2);
     let text = cli(broker.url(), &["queue", "diagnose", "work"]).unwrap();
-    assert_has(&text, "does not stop topics in other groups");
+    assert_has(&text, "over its limit");
     reject(&client, 1, "invalid");
     let all = get(&client, "topics/t/events/1?explain=true")["subscriptions"].take();
     let queues = [0, 1].map(|at| all[at]["to"][0]["found"]["queue"].clone());

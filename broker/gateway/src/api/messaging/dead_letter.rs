@@ -8,7 +8,7 @@ use crate::http::rfc3339;
 
 /// The origin of a dead letter.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = DeadLetterOrigin)]
+#[schema(as = Letter)]
 pub struct LetterView<'a> {
     /// The source queue.
     queue: &'a str,

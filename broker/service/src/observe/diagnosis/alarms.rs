@@ -38,7 +38,18 @@ impl Observe<'_> {
                     && it.finding.severity <= new.finding.severity
             })
         };
-        let found = firing.states.iter().filter_map(fired);
+        // The note of this built-in alarm says that the queue refuses messages.
+        let only_drops = |state: &&AlarmView| {
+            state.alarm.name.as_str() == "queue-full"
+                && known
+                    .iter()
+                    .any(|it| it.finding.code == Cause::DropsOldest && it.name == state.object)
+        };
+        let found = firing
+            .states
+            .iter()
+            .filter(|it| !only_drops(it))
+            .filter_map(fired);
         let mut found = Vec::from_iter(found.filter(|it| !is_known(it)));
         found.sort_by_key(|it| it.finding.severity);
         let rest = found.split_off(found.len().min(EXAMINED_MAX));

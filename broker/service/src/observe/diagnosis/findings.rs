@@ -171,7 +171,7 @@ impl Facts<'_> {
             _ => {
                 evidence.names.clone_from(&self.refusing);
                 let topics = match self.refusing.join(", ") {
-                    names if names.is_empty() && entries > 1.0 => {
+                    names if names.is_empty() && entries > 1.0 && !self.has_letters => {
                         " It is over its limit, which does not stop topics in other groups."
                             .to_owned()
                     }
