@@ -116,7 +116,11 @@ impl RedriveArgs {
             .with("max", self.max)
             .with("per_second", self.per_second);
 
-        let started = client.post(self.redrives(), &body).await?;
+        let started = client.post(self.redrives(), &body).await;
+        if started.as_ref().is_err_and(failure::may_pass) {
+            failure::note("the redrive may have started: check the counts before you repeat it");
+        }
+        let started = started?;
         let Task { id, .. } = decode(&started)?;
         let cancel = format!("queue redrive --cancel {id}");
         failure::note(&format!(

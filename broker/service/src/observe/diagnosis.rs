@@ -66,6 +66,12 @@ impl Observe<'_> {
     ) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.catalog().get::<Queue>(principal, name).await?;
         let mut findings = self.findings_for(Some(principal), &queue).await;
+        let links = self.failing_inbound(principal, &queue).await;
+        if !links.is_empty() {
+            findings.retain(|it| it.severity != Severity::Good);
+            findings.extend(links);
+            findings.sort_by_key(|it| (it.severity, it.code));
+        }
         let status = self.context.log().status();
         let hold = cluster::hold(&status).filter(|_| queue.settings.config.push.is_some());
         let groups = status.groups.iter();

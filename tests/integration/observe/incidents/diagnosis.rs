@@ -165,6 +165,13 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
         &first(&client, "l", "link_fails")["text"].to_string(),
         "refused",
     );
+    queue(&client, "fed");
+    broker
+        .cli(&format!("link create in --into fed --url {remote}"))
+        .ok();
+    eventually("the failure of the queue's link", PATIENCE, || {
+        get(&client, "queues/fed/diagnosis")["findings"][0]["code"] == "link_fails"
+    });
 }
 
 #[test]

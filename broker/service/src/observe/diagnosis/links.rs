@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::Link;
-use millrace_model::config::link::{LinkCounters, LinkState};
+use millrace_model::Name;
+use millrace_model::catalog::{Link, Queue};
+use millrace_model::config::link::{Direction, LinkCounters, LinkState};
+use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Figures, LinkFigures, Object};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::findings::{Fix, counted, finding};
-use crate::Observe;
 use crate::auth::access::Resource;
+use crate::{Observe, Principal};
 
 impl Observe<'_> {
     pub(super) async fn examine_links(self, scope: Scope<'_>) -> Examined {
@@ -59,6 +61,47 @@ impl Observe<'_> {
                 .map(|it| it.about(Object::Link, name))
         });
         (found.collect(), left)
+    }
+
+    /// The failures of the inbound links that feed a queue, directly or through a topic.
+    pub(super) async fn failing_inbound(self, principal: Principal, queue: &Queue) -> Vec<Finding> {
+        let catalog = self.context.log().catalog();
+        let delivers = |topic: &Name| {
+            let all = catalog
+                .topics
+                .get(topic)
+                .into_iter()
+                .flat_map(|it| it.subscriptions.values());
+            let mut to = all.flat_map(|it| it.settings.config.all_destinations());
+            to.any(|it| matches!(it, DestinationRef::Queue(name) if *name == queue.name))
+        };
+        let feeds = |link: &&Arc<Link>| {
+            let config = &link.settings.config;
+            let is_local = match &config.local {
+                Destination::Queue(name) => *name == queue.name,
+                Destination::Topic(name) => delivers(name),
+            };
+            config.direction == Direction::Inbound
+                && is_local
+                && self
+                    .auth()
+                    .may_get(principal, Resource::Link(link.name.as_str()))
+        };
+        let links = Vec::from_iter(
+            catalog
+                .links
+                .values()
+                .filter(feeds)
+                .take(EXAMINED_MAX)
+                .cloned(),
+        );
+        if links.is_empty() {
+            return Vec::new();
+        }
+        let counters = tokio::time::timeout(WAIT_MAX, self.count_links(principal, &links)).await;
+        let all = links.iter().zip(counters.unwrap_or_default());
+        all.filter_map(|(link, it)| self.link_failure(link.name.as_str(), &it))
+            .collect()
     }
 
     fn link_failure(self, name: &str, counters: &LinkCounters) -> Option<Finding> {
