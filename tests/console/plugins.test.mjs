@@ -18,11 +18,11 @@ before(async () => {
   await ask('POST', '/v1/topics/orders/messages', `{"id": ${LARGE}, "total": 250, "note": "<b>"}`)
   await ask('POST', '/v1/topics/orders/messages', { id: 2, total: 5 })
   // A development build compiles for longer than a page may take.
-  for (const [name, config] of [
-    ['jq', { expression: '.' }],
-    ['attribute-filler', { attributes: { subject: '/id' } }],
+  for (const [path, config] of [
+    ['jq/versions/1.1.0', { expression: '.' }],
+    ['attribute-filler/versions/1.0.0', { attributes: { subject: '/id' } }],
   ]) {
-    await ask('POST', `/v1/plugins/${name}/versions/1.0.0/try`, { config, cases: [{ event: {} }] })
+    await ask('POST', `/v1/plugins/${path}/try`, { config, cases: [{ event: {} }] })
   }
   tab = await open()
   page = tab.page

@@ -120,7 +120,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     out.items(
         &json!({ "items": Value::from_iter(rows) }),
         &columns,
-        "the topic had no subscriptions for this event",
+        "the topic had no subscriptions for this event, or you lack `subscription:get` on them",
     )?;
     let lines = explained.subscriptions.iter().flat_map(|it| &it.log);
     let text: String = lines.map(|line| log_line::format(line) + "\n").collect();

@@ -84,7 +84,11 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
         return tell_receipts(&client, out, &args.queue, &receipts);
     }
     let fields = Fields::default();
-    settle::check(&settle::post(&mut client, &args.queue, "ack", &receipts, fields).await?)
+    let acked = settle::post(&mut client, &args.queue, "ack", &receipts, fields).await;
+    if acked.as_ref().is_err_and(failure::may_pass) {
+        failure::note("these messages may have been acked; if not, they are delivered again");
+    }
+    settle::check(&acked?)
 }
 
 /// Pause before a broker that went away is asked again.

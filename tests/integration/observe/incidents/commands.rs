@@ -23,6 +23,10 @@ fn inputs_are_understood_or_their_effect_is_named() {
         "event 1001, number 1",
     );
     assert_has(
+        &cli(url, &["explain", "t", "1001"]).unwrap(),
+        "subscription:get",
+    );
+    assert_has(
         &cli(url, &["topic", "search", "t", "--from-time", "2020-01-31"]).unwrap(),
         "1001",
     );

@@ -113,7 +113,7 @@ export const topics = {
 }
 
 export const verdicts = {
-  none: 'No subscription evaluated this event.',
+  none: 'No subscription that you may see evaluated this event.',
   forgotten: 'a deleted subscription',
   outcomes: {
     delivered: 'delivered',

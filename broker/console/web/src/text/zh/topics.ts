@@ -110,7 +110,7 @@ export const topics = {
 }
 
 export const verdicts = {
-  none: '没有订阅对这个事件做出决定。',
+  none: '没有你有权查看的订阅对这个事件做出决定。',
   forgotten: '以前的订阅',
   outcomes: {
     delivered: '已投递',
