@@ -121,8 +121,10 @@ impl Facts<'_> {
         format!("`millrace queue {verb}{account}{separator} {name}`")
     }
 
+    /// How long the oldest ready message has waited, without the time that it was delayed.
     fn age(&self) -> u64 {
-        self.counters.oldest_ready_age_seconds.unwrap_or(0)
+        let age = self.counters.oldest_ready_age_seconds.unwrap_or(0);
+        age.min(self.flow.ready_seconds().unwrap_or(age))
     }
 
     /// A partition has only its share of the limits, so it can be full while the queue is not.
@@ -264,8 +266,8 @@ impl Facts<'_> {
         }
         let percent = (ratio * 100.0).round();
         let text = format!(
-            "{percent} % of recent deliveries were redeliveries: leases expire before the \
-             messages are acked."
+            "{percent} % of recent deliveries were redeliveries: consumers nack messages, or \
+             leases expire before the messages are acked."
         );
         let evidence = Evidence {
             ratio: Some(ratio),
@@ -273,8 +275,8 @@ impl Facts<'_> {
         };
         let seconds = self.queue.settings.config.visibility_seconds;
         let fix = format!(
-            "Raise the queue's `visibility_seconds` (currently {seconds}), extend leases, or \
-             receive fewer messages at once."
+            "Check the consumers for errors. If they are only slow, raise the queue's \
+             `visibility_seconds` (currently {seconds}), extend leases, or receive fewer messages."
         );
         Some(finding(Cause::LeasesEndTooSoon, Severity::Warn, text, evidence).with(fix))
     }

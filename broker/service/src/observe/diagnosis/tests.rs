@@ -214,4 +214,21 @@ fn a_steady_backlog_that_nobody_consumes_is_not_healthy() {
     let mut hanging = facts(&push, 0, 0, Point::default());
     hanging.counters.leased = 16;
     assert_eq!(causes(&hanging), [Cause::PushFails]);
+
+    let failed = Point {
+        received: 1,
+        dead_lettered: 1,
+        ..Point::default()
+    };
+    assert_eq!(causes(&facts(&push, 0, 0, failed)), [Cause::PushFails]);
+}
+
+#[test]
+fn a_delay_is_no_waiting() {
+    let queue = queue(QueueConfig::default());
+    let delayed = Point {
+        is_drained: true,
+        ..Point::default()
+    };
+    assert_eq!(causes(&facts(&queue, 1, 600, delayed)), [Cause::Steady]);
 }

@@ -33,6 +33,8 @@ pub(super) struct Point {
     pub(super) expired: u64,
     /// Receive requests, also empty ones.
     pub(super) polls: u64,
+    /// Whether no message was ready at that time.
+    pub(super) is_drained: bool,
 }
 
 /// The totals of the last hour, in order.
@@ -93,6 +95,18 @@ impl Throughput {
         same.last().map_or(0, |first| last.at - first.at)
     }
 
+    /// The seconds since an earlier sample found no ready message, if one did.
+    pub(super) fn ready_seconds(&self) -> Option<u64> {
+        let (last, earlier) = self.0.split_last()?;
+        let drained = earlier.iter().rfind(|it| it.is_drained)?;
+        Some(last.at.saturating_sub(drained.at))
+    }
+
+    /// The totals since the queue was created.
+    pub(super) fn totals(&self) -> Point {
+        self.0.last().copied().unwrap_or_default()
+    }
+
     /// Whether much more comes now than in the time before.
     pub(super) fn has_jumped(&self) -> bool {
         let Some((now, seconds)) = self.since(NOW) else {
@@ -125,6 +139,7 @@ fn between(first: &Point, last: &Point) -> Option<(Point, u64)> {
         acked: last.acked.saturating_sub(first.acked),
         expired: last.expired.saturating_sub(first.expired),
         polls: last.polls.saturating_sub(first.polls),
+        is_drained: last.is_drained,
     };
     Some((point, seconds))
 }
@@ -139,7 +154,10 @@ fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
         });
     }
     let QueueFigures {
-        totals, receivers, ..
+        state,
+        totals,
+        receivers,
+        ..
     } = QueueFigures::read(figures)?;
     Some(Point {
         at,
@@ -151,6 +169,7 @@ fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
         acked: totals.acked,
         expired: totals.expired,
         polls: receivers.receives,
+        is_drained: state.ready == 0,
     })
 }
 
@@ -180,6 +199,7 @@ impl Throughput {
                 acked: sum.acked + step.acked,
                 expired: sum.expired + step.expired,
                 polls: sum.polls + step.polls,
+                is_drained: step.is_drained,
             };
             points.push(sum);
         }

@@ -122,7 +122,7 @@ export const findings: Record<Cause, Words> = {
     why: `From ${names(it) || 'a link, or a queue that you cannot see'}. Find out why they failed, then redrive them.`,
   }),
   leases_end_too_soon: (it) => ({
-    title: 'Leases expire before messages are acknowledged',
+    title: 'Consumers nack messages, or leases expire',
     why: `${percent(it.ratio ?? 0)} of recently received messages were redeliveries. Raise the visibility timeout, extend leases, or receive fewer messages at once.`,
   }),
   poison: (it, isPush) => ({

@@ -106,7 +106,7 @@ export const findings: Record<Cause, Words> = {
     why: `来自 ${names(it) || '链接或你无权查看的队列'}。查明失败原因，然后送回原队列。`,
   }),
   leases_end_too_soon: (it) => ({
-    title: '租约太短',
+    title: '消息被退回，或租约太短',
     why: `最近接收的消息中有 ${percent(it.ratio ?? 0)} 是重复投递。请延长租约，或让消费者每次少取一些。`,
   }),
   poison: (it, isPush) => ({

@@ -22,6 +22,7 @@ impl Facts<'_> {
             .outage()
             .or_else(|| self.outage_without_attempts())
             .or_else(|| self.unanswered())
+            .or_else(|| self.never_succeeded())
         {
             let fix = match self.counters.entries() {
                 0 => format!("{fix} If it works again, the next message ends this finding."),
@@ -130,6 +131,19 @@ impl Facts<'_> {
         };
         (all_rest || self.is_unattended())
             .then(|| finding(Cause::PushFails, Severity::Bad, text, evidence))
+    }
+
+    /// After a restart, an empty queue has only its totals. An update may have fixed the endpoint.
+    fn never_succeeded(&self) -> Option<Finding> {
+        let (totals, settings) = (self.flow.totals(), &self.queue.settings);
+        let is_unchanged = settings.updated_at == settings.created_at;
+        let text = format!(
+            "No push has ever succeeded: {}.",
+            became(totals.dead_lettered)
+        );
+        let found = finding(Cause::PushFails, Severity::Bad, text, counted(0));
+        let has_only_failed = totals.acked == 0 && totals.dead_lettered > 0 && totals.received > 0;
+        (has_only_failed && is_unchanged && self.pushes.successes.is_empty()).then_some(found)
     }
 
     fn last_failure(&self) -> String {
