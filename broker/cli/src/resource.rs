@@ -14,6 +14,9 @@ use crate::failure::{self, Usage};
 use crate::output::Output;
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
 
+/// The fields that no update can change: the kind of a queue, and the ends of a link.
+const FIXED_FIELDS: [&str; 3] = ["kind", "direction", "local"];
+
 /// The fields of a configuration, as far as they were given.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Fields(pub(crate) Map<String, Value>);
@@ -194,10 +197,22 @@ impl Collection {
         let different = fields.filter(|(field, value)| !has_field(&present, field, value));
         let different = different.map(|(field, value)| {
             let value = without_secrets(field, value);
-            format!("{field} is {}, not {value}", present[field])
+            match &present[field] {
+                Value::Null => format!("{field} has its default, not {value}"),
+                own => format!("{field} is {own}, not {value}"),
+            }
         });
         let different = different.collect::<Vec<_>>().join("; ");
-        bail!("{noun} {name} exists with another configuration: {different}. `update` changes it.")
+        let is_fixed = |field: &&str| {
+            wanted
+                .get(field)
+                .is_some_and(|it| !has_field(&present, field, it))
+        };
+        let advice = match FIXED_FIELDS.into_iter().find(is_fixed) {
+            Some(field) => format!("Its {field} cannot be changed: choose another name."),
+            None => "`update` changes it.".to_owned(),
+        };
+        bail!("{noun} {name} exists with another configuration: {different}. {advice}")
     }
 
     /// Changes some fields and keeps the rest. Fails if the resource is changed concurrently.

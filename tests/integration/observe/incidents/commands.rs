@@ -16,6 +16,9 @@ fn inputs_are_understood_or_their_effect_is_named() {
         folder.path().join(name).to_str().unwrap().to_owned()
     };
     queue(&client, "q");
+    let exists = cli(url, &["queue", "create", "q", "--kind", "fifo"]).unwrap_err();
+    assert_has(&exists, "default");
+    assert_has(&exists, "another name");
     topic(&client, "t");
     cli(url, &["publish", "t", "{}", "--id", "1001"]).unwrap();
     assert_has(
