@@ -8,8 +8,8 @@ const CONSOLES = 20
 /** How much slower than this machine the browser computes. */
 const SLOWDOWN = 4
 const RUNS = 5
-/** How long the broker's load is measured. */
-const SECONDS = 30
+/** How long the broker's load is measured: a whole minute, since some of its work is periodic. */
+const SECONDS = 60
 
 const rest = (seconds) => new Promise((done) => setTimeout(done, seconds * 1_000))
 const median = (values) => values.toSorted((one, other) => one - other)[values.length >> 1]
