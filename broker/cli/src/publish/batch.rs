@@ -223,7 +223,7 @@ impl Tally {
         bail!(self.rejections())
     }
 
-    /// The first errors, and the numbers of all rejected events if these do not cover them.
+    /// Lists the first errors. If more events were rejected, it adds the numbers of all of them.
     fn rejections(&self) -> String {
         let mut text = format!("rejected: {}", output::count(self.failed, "event"));
         for (index, error) in &self.errors {

@@ -171,7 +171,7 @@ impl Uses {
         self.keepers.of(queue)
     }
 
-    /// The topics whose subscriptions lead to a queue without blocking its deletion, by name.
+    /// The names of the topics that deliver to a queue, but do not prevent its deletion.
     pub fn visitors_of(&self, queue: &Name) -> impl Iterator<Item = &Name> {
         self.visitors.of(queue)
     }

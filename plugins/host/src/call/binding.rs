@@ -38,7 +38,7 @@ pub(crate) struct Verdict {
     pub(crate) said: Result<Decision, Failure>,
     /// Its share of the instructions that the call used.
     pub(crate) fuel: u64,
-    /// Its share of the call's time, including waits; zero for a failed call.
+    /// The event's share of the call's duration, including waits. Zero if the call failed.
     pub(crate) time: Duration,
     /// The same without waiting.
     pub(crate) ran: Duration,
