@@ -101,8 +101,9 @@ impl NodeFacts<'_> {
         let left = ends.saturating_sub(self.now);
         let (severity, when) = match left {
             _ if ends == 0 => return None,
-            0 => (Severity::Bad, "has expired".to_owned()),
-            1..DAY => (Severity::Warn, "expires within a day".to_owned()),
+            // A certificate is still valid during its last second.
+            _ if self.now > ends => (Severity::Bad, "has expired".to_owned()),
+            0..DAY => (Severity::Warn, "expires within a day".to_owned()),
             DAY..CERTIFICATE_LEFT_MIN => (
                 Severity::Warn,
                 format!("expires in {} days", left.div_ceil(DAY)),
