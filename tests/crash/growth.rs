@@ -1,5 +1,4 @@
-//! Clusters that grow, shrink and repair themselves under load. The controller evens out replicas
-//! only if 30 % or 32 GiB of the disk are free.
+//! Clusters that grow, shrink and repair themselves under load.
 
 use millrace_tests::{Cli, Cluster, Groups, LoopDisk, Setting, millrace};
 use serde_json::{Value, json};
@@ -19,6 +18,15 @@ pub(crate) fn zoned() -> Setting {
     Setting {
         environment: (1..=6).map(zone).collect(),
         ..Setting::default()
+    }
+}
+
+/// Each node has its own disk: the controller evens out replicas only if 30 % or 32 GiB are free,
+/// and the host's disk may be fuller than that.
+fn growing() -> Setting {
+    Setting {
+        disks: (1..=6).map(|node| (node, LoopDisk::make(4096))).collect(),
+        ..zoned()
     }
 }
 
@@ -83,7 +91,7 @@ fn three_nodes_grow_to_six_and_shrink_back() {
     let _alone = alone();
     grow_and_shrink(Trial::begin(
         "3 nodes to 6 and back",
-        Cluster::start_on(3, zoned()),
+        Cluster::start_on(3, growing()),
         seed(),
     ));
 }
@@ -96,7 +104,7 @@ fn a_cluster_of_the_release_grows_and_shrinks_after_its_upgrade() {
     let setting = Setting {
         binary,
         groups: Groups::Automatic,
-        ..zoned()
+        ..growing()
     };
     let cluster = Cluster::start_on(3, setting);
     let mut trial = Trial::begin("growth after an upgrade", cluster, seed());
