@@ -42,6 +42,7 @@ impl Client {
             max: 1 + u32::try_from(below(most)).unwrap(),
             wait_seconds: Some(u32::try_from(below(2)).unwrap()),
             visibility_seconds: Some(1 + u32::try_from(below(4)).unwrap()),
+            max_per_key: None,
         };
         let asked_at = self.scene.history.tick();
         let received = self
@@ -129,6 +130,7 @@ impl Client {
             max: 8,
             wait_seconds: None,
             visibility_seconds: Some(2),
+            max_per_key: None,
         };
         let (asked, asked_at) = (
             receipts.iter().copied().map(Some).collect(),
@@ -198,8 +200,8 @@ impl Client {
     async fn nack(&self, queue: &str, receipts: Vec<Receipt>) {
         let settling = match below(4) {
             0 if queue == FOUR => SettleAction::Reject(None),
-            1 => SettleAction::Nack(None),
-            _ => SettleAction::Nack(Some(below(3))),
+            1 => SettleAction::nack(None),
+            _ => SettleAction::nack(Some(below(3))),
         };
         self.settle(queue, receipts, settling).await;
     }

@@ -187,7 +187,7 @@ impl Client {
         let options = Options {
             deduplication: is_once.then(|| key(id)),
             delay_ms,
-            window_ms: None,
+            ..Options::default()
         };
         let (Some(topic), _) = to else {
             return self.send(to.1, event, options).await;

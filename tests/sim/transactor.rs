@@ -70,6 +70,7 @@ impl Client {
                 max: 10,
                 wait_seconds: Some(0),
                 visibility_seconds: Some(1),
+                max_per_key: None,
             };
             let received = self
                 .service

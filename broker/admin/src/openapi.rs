@@ -1,7 +1,9 @@
 //! The served description of this interface: OpenAPI 3.1, made from the table of routes and the
 //! types that they take and give.
 
+mod generators;
 mod operation;
+mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -10,19 +12,35 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
+use millrace_gateway::http::query::{Kind, Param};
 use millrace_gateway::http::route::Route;
 use millrace_gateway::http::shape::{CloudEvent, Gives, Shape, Takes};
 use millrace_gateway::problem::{Failure, ProblemDocument};
 use millrace_gateway::response::Response;
 use utoipa::openapi::path::{HttpMethod, PathItem};
 use utoipa::openapi::schema::ComponentsBuilder;
+use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
     InfoBuilder, LicenseBuilder, OneOfBuilder, OpenApi, OpenApiBuilder, PathsBuilder, RefOr, Schema,
 };
 
+/// `?for=generators`.
+pub(crate) const VARIANT: &[Param] = &[Param {
+    name: "for",
+    kind: Kind::Word(&["generators"]),
+    about: "Serve a simpler variant, for tools that generate clients.",
+}];
+
 /// `GET /openapi.json`.
-pub(crate) async fn show(_: Call, routes: &[Route]) -> Result<Response, Failure> {
-    Ok(json::raw(StatusCode::OK, text(routes)))
+pub(crate) async fn show(call: Call, routes: &[Route]) -> Result<Response, Failure> {
+    static SIMPLIFIED: OnceLock<Bytes> = OnceLock::new();
+    let text = match call.query()?.get("for") {
+        Some(_) => SIMPLIFIED
+            .get_or_init(|| generators::simplify(&text(routes)))
+            .clone(),
+        None => text(routes),
+    };
+    Ok(json::raw(StatusCode::OK, text))
 }
 
 /// The document as JSON text. It is generated once, since a process has one route table.
@@ -56,7 +74,19 @@ fn document(routes: &[Route]) -> OpenApi {
     components = components.responses_from_iter(operation::refusals());
     let (name, account) = operation::account();
     components = components.parameter(name, account);
+    let token = HttpBuilder::new()
+        .scheme(HttpAuthScheme::Bearer)
+        .description(Some(
+            "An operator's or a user's token. Required if the broker has `--operator-tokens`.",
+        ));
+    components = components.security_scheme("token", SecurityScheme::Http(token.build()));
+    // The empty requirement makes the token optional.
+    let security = [
+        SecurityRequirement::default(),
+        SecurityRequirement::new("token", [""; 0]),
+    ];
     OpenApiBuilder::new()
+        .security(Some(security))
         .info(info)
         .paths(paths)
         .components(Some(components.build()))

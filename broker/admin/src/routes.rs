@@ -198,7 +198,7 @@ fn operating() -> Vec<Route> {
         get("/readyz", "ready", health::ready).gives::<Health>(200).refuses(READY),
         get("/metrics", "get_metrics", health::metrics).gives_text(FORMATS).refuses(LOOK),
         get("/metrics/objects", "get_object_metrics", object_metrics::show).query(object_metrics::OBJECTS_OF).gives_text(FORMATS).refuses(LOOK),
-        get("/openapi.json", "get_openapi", |call| openapi::show(call, all())).gives_object(200).refuses(LOOK),
+        get("/openapi.json", "get_openapi", |call| openapi::show(call, all())).query(openapi::VARIANT).gives_object(200).refuses(LOOK),
         get("/v1/audit", "list_changes", audit::list).query(audit::LIST).gives::<Page<RecordView<'_>>>(200).refuses(ASK),
         get("/v1/me", "get_me", user::me).gives::<MeView<'_>>(200).refuses(LOOK),
         post("/v1/session", "begin_session", session::begin).never_held_back().gives::<SessionView>(201).refuses(READ),

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output, Verbatim};
+use crate::queue::pause::is_paused;
 use crate::resource::Fields;
 use crate::response::decode;
 use crate::{ClientArgs, failure, settle};
@@ -33,6 +34,9 @@ pub struct ReceiveArgs {
     /// Maximum number of events, 1 to 1000 [default: 1, or 100 per request with --follow]
     #[arg(long, value_name = "N")]
     max: Option<u32>,
+    /// In a FIFO queue, the maximum number of events with the same key
+    #[arg(long, value_name = "N")]
+    max_per_key: Option<u32>,
     /// Time to wait for an event, 0 to 30 s [default: the queue's setting]
     #[arg(long, value_name = "S", alias = "wait-seconds")]
     wait: Option<u64>,
@@ -65,16 +69,19 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     }
     let body = Fields::default()
         .with("max", args.max)
+        .with("max_per_key", args.max_per_key)
         .with("wait_seconds", args.wait)
         .with("visibility_seconds", args.visibility)
         .with("attempt", args.attempt.as_ref());
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]);
     let answer = client.post_json(endpoint.then("receive"), &body).await?;
     let answer = answer.verbatim()?;
-    let empty = format!(
-        "no event is ready in {}; --wait 20 waits for one",
-        args.queue
-    );
+    let is_empty = matches!(answer.member("messages"), Some(Verbatim::Array(it)) if it.is_empty());
+    let empty = if is_empty && !out.is_json() {
+        why_empty(&mut client, &args.queue).await
+    } else {
+        String::new()
+    };
     out.event_rows(&answer, "messages", &COLUMNS, &empty)?;
     let receipts = receipts(&answer.into_items("messages"))?;
     if receipts.is_empty() {
@@ -89,6 +96,26 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
         failure::note("these messages may have been acked; if not, they are delivered again");
     }
     settle::check(&acked?)
+}
+
+/// A consumer may lack the right to read the queue, and gets the general text then.
+async fn why_empty(client: &mut Client, name: &str) -> String {
+    let queue = client.get(Endpoint::of(["v1", "queues", name])).await;
+    let queue = queue.unwrap_or_default();
+    let has_ready = queue["counters"]["ready"].as_u64() > Some(0);
+    if is_paused(&queue) {
+        let resume = client.hints.command("queue resume", &[name]);
+        format!("{name} is paused; `{resume}` resumes it")
+    } else if has_ready
+        && queue
+            .get("max_leased")
+            .or(queue.get("max_leased_per_key"))
+            .is_some()
+    {
+        format!("{name} has reached its limit on leased events; --wait 20 waits for an ack")
+    } else {
+        format!("no event is ready in {name}; --wait 20 waits for one")
+    }
 }
 
 /// Pause before a broker that went away is asked again.
@@ -130,6 +157,7 @@ async fn print_next(
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]).then("receive");
     let body = Fields::default()
         .with("max", Some(args.max.unwrap_or(100)))
+        .with("max_per_key", args.max_per_key)
         .with("wait_seconds", Some(20))
         .with("visibility_seconds", args.visibility)
         .with("ack", Some(&receipts).filter(|it| !it.is_empty()));

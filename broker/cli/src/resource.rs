@@ -225,7 +225,19 @@ impl Collection {
         changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
         unset: &[&str],
     ) -> Result<()> {
-        let (endpoint, Kind { noun, fields, .. }) = (self.item(name), self.kind);
+        let updated = self.change(name, changes, unset).await?;
+        let sentence = format!("{} {name} updated", self.kind.noun);
+        self.out.done(&sentence, &updated)
+    }
+
+    /// As [`Self::update`], but returns the resource instead of printing it.
+    pub(crate) async fn change(
+        &mut self,
+        name: &str,
+        changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
+        unset: &[&str],
+    ) -> Result<Value> {
+        let (endpoint, Kind { fields, .. }) = (self.item(name), self.kind);
         let client = &mut self.client;
         let current = client.fetch(endpoint.clone()).await?;
         let mut config = configuration(&current.json()?, fields);
@@ -248,8 +260,7 @@ impl Collection {
             crate::trial::check_update(&config)?;
         }
         let updated = client.put(endpoint, &config, current.etag.as_deref());
-        let sentence = format!("{noun} {name} updated");
-        self.out.done(&sentence, &updated.await?.json()?)
+        updated.await?.json()
     }
 
     /// Deletes a resource. `flag` sets a query parameter, such as `if_empty` for `if-empty`.

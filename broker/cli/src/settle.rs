@@ -31,6 +31,9 @@ pub struct NackArgs {
     /// retry_seconds]
     #[arg(long, value_name = "S")]
     delay_seconds: Option<u64>,
+    /// Reason to record on the dead letters, if this was their last attempt
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -165,7 +168,9 @@ pub(crate) async fn ack(args: AckArgs) -> Result<()> {
 
 /// Runs `nack`.
 pub(crate) async fn nack(args: NackArgs) -> Result<()> {
-    let fields = Fields::default().with("delay_seconds", args.delay_seconds);
+    let fields = Fields::default()
+        .with("delay_seconds", args.delay_seconds)
+        .with("reason", args.reason);
     args.events.settle("nack", "nacked", fields).await
 }
 

@@ -337,6 +337,7 @@ impl Pushed {
             max,
             wait_seconds: Some(WAIT_SECONDS),
             visibility_seconds: Some(posts * self.push.timeout_seconds + SETTLE_SECONDS),
+            max_per_key: None,
         };
         let service = &self.shared.service;
         if !carried.receipts.is_empty()

@@ -6,6 +6,7 @@ pub(crate) mod deletions;
 pub(crate) mod events;
 pub(crate) mod fidelity;
 pub(crate) mod filters;
+pub(crate) mod flow_control;
 pub(crate) mod idempotency;
 pub(crate) mod intake;
 pub(crate) mod kinds;

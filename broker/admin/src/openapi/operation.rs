@@ -30,6 +30,7 @@ pub(super) fn of(route: &Route) -> Operation {
     };
     let mut operation = OperationBuilder::new()
         .operation_id(Some(route.id))
+        .summary(Some(super::summary::of(route.id)))
         .tag(tag);
     for parameter in parameters(route) {
         operation = operation.parameter(parameter);
@@ -113,6 +114,7 @@ fn query_parameter(param: &Param) -> Parameter {
     let schema: Schema = match param.kind {
         Kind::Flag => ObjectBuilder::new().schema_type(Type::Boolean).into(),
         Kind::Number(least, most) => integer(least, most).into(),
+        Kind::Positive(most) => integer(1, most).into(),
         Kind::Word(known) => words(known).into(),
         Kind::Words(known) => ArrayBuilder::new()
             .items(words(known))

@@ -55,6 +55,7 @@ async fn a_late_ack_does_not_prolong_the_silence_of_a_stream() {
         in_flight_max: 1,
         visibility_seconds: None,
         acks: false,
+        max_per_key: None,
     };
     let service = node.service();
     let stream = service

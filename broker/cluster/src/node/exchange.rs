@@ -24,12 +24,7 @@ pub(crate) async fn request(
         let Some(leader) = leader else {
             return as_leader(node, group, settle, receive, will_wait).await;
         };
-        let request = Request::SettleAndReceive {
-            group,
-            receive,
-            settle,
-            will_wait,
-        };
+        let request = Request::settle_and_receive(group, settle, receive, will_wait);
         let (Reply::SettledAndReceived(outcome, leases, lengths), events) =
             forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline).await?
         else {
@@ -51,10 +46,10 @@ pub(crate) async fn as_leader(
     will_wait: bool,
 ) -> Exchanged {
     let (group, waiters) = (node.group(group)?, node.waiters().get(group, receive.queue));
-    // The receive is proposed even without a claim: the acks may release FIFO keys.
+    // The receive is proposed even without a claim: the acks may release keys, or free places.
     let claim = waiters.as_ref().and_then(|it| it.claim(receive.max));
     let is_deferrable =
-        will_wait && claim.is_none() && waiters.as_ref().is_some_and(|it| !it.is_fifo());
+        will_wait && claim.is_none() && waiters.as_ref().is_some_and(|it| !it.may_wait_for_acks());
     let [settled, leased] = [Command::Settle(settle), Command::Receive(receive)]
         .map(|it| group.batcher().propose(Proposal::bare(it), is_deferrable));
     let (outcome, leased) = (settled.await?, leased.await);

@@ -230,6 +230,7 @@ pub(crate) async fn ready(
         max: 0,
         visibility_ms: None,
         nonce: 0,
+        max_per_key: None,
     };
     Ok(match receive(node, group, probe, wait).await? {
         Ok(_) => Ok(false),
@@ -247,11 +248,8 @@ async fn receive_at(
 ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
     let _waiting = node.waiters().enter().ok_or(Unavailable::Overloaded)?;
     let wait = until.saturating_duration_since(Instant::now());
-    let request = Request::Receive {
-        group,
-        receive,
-        wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
-    };
+    let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+    let request = Request::receive(group, receive, wait_ms);
     let deadline = until + RECEIVE_EXTRA;
     match forward::ask_safely(node.peers(), leader, &request, deadline).await? {
         (Reply::Received(leases, lengths), events) => {

@@ -56,6 +56,7 @@ pub(crate) enum Request {
     /// Leases entries, waiting for the first.
     Receive {
         group: GroupId,
+        #[serde(deserialize_with = "without_key_limit")]
         receive: Receive,
         wait_ms: u64,
     },
@@ -90,6 +91,7 @@ pub(crate) enum Request {
     SettleAndReceive {
         group: GroupId,
         will_wait: bool,
+        #[serde(deserialize_with = "without_key_limit")]
         receive: Receive,
         settle: Settle,
     },
@@ -105,6 +107,70 @@ pub(crate) enum Request {
     Halted,
     /// As `Score`, with the events on which only the new version failed. Since format 3.
     FullScore(DeploymentId),
+    /// As `Receive`, with `max_per_key`. Since format 3.
+    ReceivePerKey {
+        group: GroupId,
+        wait_ms: u64,
+        receive: Receive,
+    },
+    /// As `SettleAndReceive`, with `max_per_key`. Since format 3.
+    SettleAndReceivePerKey {
+        group: GroupId,
+        will_wait: bool,
+        settle: Settle,
+        receive: Receive,
+    },
+}
+
+impl Request {
+    pub(crate) fn receive(group: GroupId, receive: Receive, wait_ms: u64) -> Self {
+        match receive.max_per_key {
+            None => Self::Receive {
+                group,
+                receive,
+                wait_ms,
+            },
+            Some(_) => Self::ReceivePerKey {
+                group,
+                wait_ms,
+                receive,
+            },
+        }
+    }
+
+    pub(crate) fn settle_and_receive(
+        group: GroupId,
+        settle: Settle,
+        receive: Receive,
+        will_wait: bool,
+    ) -> Self {
+        match receive.max_per_key {
+            None => Self::SettleAndReceive {
+                group,
+                will_wait,
+                receive,
+                settle,
+            },
+            Some(_) => Self::SettleAndReceivePerKey {
+                group,
+                will_wait,
+                settle,
+                receive,
+            },
+        }
+    }
+}
+
+/// Reads a receive whose `max_per_key` is unset, and so was not written.
+fn without_key_limit<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Receive, D::Error> {
+    let (queue, max, visibility_ms, nonce) = Deserialize::deserialize(from)?;
+    Ok(Receive {
+        queue,
+        max,
+        visibility_ms,
+        nonce,
+        max_per_key: None,
+    })
 }
 
 /// The remaining capacity of a full disk. Commands without events always pass.
@@ -366,7 +432,10 @@ async fn exchange(
     // If the caller stops waiting, the long poll is cancelled at the leader too.
     let cancels = matches!(
         request,
-        Request::Receive { .. } | Request::SettleAndReceive { .. }
+        Request::Receive { .. }
+            | Request::ReceivePerKey { .. }
+            | Request::SettleAndReceive { .. }
+            | Request::SettleAndReceivePerKey { .. }
     );
     let mut sent = links
         .requests

@@ -121,6 +121,7 @@ async fn a_node_alone_needs_no_peers_and_stays_alone() {
         max: 1,
         visibility_ms: None,
         nonce: 1,
+        max_per_key: None,
     };
     let missing = cluster.receive(GroupId::DATA, receive, Duration::ZERO);
     assert!(missing.await.unwrap().is_err());

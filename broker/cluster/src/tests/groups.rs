@@ -130,6 +130,7 @@ async fn drain(node: &Cluster, group: u32, queue: QueueId) -> BTreeMap<String, u
             max: 1_000,
             visibility_ms: Some(600_000),
             nonce: 7,
+            max_per_key: None,
         };
         let got = retry(|| node.receive(GroupId(group), receive, Duration::from_millis(200)));
         let got = got.await.unwrap();

@@ -86,6 +86,7 @@ pub(super) async fn receive(
         max,
         visibility_ms: None,
         nonce: 7,
+        max_per_key: None,
     };
     let messages = retry(|| cluster.receive(GroupId::DATA, receive, wait)).await;
     let mut messages = messages.unwrap();

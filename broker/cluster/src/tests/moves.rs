@@ -66,6 +66,7 @@ async fn consume(node: &Cluster, queue: QueueId, wait: Duration, lease_ms: u64) 
         max: 100,
         visibility_ms: Some(lease_ms),
         nonce: 7,
+        max_per_key: None,
     };
     let got = node.receive(group_of(node), receive, wait).await;
     let messages: Vec<Message> = got.ok().and_then(Result::ok).unwrap_or_default();
@@ -144,6 +145,7 @@ async fn a_long_poll_is_told_when_its_queue_leaves() {
             max: 1,
             visibility_ms: None,
             nonce: 7,
+            max_per_key: None,
         };
         polling.receive(GroupId(1), receive, PATIENCE).await
     });

@@ -64,6 +64,7 @@ async fn assert_poll_outlasts(
             max: 1,
             visibility_ms: None,
             nonce: 7,
+            max_per_key: None,
         };
         let polling = Arc::clone(&node);
         let poll =

@@ -41,6 +41,7 @@ fn the_log_has_room_for_the_largest_command_and_the_receives_that_go_along() {
         max: u32::MAX,
         visibility_ms: Some(u64::MAX),
         nonce: u64::MAX,
+        max_per_key: None,
     });
     assert!(Proposal::bare(receive).bytes() <= piggyback::RECEIVE_BYTES_MAX);
 }
@@ -128,6 +129,7 @@ async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
         max: 10,
         visibility_ms: Some(3_600_000),
         nonce: 7,
+        max_per_key: None,
     };
     let mut receive = cluster.receive(GroupId::DATA, receive, PATIENCE);
     futures::poll!(&mut receive).is_pending()

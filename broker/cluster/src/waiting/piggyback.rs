@@ -13,8 +13,8 @@ use millrace_model::{Command, Marks, Proposal, QueueId, Timestamp, limit};
 /// to batches of any size cut the rate by a tenth.
 const COMMANDS_MAX: usize = 4;
 
-/// The largest encoded receive: four numbers of up to ten bytes each, and the command's tag.
-pub(crate) const RECEIVE_BYTES_MAX: usize = 48;
+/// The largest encoded receive: five numbers of up to ten bytes each, and the command's tag.
+pub(crate) const RECEIVE_BYTES_MAX: usize = 58;
 
 const _: () = assert!(COMMANDS_MAX < limit::BATCH_COMMANDS_MAX);
 
@@ -182,6 +182,7 @@ mod tests {
     fn receives_of_the_batch_are_served_before_sleepers() {
         for (max, left) in [(1, 1), (5, 0)] {
             let receive = millrace_model::log::command::Receive {
+                max_per_key: None,
                 queue: SOON,
                 max,
                 visibility_ms: None,

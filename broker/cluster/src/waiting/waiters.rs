@@ -29,13 +29,15 @@ use crate::waiting::returns::Returns;
 /// settles one. So the number of commands grows with the messages, not with the receivers.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    /// The receivable entries after the last applied batch. A FIFO queue counts keys instead.
+    /// The receivable entries after the last applied batch. Some queues count keys instead.
     receivable: AtomicU64,
     /// The part of `receivable` that receives in flight have claimed.
     claimed: AtomicU64,
     /// Whether `receivable` counts keys. Their numbers of entries are unknown, so a receive claims
     /// one key and leaves the rest to others.
     by_key: AtomicBool,
+    /// Whether the queue is paused, or has reached its `max_leased`.
+    is_at_limit: AtomicBool,
     /// The sleeping receivers.
     sleepers: Sleepers,
     /// Counts of completed receives.
@@ -104,8 +106,9 @@ impl Waiters {
         }
     }
 
-    pub(crate) fn is_fifo(&self) -> bool {
-        self.by_key.load(Ordering::SeqCst)
+    /// Whether the end of a lease can make other entries receivable.
+    pub(crate) fn may_wait_for_acks(&self) -> bool {
+        self.by_key.load(Ordering::SeqCst) || self.is_at_limit.load(Ordering::SeqCst)
     }
 
     /// Whether the queue is gone.
@@ -168,11 +171,12 @@ impl Waiters {
         self.wake_watchers();
     }
 
-    /// The number of messages that the waiting consumers request; 0 if messages are ready.
+    /// The number of messages that the waiting consumers request; 0 if messages are ready, or if
+    /// they could not have any.
     pub(crate) fn demand(&self) -> u32 {
         /// A watcher stands for all of a node's consumers of a partitioned queue.
         const PER_WATCHER: u32 = 10;
-        if self.free() > 0 {
+        if self.free() > 0 || self.is_at_limit.load(Ordering::SeqCst) {
             return 0;
         }
         self.sleepers.demand()
@@ -220,6 +224,8 @@ impl Waiters {
     fn set_receivable(&self, receivable: Receivable) {
         let by_key = matches!(receivable, Receivable::Keys(_));
         self.by_key.store(by_key, Ordering::SeqCst);
+        let is_at_limit = receivable == Receivable::AtLimit;
+        self.is_at_limit.store(is_at_limit, Ordering::SeqCst);
         self.receivable.store(receivable.count(), Ordering::SeqCst);
         self.wake();
     }
@@ -406,6 +412,7 @@ mod tests {
             max: 10,
             visibility_ms: None,
             nonce: 1,
+            max_per_key: None,
         }
     }
 

@@ -61,6 +61,7 @@ async fn received(call: &Call, max: u32) -> Result<(Vec<Message>, Received), Fau
         max,
         wait_seconds: given.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?,
         visibility_seconds: None,
+        max_per_key: None,
     };
     let begun = Instant::now();
     let left = || call.visit.left(begun);

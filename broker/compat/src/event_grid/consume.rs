@@ -61,6 +61,7 @@ pub(super) async fn receive(
         max: number(visit, "maxEvents", 1, EVENTS_MAX)?.unwrap_or(1),
         wait_seconds: Some(wait.map_or(longest, |wait| wait.min(longest))),
         visibility_seconds: None,
+        max_per_key: None,
     };
     let begun = Instant::now();
     let left = || visit.left(begun);
@@ -107,7 +108,7 @@ pub(super) async fn settle(
         "event-grid:reject" => SettleAction::Reject(None),
         "event-grid:release" => {
             let delay = number(visit, "releaseDelayInSeconds", 0, DELAY_SECONDS_MAX)?;
-            SettleAction::Nack(Some(delay.unwrap_or(0).into()))
+            SettleAction::nack(Some(delay.unwrap_or(0).into()))
         }
         _ => {
             let known = service.context().known_queue(queue.as_str());

@@ -187,6 +187,7 @@ impl Receive {
             max: u32::try_from(max).unwrap_or(1),
             wait_seconds: self.wait_time_seconds.and_then(|it| it.try_into().ok()),
             visibility_seconds: self.visibility_timeout.map(visibility).transpose()?,
+            max_per_key: None,
         })
     }
 }

@@ -26,6 +26,8 @@ pub enum Kind {
     Flag,
     /// A whole number between two inclusive bounds.
     Number(u64, u64),
+    /// A whole number from 1 to this one. The handler refuses 0, with its own reason and code.
+    Positive(u64),
     /// One of these words.
     Word(&'static [&'static str]),
     /// Some of these words, with commas between them.
@@ -167,6 +169,7 @@ impl Kind {
             Self::Text => Ok(()),
             Self::Flag if word(&["true", "false"], value) => Ok(()),
             Self::Flag => Err("must be true or false".to_owned()),
+            Self::Positive(most) => Self::Number(0, most).check(value),
             Self::Number(least, most) => {
                 let digits = value.bytes().all(|byte| byte.is_ascii_digit());
                 let number = value.parse().ok().filter(|_| digits);

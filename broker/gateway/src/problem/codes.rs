@@ -298,6 +298,8 @@ pub const CODES: &[Code] = &[
         .fix("`GET /v1/series` lists the series; the broker's page `/docs/monitoring` explains them."),
     code(422, "wrong_world", "The plugin's world cannot be used here.")
         .fix("`millrace plugin show NAME@VERSION` shows a plugin's world."),
+    code(424, "not_attempted", "An earlier event of a batch with `ordered=true` was refused, so this one was not stored.")
+        .fix("Deal with the first refused event, then send this one again with a new `Idempotency-Key`."),
     code(429, "account_full", "The account's queues and topics have reached its `stored_bytes` limit.")
         .fix("Consume or purge messages, reduce topic retention, or ask an operator to raise the limit: `millrace account update NUMBER --stored-bytes N`."),
     code(429, "overloaded", "The broker is overloaded.")

@@ -38,7 +38,7 @@ impl Machine<dyn Tables> {
                     dead_letter,
                     partition,
                 };
-                self.set_queue(id, &settings);
+                self.set_queue(id, &settings)?;
             }
             Change::QueueAwaited {
                 id,
@@ -111,16 +111,23 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) {
+    pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) -> Result<(), Fault> {
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
         self.tables.put(&key, settings.encode());
         let rules = Rules::new(settings, self.conditions());
         match self.queues.touch(id) {
-            Some(queue) => queue.configure(rules),
+            Some(queue) => {
+                let has_new_limit = queue.rules().key_leased_max != rules.key_leased_max;
+                queue.configure(rules);
+                if has_new_limit {
+                    queue.begin_review(&mut self.tables, self.state.at)?;
+                }
+            }
             // The queue is read with this row when it comes here.
             None if self.moves.is_elsewhere(id) => {}
             None => self.queues.insert(id, Queue::new(id, rules)),
         }
+        Ok(())
     }
 
     /// Drops what is parked for a deleted subscription, and notes that it is gone: something may be

@@ -7,7 +7,7 @@ use millrace_model::{Fault, Refusal, Tables, Timestamp};
 
 use super::Queue;
 use super::entry::Entry;
-use super::settle::Dead;
+use super::settle::{Dead, Retry};
 use crate::keys;
 use crate::scan::each_row;
 
@@ -28,6 +28,7 @@ impl Queue {
         work += self.end_retention(tables, at, budget - work)?;
         work += self.end_acked(tables, at, budget - work)?;
         work += self.trim(tables, at, budget - work)?;
+        work += self.continue_review(tables, at, budget - work)?;
         assert!(work <= budget, "a tick is bounded");
         Ok((work, dead))
     }
@@ -57,7 +58,7 @@ impl Queue {
     ) -> Result<Vec<Dead>, Fault> {
         let mut dead = Vec::new();
         for sequence in sequences {
-            dead.extend(self.end_lease(tables, at, sequence, Some(0))?);
+            dead.extend(self.end_lease(tables, at, sequence, Retry::NOW)?);
         }
         Ok(dead)
     }
@@ -74,7 +75,7 @@ impl Queue {
             && end <= at
             && work < budget
         {
-            dead.extend(self.end_lease(tables, at, sequence, None)?);
+            dead.extend(self.end_lease(tables, at, sequence, Retry::default())?);
             work += 1;
         }
         Ok(work)

@@ -10,30 +10,28 @@
 //! as one whose delay has ended, waits as well (from format 2).
 //!
 //! Rows tell everything: which entries wait in each lane, which were taken out, and the turns.
-//! Memory has the lanes with held entries alone.
+//! Memory has only the lanes with held entries, or in a fair queue with leases.
 
 mod after;
 mod audit;
 mod dormant;
+mod key_limit;
+mod receive;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::tables::Row;
-use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, base::row, limit};
+use millrace_model::{Fault, Feature, Lane, Tables, base::row};
 use serde::{Deserialize, Serialize};
 
 use super::Queue;
-use super::entry::{Entry, Term};
-use super::receive::Handful;
+use super::entry::Entry;
 use crate::keys;
 use crate::scan::{damaged, each_row};
+use key_limit::LaneLeases;
 
 pub(super) use audit::Found;
-
-/// Of so many receives from a queue with priorities, one goes by turns, so that nothing waits for
-/// ever. Nonces are random, and so decide which.
-const PICKS_BY_TURN: u64 = 16;
+pub(super) use key_limit::Review;
 
 /// The lanes with held entries.
 ///
@@ -42,21 +40,13 @@ const PICKS_BY_TURN: u64 = 16;
 pub(super) struct Lanes {
     locks: BTreeMap<Lane, Lock>,
     held: u64,
+    /// In a fair queue, the lanes with leases.
+    leased: BTreeMap<Lane, LaneLeases>,
     /// How many of the open lanes are dormant.
     dormant: u64,
     /// No open lane has an earlier turn. Only a hint, which keeps scans off the tombstones of
     /// turns: [`Turns::first`] stays behind once a lane has closed out of turn.
     turns_from: Cell<u64>,
-}
-
-const TURNS_AHEAD_MAX: usize = 64;
-
-/// The turns that a receive has read ahead. They stay valid, because it closes only the lane that
-/// it has served, and new turns come last.
-#[derive(Default)]
-struct Ahead {
-    turns: std::vec::IntoIter<Row>,
-    count: usize,
 }
 
 /// The held entries of one lane.
@@ -106,6 +96,12 @@ impl Lanes {
         first.unwrap_or(u64::MAX)
     }
 
+    /// For a lane that is in memory, the hint that keeps scans off the tombstones of its entries.
+    fn waiting_from(&mut self, lane: Lane) -> Option<&mut u64> {
+        let lock = self.locks.get_mut(&lane).map(|it| &mut it.waiting_from);
+        lock.or_else(|| self.leased.get_mut(&lane).map(|it| &mut it.waiting_from))
+    }
+
     fn hold(&mut self, lane: Lane, sequence: u64) {
         let is_new = self.locks.entry(lane).or_default().held.insert(sequence);
         assert!(is_new, "entry {sequence} is held once");
@@ -144,6 +140,7 @@ impl Queue {
             if self.rules.is_fifo() {
                 self.lanes.hold(lane_of(&entry), sequence);
             }
+            self.take_place(lane_of(&entry));
             if entry.lease.is_some() {
                 self.leases.insert(sequence, entry);
             }
@@ -151,7 +148,8 @@ impl Queue {
         })
     }
 
-    /// Adds a ready entry to its lane, and opens the lane unless an earlier entry is held.
+    /// Adds a ready entry to its lane, and opens the lane unless it is full, or an earlier entry is
+    /// held.
     pub(super) fn wait_in_lane(
         &mut self,
         tables: &mut dyn Tables,
@@ -159,16 +157,21 @@ impl Queue {
         sequence: u64,
     ) -> Result<(), Fault> {
         tables.insert(&keys::waiting(self.id, lane, sequence), Vec::new());
-        if let Some(lock) = self.lanes.locks.get_mut(&lane) {
-            lock.waiting_from = lock.waiting_from.min(sequence);
+        if self.row.timers.review.is_some() && self.is_full(lane) {
+            // It may still be open, with a row that would skip this entry.
+            self.review_lane(tables, lane)?;
         }
-        if sequence >= self.lanes.first_held(lane) {
+        let from = self.lanes.waiting_from(lane).map_or(sequence, |from| {
+            *from = sequence.min(*from);
+            *from
+        });
+        if sequence >= self.lanes.first_held(lane) || self.is_full(lane) {
             return Ok(());
         }
-        if !self.is_exclusive(lane) {
+        // A lane that awaits its review can be closed although earlier entries wait in it.
+        if !self.is_exclusive(lane) && self.row.timers.review.is_none() {
             return self.open_lane(tables, lane, sequence);
         }
-        let from = self.lanes.locks[&lane].waiting_from;
         if let Some(first) = self.first_waiting(tables, lane, from)? {
             self.open_lane(tables, lane, first)?;
         } else if let Some(open) = self.opened(tables, lane)? {
@@ -194,6 +197,7 @@ impl Queue {
         if self.rules.is_fifo() {
             self.lanes.hold(lane, sequence);
         }
+        self.take_place(lane);
     }
 
     /// An entry is leased no longer, and does not rest.
@@ -205,7 +209,7 @@ impl Queue {
     ) -> Result<(), Fault> {
         tables.remove(&keys::sequenced(keys::HELD, self.id.0, sequence));
         if !self.rules.is_fifo() {
-            return Ok(());
+            return self.free_place(tables, lane);
         }
         let waiting_from = self.lanes.release(lane, sequence);
         if let Some(first) = self.first_waiting(tables, lane, waiting_from)? {
@@ -221,6 +225,9 @@ impl Queue {
         lane: Lane,
         from: u64,
     ) -> Result<Option<u64>, Fault> {
+        if self.is_full(lane) {
+            return Ok(None);
+        }
         let Some(&first) = self.waiting(tables, lane, from, 1)?.first() else {
             return Ok(None);
         };
@@ -324,97 +331,11 @@ impl Queue {
                 let open = Open { from, ..open };
                 tables.put(&keys::open_lane(self.id, lane), row::encode(&open));
             }
-            None => self.close_lane(tables, lane, open.turn),
-        }
-        Ok(())
-    }
-
-    /// The lane that gives the next entries.
-    fn giving_lane(
-        &self,
-        tables: &dyn Tables,
-        nonce: u64,
-        ahead: &mut Ahead,
-    ) -> Result<Option<(Lane, Open)>, Fault> {
-        if self.rules.kind != QueueKind::Priority || nonce.is_multiple_of(PICKS_BY_TURN) {
-            return self.next_lane(tables, ahead);
-        }
-        let (from, until) = (Lane(0), Lane(limit::PRIORITY_MAX + 1));
-        let from = keys::open_lane(self.id, from);
-        let until = keys::open_lane(self.id, until);
-        for (key, value) in tables.scan(&from, &until, usize::MAX)? {
-            let lane = keys::sequence(&key).ok_or_else(|| damaged("an open lane"))?;
-            let open = Open::decode(&value)?;
-            if (self.row.turns.first..self.row.turns.next).contains(&open.turn) {
-                return Ok(Some((Lane(lane), open)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The lane whose turn it is.
-    fn next_lane(
-        &self,
-        tables: &dyn Tables,
-        ahead: &mut Ahead,
-    ) -> Result<Option<(Lane, Open)>, Fault> {
-        let Turns { first, next, .. } = self.row.turns;
-        let first = first.max(self.lanes.turns_from.get());
-        let from = keys::sequenced(keys::TURN, self.id.0, first);
-        let until = keys::sequenced(keys::TURN, self.id.0, next);
-        if ahead.turns.len() == 0 {
-            ahead.count = (ahead.count * 2).clamp(1, TURNS_AHEAD_MAX);
-            ahead.turns = tables.scan(&from, &until, ahead.count)?.into_iter();
-        }
-        let Some((key, value)) = &ahead.turns.next() else {
-            self.lanes.turns_from.set(next);
-            return Ok(None);
-        };
-        let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
-        self.lanes.turns_from.set(turn);
-        let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
-        let lane = Lane(u64::from_be_bytes(lane));
-        let open = self.opened(tables, lane)?;
-        Ok(Some((lane, open.ok_or_else(|| damaged("an open lane"))?)))
-    }
-
-    /// Leases entries of one lane after the other.
-    pub(super) fn receive_lanes(
-        &mut self,
-        tables: &mut dyn Tables,
-        handful: &mut Handful,
-        term: Term,
-    ) -> Result<(), Fault> {
-        let mut ahead = Ahead::default();
-        let reach = self.reach();
-        while !self.are_lanes_blocked()
-            && handful.room() > 0
-            && let Some((lane, open)) = self.giving_lane(tables, term.nonce, &mut ahead)?
-        {
-            let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
-            let (most, was_locked) = (handful.room(), self.lanes.locks.contains_key(&lane));
-            let waiting = self.waiting(tables, lane, open.from, most)?;
-            for &sequence in &waiting {
-                let entry = self.read(tables, sequence)?;
-                // The first entry may go in any case: its lane may have been opened at format 1.
-                let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
-                if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
-                    break;
+            None => {
+                if let Some(leases) = self.lanes.leased.get_mut(&lane) {
+                    leases.waiting_from = leases.waiting_from.max(open.from);
                 }
-                tables.remove(&keys::waiting(self.id, lane, sequence));
-                self.lease_or_expire(tables, handful, (sequence, entry), term);
-                last = Some(sequence);
-            }
-            let Some(last) = last else { break };
-            self.close_lane(tables, lane, open.turn);
-            // An emptied lane needs no further scan, now or at its release.
-            let is_emptied = !was_locked && waiting.len() < most && waiting.last() == Some(&last);
-            let from = if is_emptied { u64::MAX } else { last + 1 };
-            if let Some(lock) = self.lanes.locks.get_mut(&lane) {
-                lock.waiting_from = from;
-            }
-            if let Some(first) = self.first_waiting(tables, lane, from)? {
-                self.open_lane(tables, lane, first)?;
+                self.close_lane(tables, lane, open.turn);
             }
         }
         Ok(())
@@ -436,20 +357,6 @@ impl Queue {
         let from = open.map_or(from, |open| from.max(open.from));
         let first = self.waiting(tables, lane, from, 1)?.pop();
         Ok(first.is_some_and(|first| first < sequence))
-    }
-
-    /// Takes out the first entry of the lane whose turn it is.
-    pub(super) fn take_from_lane(
-        &mut self,
-        tables: &mut dyn Tables,
-    ) -> Result<Option<(u64, Entry)>, Fault> {
-        let Some((lane, open)) = self.next_lane(tables, &mut Ahead::default())? else {
-            return Ok(None);
-        };
-        let first = self.waiting(tables, lane, open.from, 1)?.pop();
-        let sequence = first.ok_or_else(|| damaged("an open lane"))?;
-        self.leave_lane(tables, lane, sequence)?;
-        Ok(Some((sequence, self.read(tables, sequence)?)))
     }
 
     /// Moves the head to the first entry there is: all below are gone.

@@ -61,7 +61,8 @@ impl Queue {
             self.drop_entry(tables, (sequence, &entry), Exit::Acked)?;
             return Ok(Lapsed::Acked);
         }
-        if !is_revised || self.leases_left() == 0 || self.is_overdue(at, &entry) {
+        let is_at_limit = self.leases_left() == 0 || entry.lane.is_some_and(|it| self.is_full(it));
+        if !is_revised || is_at_limit || self.is_overdue(at, &entry) {
             return Ok(Lapsed::Refused);
         }
         // The renewed lease is no receive, and the extend sets its end.
@@ -70,7 +71,11 @@ impl Queue {
             visible_at: at,
         };
         self.detach(tables, (sequence, &entry))?;
+        let lane = entry.lane;
         self.begin_lease(tables, sequence, entry, term);
+        if let Some(lane) = lane.filter(|it| self.is_full(*it)) {
+            self.review_lane(tables, lane)?;
+        }
         Ok(Lapsed::Leased)
     }
 }

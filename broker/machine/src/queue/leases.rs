@@ -3,18 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::Timestamp;
+use millrace_model::log::command::Receive;
 
 use super::entry::Entry;
 
 /// Leased entries, by sequence and by the end of their leases.
 ///
 /// Invariants: both lists hold the same entries; each entry has a lease; no two have the same
-/// sequence.
+/// sequence; `named` has those whose nonce has [`Receive::AGAIN`].
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     /// Entries are boxed so that a removal shifts pointers instead of whole entries.
     entries: BTreeMap<u64, Box<Entry>>,
     ends: BTreeSet<(Timestamp, u64)>,
+    /// The nonces and sequences of the leases that a repeated receive can ask for.
+    named: BTreeSet<(u64, u64)>,
 }
 
 impl Leases {
@@ -23,6 +26,9 @@ impl Leases {
         let before = self.entries.insert(sequence, Box::new(entry));
         assert!(before.is_none(), "an entry is leased once");
         self.ends.insert((term.visible_at, sequence));
+        if term.nonce & Receive::AGAIN != 0 {
+            self.named.insert((term.nonce, sequence));
+        }
     }
 
     pub(crate) fn remove(&mut self, sequence: u64) -> Option<Entry> {
@@ -30,6 +36,7 @@ impl Leases {
         let term = entry.lease.expect("only leased entries are put here");
         let listed = self.ends.remove(&(term.visible_at, sequence));
         assert!(listed, "every lease has its end listed");
+        self.named.remove(&(term.nonce, sequence));
         Some(*entry)
     }
 
@@ -61,11 +68,10 @@ impl Leases {
             .map(|(sequence, _)| *sequence)
     }
 
-    /// The leases that one receive began, in order.
+    /// The leases that one named receive began, in order.
     pub(crate) fn begun_by(&self, nonce: u64) -> impl Iterator<Item = (u64, &Entry)> {
-        let leases = self.entries.iter();
-        let own = leases.filter(move |(_, entry)| entry.lease.is_some_and(|it| it.nonce == nonce));
-        own.map(|(sequence, entry)| (*sequence, &**entry))
+        let own = self.named.range((nonce, 0)..=(nonce, u64::MAX));
+        own.map(|(_, sequence)| (*sequence, &*self.entries[sequence]))
     }
 
     /// Sequences from `from` on.
@@ -77,13 +83,16 @@ impl Leases {
         self.entries.len() as u64
     }
 
-    /// Whether both lists hold the same.
+    /// Whether the lists hold the same.
     pub(crate) fn agree(&self) -> bool {
         let listed = self.entries.iter().all(|(sequence, entry)| {
             entry
                 .lease
                 .is_some_and(|term| self.ends.contains(&(term.visible_at, *sequence)))
         });
-        listed && self.ends.len() == self.entries.len()
+        let nonces = self.entries.iter();
+        let nonces = nonces.filter_map(|(sequence, entry)| Some((entry.lease?.nonce, *sequence)));
+        let named = nonces.filter(|(nonce, _)| nonce & Receive::AGAIN != 0);
+        listed && self.ends.len() == self.entries.len() && self.named == named.collect()
     }
 }

@@ -17,6 +17,7 @@ mod leases;
 mod overflow;
 mod partition;
 mod peek;
+mod receivable;
 mod receive;
 mod redrive;
 mod row;
@@ -40,6 +41,7 @@ pub(crate) use append::Arrival;
 pub(crate) use coming::{Chunk, Coming};
 pub(crate) use entry::Entry;
 pub(crate) use lanes::Open;
+pub use receivable::Receivable;
 pub(crate) use redrive::Availability;
 pub(crate) use rules::{Conditions, Rules, Settings};
 pub(crate) use settle::Dead;
@@ -67,26 +69,6 @@ pub(crate) struct Purged {
     pub(crate) turns: Range<u64>,
     /// The acked entries that could have come back.
     pub(crate) acked: Range<u64>,
-}
-
-/// What can be received from a queue now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receivable {
-    /// So many entries.
-    Entries(u64),
-    /// Entries of so many keys of a FIFO queue: at least one of each, and a receive may take as
-    /// many as it can of one key.
-    Keys(u64),
-}
-
-impl Receivable {
-    /// The number of entries or keys.
-    #[must_use]
-    pub const fn count(self) -> u64 {
-        match self {
-            Self::Entries(count) | Self::Keys(count) => count,
-        }
-    }
 }
 
 /// A queue of a data group.
@@ -320,40 +302,6 @@ impl Queue {
         self.row.entries - held - self.held()
     }
 
-    /// What receives can lease now. This alone wakes receivers, and says how many of them can be
-    /// satisfied.
-    pub(crate) fn receivable(&self) -> Receivable {
-        let left = self.leases_left();
-        let is_blocked = self.are_lanes_blocked() || self.awake_lanes() == 0;
-        let left = if self.rules.kind.has_lanes() && is_blocked {
-            0
-        } else {
-            left
-        };
-        if self.rules.is_fifo() {
-            Receivable::Keys(self.awake_lanes().min(left))
-        } else {
-            Receivable::Entries(self.ready().min(left))
-        }
-    }
-
-    /// How many more entries may be leased. Leases that are still to come with a move count as
-    /// well: nothing can end them before they are here.
-    fn leases_left(&self) -> u64 {
-        let held_max = match self.rules.format.has(Feature::RestingLimit) {
-            true => limit::QUEUE_HELD_MAX,
-            false => limit::QUEUE_LEASED_MAX,
-        };
-        let held = self.lanes.held() + self.coming().map_or(0, |coming| coming.leased);
-        let left = limit::QUEUE_LEASED_MAX.saturating_sub(self.leased());
-        left.min(held_max.saturating_sub(held))
-    }
-
-    /// How many entries are leased, with those that are still to come.
-    fn leased(&self) -> u64 {
-        self.leases.len() + self.coming().map_or(0, |coming| coming.leased)
-    }
-
     /// How far it is below its limits. A closed queue takes nothing.
     pub(crate) fn vacancy(&self) -> Vacancy {
         match self.is_closed_to_entries() {
@@ -403,6 +351,7 @@ impl Queue {
             retention.map(|ms| oldest.plus_ms(ms)),
             self.acked_until(),
             self.row.timers.trim_at,
+            self.row.timers.review.map(|it| it.due),
             self.row.timers.closed.map(|(_, until)| until),
         ];
         lists.into_iter().flatten().min()

@@ -21,16 +21,16 @@ pub(super) struct Handful {
     /// The sum of their sizes.
     bytes: u64,
     pub(super) leases: Vec<Lease>,
-    /// How many expired entries the receive has taken out of the queue.
-    expired: usize,
-    /// Those of them that become dead letters.
+    /// How many expired entries the receive has taken out of the queue, and full lanes closed.
+    pub(super) skipped: usize,
+    /// The expired entries that become dead letters.
     dead: Vec<Dead>,
 }
 
 impl Handful {
     /// How many more leases the receive may take; none once it has dropped all that it may.
     pub(super) fn room(&self) -> usize {
-        if self.expired == limit::RECEIVE_EXPIRED_MAX {
+        if self.skipped == limit::RECEIVE_EXPIRED_MAX {
             return 0;
         }
         usize::try_from(self.most).unwrap_or(usize::MAX) - self.leases.len()
@@ -72,13 +72,13 @@ impl Queue {
             most: most.min(self.leases_left()),
             bytes: 0,
             leases: Vec::new(),
-            expired: 0,
+            skipped: 0,
             dead: Vec::new(),
         };
         if self.rules.kind.has_lanes() {
             match after {
                 Some(after) => self.receive_lanes_after(tables, &mut handful, (term, after))?,
-                None => self.receive_lanes(tables, &mut handful, term)?,
+                None => self.receive_lanes(tables, &mut handful, (term, receive))?,
             }
             return Ok((handful.leases, handful.dead));
         }
@@ -119,7 +119,7 @@ impl Queue {
             let lease = self.lease(tables, at, sequence, entry, term);
             return handful.leases.push(lease);
         }
-        handful.expired += 1;
+        handful.skipped += 1;
         let rule = self.rules.dead_letter;
         if entry.has_expired(at) && rule.is_some_and(|rule| rule.takes_expired) {
             self.forget(tables, (sequence, &entry), Exit::DeadLettered);

@@ -6,7 +6,7 @@ use millrace_model::messaging::totals::QueueTotals;
 use serde::{Deserialize, Serialize};
 
 use super::acked::Acked;
-use super::lanes::Turns;
+use super::lanes::{Review, Turns};
 
 /// One row, written once a batch that touches the queue.
 ///
@@ -57,6 +57,9 @@ pub(crate) struct Timers {
     pub(crate) trim_at: Option<Timestamp>,
     /// Set while the queue is being deleted on a condition: when it opens again.
     pub(crate) closed: Option<(CloseIf, Timestamp)>,
+    /// Set while ticks apply a changed limit to the keys. Not written when unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) review: Option<Review>,
 }
 
 impl Timers {

@@ -66,6 +66,10 @@ pub(crate) struct Rules {
     /// How long an entry without a time of its own can be received.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) retry_ms: Vec<u64>,
+    /// The configured limit on leases; 0 while the queue is paused.
+    pub(crate) leased_max: Option<u32>,
+    /// The limit on the leases of each key of a fair queue.
+    pub(crate) key_leased_max: Option<u32>,
     /// Whether the queue is deleted when nobody uses it.
     pub(crate) is_temporary: bool,
     pub(crate) dead_letter: Option<DeadLetterRule>,
@@ -129,6 +133,8 @@ impl Rules {
             ttl_ms: config.ttl_seconds.map(ms),
             is_temporary: config.idle_seconds.is_some(),
             retry_ms: config.retry_seconds.iter().copied().map(ms).collect(),
+            leased_max: config.paused.then_some(0).or(config.max_leased),
+            key_leased_max: config.max_leased_per_key,
             dead_letter: dead_letter.map(|(config, queue)| DeadLetterRule {
                 queue,
                 receives_max: config.max_receives,

@@ -6,7 +6,7 @@ use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason}
 use millrace_model::messaging::totals::Exit;
 use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{
-    Fault, Marks, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
+    Fault, Feature, Marks, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
 };
 
 use super::Queue;
@@ -42,6 +42,22 @@ pub(crate) struct SettleResult {
     pub(crate) dead: Vec<Dead>,
     /// Late acks of entries that have left the queue, with their ordinals. They count as done.
     pub(crate) gone: Vec<(u32, Receipt)>,
+}
+
+/// How a lease ends without an ack.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Retry<'a> {
+    /// How long the entry rests; `None` takes the delay that the queue sets for this receive.
+    delay_ms: Option<u64>,
+    /// Why the attempt failed, for the dead letter if it was the last one.
+    reason: Option<&'a str>,
+}
+
+impl Retry<'_> {
+    pub(super) const NOW: Self = Self {
+        delay_ms: Some(0),
+        reason: None,
+    };
 }
 
 impl Queue {
@@ -102,8 +118,11 @@ impl Queue {
             SettleVerb::Extend { visibility_ms } if visibility_ms > 0 => {
                 self.extend(tables, sequence, at.plus_ms(visibility_ms));
             }
-            SettleVerb::Extend { .. } => return self.end_lease(tables, at, sequence, Some(0)),
-            SettleVerb::Nack { delay_ms } => return self.end_lease(tables, at, sequence, delay_ms),
+            SettleVerb::Extend { .. } => return self.end_lease(tables, at, sequence, Retry::NOW),
+            SettleVerb::Nack { delay_ms } => {
+                let reason = reason.filter(|_| self.rules.format.has(Feature::FlowControl));
+                return self.end_lease(tables, at, sequence, Retry { delay_ms, reason });
+            }
             SettleVerb::Reject if self.rules.dead_letter.is_some() => {
                 let entry = self.leases.remove(sequence);
                 let entry = entry.expect("the receipt was checked against its lease");
@@ -194,13 +213,13 @@ impl Queue {
 
     /// Ends a lease without an ack. An entry that was received too often becomes a dead letter. An
     /// expired entry is dropped, or becomes a dead letter if the queue asks for that. Any other is
-    /// ready again after `delay_ms`, or after the delay that the queue sets for this receive.
+    /// ready again after its delay.
     pub(super) fn end_lease(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         sequence: u64,
-        delay_ms: Option<u64>,
+        Retry { delay_ms, reason }: Retry<'_>,
     ) -> Result<Option<Dead>, Fault> {
         let entry = self.leases.remove(sequence);
         let mut entry = entry.expect("a lease that ends is listed");
@@ -210,7 +229,7 @@ impl Queue {
                 tables,
                 at,
                 (sequence, &entry),
-                (DeadLetterReason::Receives, None),
+                (DeadLetterReason::Receives, reason.map(str::to_owned)),
             );
         }
         if entry.has_expired(at) && !self.rules.is_held {

@@ -56,10 +56,7 @@ impl Salvage<'_> {
                                 ),
                             );
                         }
-                        self.step(home, |it| {
-                            it.set_queue(id, &settings);
-                            Ok(())
-                        })?;
+                        self.step(home, |it| it.set_queue(id, &settings))?;
                     }
                 }
             }

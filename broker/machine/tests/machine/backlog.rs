@@ -80,6 +80,7 @@ fn receive(group: &mut Group, at: u64, max: u32) -> Vec<Lease> {
         max,
         visibility_ms: None,
         nonce: at,
+        max_per_key: None,
     };
     let proposal = Proposal::bare(Command::Receive(receive));
     let mut applied = group.apply_unchecked(Timestamp(at), &[proposal]);

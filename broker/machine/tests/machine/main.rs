@@ -8,6 +8,7 @@ mod carriers;
 mod catalog;
 mod cursors;
 mod damage;
+mod key_limits;
 mod move_groups;
 mod move_steps;
 mod moves;

@@ -283,6 +283,7 @@ impl Run {
             max,
             visibility_ms: Some(visibility_ms),
             nonce: self.nonce,
+            max_per_key: None,
         };
         let (asked, nonce) = (receive(max), self.nonce);
         let absent = (QueueId(queue), &self.left_for_last(queue)[..]);

@@ -234,6 +234,7 @@ impl Run {
             max,
             visibility_ms: None,
             nonce: self.nonce,
+            max_per_key: None,
         });
         let id = self.group(queue);
         let group = self.all.groups.get_mut(&id).unwrap();

@@ -106,6 +106,7 @@ fn leases_that_are_still_to_come_with_a_move_count_as_well() {
             max,
             visibility_ms: None,
             nonce: 7,
+            max_per_key: None,
         })
     };
     for expected in [1, 0] {

@@ -22,8 +22,8 @@ use proptest::prelude::*;
 
 use crate::naive::{Naive, carried};
 use crate::steps::{
-    Arriving, Config, Do, QUEUES, Step, deduplication, event_options, kind, name, queue_config,
-    step, transaction,
+    Arriving, Config, Do, Limits, QUEUES, Step, deduplication, event_options, kind, name,
+    queue_config, step, transaction,
 };
 use crate::world::Group;
 
@@ -50,6 +50,9 @@ struct Run {
     /// Ids are not used twice: what is deleted comes back under another one.
     queues: BTreeMap<u32, QueueId>,
     subscriptions: BTreeMap<u32, SubscriptionId>,
+    /// The settings of each slot.
+    configs: BTreeMap<u32, Config>,
+    limits: BTreeMap<u32, Limits>,
 }
 
 impl Run {
@@ -63,6 +66,8 @@ impl Run {
             nonce: 0,
             receipts: vec![],
             taken: BTreeMap::new(),
+            configs: BTreeMap::new(),
+            limits: BTreeMap::new(),
             queues: (1..=QUEUES).map(|slot| (slot, QueueId(slot))).collect(),
             subscriptions: (1..3).map(|slot| (slot, SubscriptionId(slot))).collect(),
         };
@@ -183,6 +188,12 @@ impl Run {
         let mut payloads = vec![];
         let command = match command {
             Do::Configure(queue, config) => self.configure(queue, config),
+            Do::Limit(queue, limits) => {
+                if self.format.has(Feature::FlowControl) {
+                    self.limits.insert(queue, limits);
+                }
+                self.configure(queue, self.configs[&queue].clone())
+            }
             Do::Delete(queue) => {
                 let id = self.queues[&queue];
                 self.queues.insert(queue, QueueId(id.0 + QUEUES));
@@ -264,6 +275,8 @@ impl Run {
                     max,
                     visibility_ms,
                     nonce: attempt.map_or(self.nonce, |it| Receive::AGAIN | it),
+                    max_per_key: Some(self.nonce as u32 % 3)
+                        .filter(|it| *it > 0 && self.format.has(Feature::FlowControl)),
                 })
             }
             Do::Settle(queue, items) => Command::Settle(Settle {
@@ -403,10 +416,12 @@ impl Run {
     }
 
     fn configure(&mut self, queue: u32, config: Config) -> Command {
+        self.configs.insert(queue, config.clone());
         let (delay, retention, most, dead, retries) = config;
         let dead = dead.filter(|(dead, _)| *dead != queue);
         let named = dead.map(|(dead, max_receives)| (name(dead), max_receives));
-        let config = queue_config(kind(queue), (delay, retention, most, retries), named);
+        let mut config = queue_config(kind(queue), (delay, retention, most, retries), named);
+        self.limits.entry(queue).or_default().set(&mut config);
         self.adopt(Change::Queue {
             id: self.queues[&queue],
             name: name(queue),

@@ -181,7 +181,10 @@ fn lease(group: &Group, lease: &Lease) -> String {
 fn letter(letter: &DeadLetterOrigin) -> String {
     let (queue, sequence, at) = (&letter.name, letter.sequence, letter.dead_at.0);
     match letter.death {
-        DeadLetterReason::Receives => format!(" from {queue}"),
+        DeadLetterReason::Receives => match &letter.reason {
+            Some(reason) => format!(" from {queue}, where its last nack said: {reason}"),
+            None => format!(" from {queue}"),
+        },
         DeadLetterReason::Expired => format!(" from {queue}, where {sequence} expired at {at}"),
         DeadLetterReason::Rejected => {
             let reason = letter.reason.as_deref().unwrap_or("no reason");

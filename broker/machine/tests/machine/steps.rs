@@ -27,6 +27,8 @@ pub(crate) enum Step {
 #[derive(Clone, Debug)]
 pub(crate) enum Do {
     Configure(u32, Config),
+    /// Changes the flow control of a queue, and keeps the rest of its configuration.
+    Limit(u32, Limits),
     Delete(u32),
     Publish(u32, Vec<Event>, Option<(u8, u64)>, bool),
     Send(u32, Vec<Options>, Option<(u8, u64)>),
@@ -66,6 +68,37 @@ pub(crate) type Arriving = (bool, u32, Option<u64>, u64);
 
 /// What varies of a configuration.
 pub(crate) type Config = (u64, Option<u64>, Option<u64>, Option<(u32, u32)>, Vec<u64>);
+
+/// The flow control of a queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Limits {
+    pub(crate) paused: bool,
+    pub(crate) max_leased: Option<u32>,
+    pub(crate) max_leased_per_key: Option<u32>,
+}
+
+impl Limits {
+    pub(crate) fn set(self, config: &mut QueueConfig) {
+        let is_fair = config.kind == QueueKind::Fair;
+        config.paused = self.paused;
+        config.max_leased = self.max_leased;
+        config.max_leased_per_key = self.max_leased_per_key.filter(|_| is_fair);
+    }
+}
+
+pub(crate) fn limits() -> impl Strategy<Value = Limits> {
+    let (all, key) = (
+        prop::option::weighted(0.3, 1..6_u32),
+        prop::option::weighted(0.8, 1..4_u32),
+    );
+    (prop::bool::weighted(0.1), all, key).prop_map(|(paused, max_leased, max_leased_per_key)| {
+        Limits {
+            paused,
+            max_leased,
+            max_leased_per_key,
+        }
+    })
+}
 
 fn queue() -> impl Strategy<Value = u32> {
     1..=QUEUES
@@ -127,6 +160,8 @@ fn command() -> impl Strategy<Value = Do> {
     );
     prop_oneof![
         1 => (queue(), config()).prop_map(|(queue, config)| Do::Configure(queue, config)),
+        4 => (prop_oneof![Just(1), queue()], limits())
+            .prop_map(|(queue, limits)| Do::Limit(queue, limits)),
         1 => queue().prop_map(Do::Delete),
         6 => publish.prop_map(|(topic, events, key, old)| Do::Publish(topic, events, key, old)),
         6 => (queue(), vec(options(), 1..5), key())

@@ -56,6 +56,7 @@ const OPTIONS: &[&str] = &[
     "limit",
     "max",
     "nonce",
+    "per_key",
     "of",
     "rate",
     "reason",

@@ -137,6 +137,9 @@ pub enum Feature {
     RedoIds,
     /// A schema can refer to its anchors and embedded ids.
     SchemaAnchors,
+    /// A queue can be paused and can limit its leases, a receive can limit each key, a fair queue
+    /// shares a receive among its keys, and a nack can give a dead letter its reason.
+    FlowControl,
 }
 
 impl Feature {
@@ -152,7 +155,8 @@ impl Feature {
             | Self::AccountableLinks
             | Self::VersionedDestinations
             | Self::RedoIds
-            | Self::SchemaAnchors => FormatVersion(3),
+            | Self::SchemaAnchors
+            | Self::FlowControl => FormatVersion(3),
             // This list is final since release 0.2.0.
             Self::CheckedTransactions
             | Self::BoundedOverflow

@@ -65,6 +65,20 @@ pub struct QueueConfig {
     #[schema(minimum = 1, maximum = 1_000_000)]
     #[serde(deserialize_with = "crate::whole::optional")]
     pub max_received_per_second: Option<u32>,
+    /// Whether deliveries are paused. The queue still accepts messages, and they still expire.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
+    /// Maximum number of messages that are leased at once, over all consumers. Default: 120,000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 120_000)]
+    #[serde(deserialize_with = "crate::whole::optional")]
+    pub max_leased: Option<u32>,
+    /// In a fair queue, the maximum number of leased messages with the same `partitionkey`.
+    /// Messages without a key share one limit. Default: unlimited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 1_000)]
+    #[serde(deserialize_with = "crate::whole::optional")]
+    pub max_leased_per_key: Option<u32>,
     /// Deletes the queue after this many seconds without a receive, together with the subscriptions
     /// that deliver only to it. Default: never.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -187,6 +201,9 @@ impl Default for QueueConfig {
             overflow: Overflow::Refuse,
             max_sent_per_second: None,
             max_received_per_second: None,
+            paused: false,
+            max_leased: None,
+            max_leased_per_key: None,
             idle_seconds: None,
             ttl_seconds: None,
             kind: QueueKind::Standard,
@@ -211,6 +228,18 @@ impl QueueConfig {
     #[must_use]
     pub fn is_tended(&self) -> bool {
         self.push.is_some() || self.idle_seconds.is_some()
+    }
+
+    /// The first flow control setting that is in use, as a JSON Pointer.
+    #[must_use]
+    pub fn flow_control(&self) -> Option<&'static str> {
+        let settings = [
+            ("/paused", self.paused),
+            ("/max_leased", self.max_leased.is_some()),
+            ("/max_leased_per_key", self.max_leased_per_key.is_some()),
+        ];
+        let (pointer, _) = settings.into_iter().find(|(_, is_set)| *is_set)?;
+        Some(pointer)
     }
 
     /// The most partitions that the queue may have.
@@ -293,6 +322,12 @@ mod tests {
             (json!({"max_entries": 0}), "/max_entries"),
             (json!({"max_bytes": 0}), "/max_bytes"),
             (json!({"ttl_seconds": 0}), "/ttl_seconds"),
+            (json!({"max_leased": 0}), "/max_leased"),
+            (json!({"max_leased": 120_001}), "/max_leased"),
+            (
+                json!({"kind": "fair", "max_leased_per_key": 1_001}),
+                "/max_leased_per_key",
+            ),
             (
                 json!({"deduplication_seconds": 604_801}),
                 "/deduplication_seconds",
@@ -322,6 +357,16 @@ mod tests {
                 "/ttl_seconds",
             ),
             (json!({"transactions": {}, "kind": "fifo"}), "/kind"),
+            (json!({"max_leased_per_key": 1}), "/max_leased_per_key"),
+            (json!({"max_leased": 1, "max_partitions": 2}), "/max_leased"),
+            (
+                json!({"kind": "fair", "max_leased_per_key": 1, "partitions": 2}),
+                "/max_leased_per_key",
+            ),
+            (
+                json!({"paused": true, "push": {"url": "https://example.com/"}}),
+                "/paused",
+            ),
         ] {
             let expected = (pointer.to_owned(), "conflicting_settings".to_owned());
             assert_eq!(places(config), [expected]);

@@ -104,6 +104,9 @@ pub const DEAD_LETTER_SOURCES_MAX: usize = 10;
 /// Most leased entries of one queue. SQS refuses at 120,000; leases are held in memory.
 pub const QUEUE_LEASED_MAX: u64 = 120_000;
 
+/// The highest `max_leased_per_key` of a fair queue.
+pub const KEY_LEASED_MAX: u32 = 1_000;
+
 /// Most topics, queues and plugin versions of one broker, each; the catalog is held in memory.
 pub const CATALOG_ITEMS_MAX: usize = 1_000_000;
 
@@ -393,7 +396,7 @@ pub const DECISION_REASON_BYTES_MAX: usize = 256;
 /// Most entries of [`crate::QueueConfig::retry_seconds`].
 pub const RETRIES_MAX: usize = 32;
 
-/// Longest reason that a consumer gives for rejecting messages, in bytes.
+/// Longest reason that a consumer gives for a reject or nack, in bytes.
 pub const REJECT_REASON_BYTES_MAX: usize = 256;
 
 /// Fewest instructions a second that a subscription may grant its plugin.

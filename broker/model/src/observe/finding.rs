@@ -112,6 +112,12 @@ pub enum Cause {
     DiskLow,
     /// Each new event deletes the oldest message.
     DropsOldest,
+    /// The queue is paused.
+    QueuePaused,
+    /// Ready messages wait because the queue has reached its `max_leased`.
+    QueueLimited,
+    /// All ready messages have keys that have reached `max_leased_per_key`.
+    KeysLimited,
     /// Messages are ready, but no consumer is receiving.
     NoReceivers,
     /// The limit of leased messages is reached.

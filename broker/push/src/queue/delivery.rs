@@ -298,7 +298,7 @@ impl Pushed {
                 return;
             }
             Some(Verdict::Taken) => SettleAction::Succeed,
-            Some(Verdict::Gone) => SettleAction::Nack(Some(0)),
+            Some(Verdict::Gone) => SettleAction::nack(Some(0)),
             Some(Verdict::Silent(reason)) => fail(reason, None),
             Some(Verdict::Refused {
                 reason,

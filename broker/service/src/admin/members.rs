@@ -8,7 +8,7 @@ use millrace_model::ports::{MemberChange, Status};
 use millrace_model::{Feature, GroupId, Proposal, limit};
 
 use crate::auth::access::{Action, Resource};
-use crate::catalog::pipeline::check_feature;
+use crate::base::feature::check_feature;
 use crate::{Admin, Principal, ServiceError};
 
 /// Longest address of a node, in bytes: the longest name of a host, and a port.

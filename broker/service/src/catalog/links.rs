@@ -6,10 +6,10 @@ use millrace_model::config::link::{Direction, LinkConfig, PREFIX};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Feature, Name, limit};
 
-use super::pipeline::check_feature;
 use super::resource::{Change, NamedResource};
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
+use crate::base::feature::check_feature;
 use crate::base::precondition::Precondition;
 use crate::context::Context;
 

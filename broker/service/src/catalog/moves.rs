@@ -7,9 +7,9 @@ use millrace_model::config::queue::QueueCounters;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, Feature, GroupId, Name, Query};
 
-use super::pipeline::check_feature;
 use super::ties::with_ties;
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::messaging::transactions::transaction_queue;
 use crate::{CatalogApi, Principal, Put, ServiceError};

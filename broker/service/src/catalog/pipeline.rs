@@ -7,6 +7,7 @@ use millrace_model::rollout::deployment::{Candidates, Permissions};
 use millrace_model::{Catalog, Feature, Pipeline, SubscriptionConfig, limit};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::{CatalogApi, Principal, ServiceError};
 
 /// A version that a request asks for, with the place of each stage in the request.
@@ -162,20 +163,4 @@ pub(crate) fn check_admission_format(catalog: &Catalog) -> Result<(), ServiceErr
 pub(crate) fn check_destinations_format(catalog: &Catalog) -> Result<(), ServiceError> {
     let what = "a deployment with other destinations";
     check_feature(catalog, Feature::VersionedDestinations, what)
-}
-
-pub(crate) fn check_feature(
-    catalog: &Catalog,
-    feature: Feature,
-    what: &str,
-) -> Result<(), ServiceError> {
-    if catalog.has(feature) {
-        return Ok(());
-    }
-    let detail = format!(
-        "{what} requires format {}, but the cluster is at format {}: finish its upgrade",
-        feature.since(),
-        catalog.version
-    );
-    Err(ServiceError::problem("", "upgrade_first", detail))
 }

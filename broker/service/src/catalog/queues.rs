@@ -11,8 +11,8 @@ use millrace_model::{
     Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
 };
 
-use super::pipeline::check_feature;
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::catalog::resource::{Change, NamedResource, Stored};
 use crate::context::commit::GroupResult;
 use crate::{CatalogApi, Principal, ServiceError, Span};
@@ -62,6 +62,13 @@ impl Stored for Queue {
     ) -> Result<CatalogCommand, ServiceError> {
         if config.partitions.or(config.max_partitions).is_some() {
             check_feature(catalog, Feature::Partitions, "`partitions`")?;
+        }
+        if let Some(pointer) = config.flow_control() {
+            check_feature(
+                catalog,
+                Feature::FlowControl,
+                &format!("`{}`", &pointer[1..]),
+            )?;
         }
         if let Some(push) = &mut config.push {
             check_push(catalog, change.name, push)?;

@@ -12,9 +12,9 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Catalog, Feature, Name, NamedConfig, Refusal, Versioned};
 
 use super::CatalogApi;
-use super::pipeline::check_feature;
 use crate::auth::access::{Action, Resource};
 use crate::auth::changes::CatalogEntry;
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::{Context, Precondition, Principal, Put, ServiceError, Span};
 

@@ -42,6 +42,8 @@ pub struct Options {
     pub window_ms: Option<u64>,
     /// How long the events are delayed, in milliseconds.
     pub delay_ms: Option<u64>,
+    /// Whether the batch stops at its first refused event, so that no later one overtakes it.
+    pub is_ordered: bool,
 }
 
 /// How a topic or queue recognizes duplicate events.

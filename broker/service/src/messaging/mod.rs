@@ -7,6 +7,7 @@ pub(crate) mod event;
 pub(crate) mod import;
 pub(crate) mod link;
 pub(crate) mod metrics;
+mod ordered;
 pub(crate) mod parked;
 mod partitions;
 pub(crate) mod peek;

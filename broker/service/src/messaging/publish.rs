@@ -19,8 +19,9 @@ use millrace_model::{
     Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,
 };
 
+use super::ordered::{self, keep_order};
 use super::retries::may_hide_repeat;
-use super::transfer::{Origin, keep_order};
+use super::transfer::Origin;
 use crate::auth::access::{Action, Resource};
 use crate::context::commit::GroupResult;
 use crate::limits::rates::Limited;
@@ -68,6 +69,14 @@ impl Published {
             ));
         }
         Ok(Self { request, results })
+    }
+
+    /// The results as the client of a request with these options gets them.
+    pub(crate) fn for_client(mut self, options: Options) -> Self {
+        if options.is_ordered {
+            ordered::mark_unattempted(&mut self.results);
+        }
+        self
     }
 
     /// The events, each with its id if it has one.
@@ -174,10 +183,12 @@ impl Messaging<'_> {
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
+        ordered::check(self.context, options)?;
         let count = events.len() as u64;
         let published = self
             .publish_events(topic, events, (options, None), explain, permit)
-            .await;
+            .await
+            .map(|it| it.for_client(options));
         self.note_refused(topic, count, &published);
         published
     }
@@ -244,7 +255,7 @@ impl Messaging<'_> {
         if is_judged && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
             events = self.checked(topic, schema, events).await?;
         }
-        if origin.is_some() {
+        if origin.is_some() || options.is_ordered {
             keep_order(&mut events);
         }
         let request = Request::sort(events);

@@ -14,12 +14,13 @@ use millrace_model::QueueId;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::{Receive, Settle, SettleVerb};
 use millrace_model::ports::Message;
-use millrace_model::{GroupId, Refusal, limit};
+use millrace_model::{Feature, GroupId, QueueKind, Refusal, limit};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
-use crate::base::spans;
+use crate::base::feature::check_feature;
+use crate::base::{lookup, spans};
 use crate::context::commit::GroupResult;
 use crate::context::locate::Binding;
 use crate::limits::memory::shares::{Holder, Share};
@@ -31,6 +32,8 @@ use crate::{Attempt, Context, Messaging, Principal, ServiceError};
 pub struct ReceiveRequest {
     /// Most messages.
     pub max: u32,
+    /// Most messages with the same key; only for a FIFO queue.
+    pub max_per_key: Option<u32>,
     /// How long to wait for the first, in seconds; the queue's own time when there is none.
     pub wait_seconds: Option<u32>,
     /// Length of the leases, in seconds; the queue's own when there is none.
@@ -116,7 +119,7 @@ impl<'a> Messaging<'a> {
         self.auth()
             .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
-        request.check()?;
+        self.check_receive(queue, request).await?;
         let nonce = self.context.recovery().mark(nonce);
         let leased = self.context.locate(queue, |_, queue| async move {
             let (receive, _) = request.of(&queue, nonce);
@@ -168,7 +171,7 @@ impl<'a> Messaging<'a> {
         self.auth()
             .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
-        request.check()?;
+        self.check_receive(queue, request).await?;
         self.context.responses().check()?;
         let begun = Instant::now();
         let leased = self.context.locate_as(queue, binding, |catalog, queue| {
@@ -184,6 +187,44 @@ impl<'a> Messaging<'a> {
         }
         // Boxed, to keep the future of a waiting long poll small.
         Box::pin(self.hand_out(leased, None)).await
+    }
+
+    async fn check_receive(self, queue: &str, request: ReceiveRequest) -> Result<(), ServiceError> {
+        request.check()?;
+        match request.max_per_key {
+            // Boxed, to keep the future of a long poll small.
+            Some(most) => Box::pin(self.check_max_per_key(queue, "/max_per_key", most)).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(super) async fn check_max_per_key(
+        self,
+        queue: &str,
+        pointer: &str,
+        most: u32,
+    ) -> Result<(), ServiceError> {
+        ServiceError::check_range(pointer, most.into(), 1, limit::RECEIVE_MESSAGES_MAX.into())?;
+        let is_fifo = |it: &Queue| it.settings.config.kind == QueueKind::Fifo;
+        // This node may not know yet that the queue was created anew.
+        if !self
+            .context
+            .known_queue(queue)
+            .is_some_and(|it| is_fifo(&it))
+            && !is_fifo(lookup::queue(&*self.context.fresh().await?, queue)?)
+        {
+            let detail = format!("`max_per_key` requires a FIFO queue, and {queue} is not one");
+            return Err(ServiceError::problem(
+                pointer,
+                "conflicting_settings",
+                detail,
+            ));
+        }
+        check_feature(
+            &self.context.full_catalog(),
+            Feature::FlowControl,
+            "`max_per_key`",
+        )
     }
 
     /// No `async fn`: that would hold the command as long as a long poll waits.
@@ -301,6 +342,7 @@ impl<'a> Messaging<'a> {
             max: 0,
             visibility_ms: None,
             nonce: 0,
+            max_per_key: None,
         };
         if let Err(error) = self.context.commit_bare(queue.group, nothing).await {
             let (queue, code) = (&queue.name, error.code());
@@ -329,6 +371,7 @@ impl ReceiveRequest {
             max: self.max,
             visibility_ms: visibility.map(|seconds| u64::from(seconds) * 1_000),
             nonce,
+            max_per_key: self.max_per_key,
         };
         (receive, Duration::from_secs(wait.into()))
     }

@@ -11,8 +11,9 @@ use millrace_model::log::command::{EventOptions, Send};
 use millrace_model::{DeduplicationKey, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp};
 use tracing::Instrument as _;
 
+use super::ordered::{self, keep_order};
 use super::retries::{may_hide_repeat, unknown};
-use super::transfer::{Origin, keep_order};
+use super::transfer::Origin;
 use crate::auth::access::{Action, Resource};
 use crate::base::spans;
 use crate::context::commit::GroupResult;
@@ -83,6 +84,7 @@ impl Messaging<'_> {
         (options, origin): (Options, Option<&Origin>),
         check: &Check<'_>,
     ) -> Result<Published, ServiceError> {
+        ordered::check(self.context, options)?;
         let bytes = events.iter().flatten().map(Incoming::charged).sum();
         let config = &queue.settings.config;
         let delay = (self.context.clock().now(), options.delay_ms);
@@ -95,7 +97,7 @@ impl Messaging<'_> {
             }
         });
         let mut events: Vec<_> = events.collect();
-        if origin.is_some() {
+        if origin.is_some() || options.is_ordered {
             keep_order(&mut events);
         }
         let request = Request::sort(events);
@@ -116,7 +118,7 @@ impl Messaging<'_> {
             && self.state.recent_keys.insert(key)
             && let Some(results) = recall(key, None).await?
         {
-            return Published::new(request, results);
+            return Ok(Published::new(request, results)?.for_client(options));
         }
         let results = match (sending.send_anew(queue, bytes).await, options.deduplication) {
             (Err(error), Some(key)) if may_hide_repeat(&error) => recall(key, Some(error.clone()))
@@ -125,7 +127,7 @@ impl Messaging<'_> {
                 .ok_or(error)?,
             (results, _) => results?,
         };
-        Published::new(request, results)
+        Ok(Published::new(request, results)?.for_client(options))
     }
 }
 
@@ -194,6 +196,10 @@ impl Sending<'_> {
             Some(origin) => {
                 let events = (Transferred::Send(command), 0..passed.len());
                 Box::pin(origin.commit(context, queue.group, events, payloads)).await?
+            }
+            None if self.options.is_ordered => {
+                let events = Transferred::Send(command);
+                Box::pin(ordered::commit(context, queue.group, events, payloads)).await?
             }
             None => {
                 context

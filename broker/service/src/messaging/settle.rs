@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
+use crate::base::feature::check_feature;
 use crate::context::locate::{MOVE_MAX, moving};
 use crate::messaging::metrics::Metrics;
 use crate::messaging::receive::check_visibility;
@@ -23,8 +24,13 @@ pub enum SettleAction {
         /// FIFO queue.
         is_late: bool,
     },
-    /// They end: the messages are ready again after so many seconds, or after what the queue says.
-    Nack(Option<u64>),
+    /// They end: the messages are ready again.
+    Nack {
+        /// After so many seconds, or after what the queue says.
+        delay_seconds: Option<u64>,
+        /// Stored with those that become dead letters, because this was their last attempt.
+        reason: Option<String>,
+    },
     /// They end: the messages are dead letters, for this reason. Without a dead-letter queue they
     /// are deleted.
     Reject(Option<String>),
@@ -54,6 +60,15 @@ impl SettleAction {
     /// The leases that hold end: their messages are done.
     pub const ACK: Self = Self::Ack { is_late: false };
 
+    /// A nack without a reason.
+    #[must_use]
+    pub const fn nack(delay_seconds: Option<u64>) -> Self {
+        Self::Nack {
+            delay_seconds,
+            reason: None,
+        }
+    }
+
     pub(super) fn is_late(&self) -> bool {
         matches!(
             self,
@@ -64,23 +79,31 @@ impl SettleAction {
     fn action(&self) -> Action {
         match self {
             Self::Ack { .. } | Self::Succeed => Action::Ack,
-            Self::Nack(_) | Self::Return | Self::Release => Action::Nack,
+            Self::Nack { .. } | Self::Return | Self::Release => Action::Nack,
             Self::Reject(_) | Self::Fail { .. } => Action::Reject,
             Self::Extend { .. } => Action::Extend,
         }
     }
 
     fn check(&self) -> Result<(), ServiceError> {
+        let (bytes, most) = (
+            self.reason().map_or(0, String::len),
+            limit::REJECT_REASON_BYTES_MAX,
+        );
+        if bytes > most {
+            let detail = format!("must have at most {most} bytes, got {bytes}");
+            return Err(ServiceError::problem("/reason", "out_of_range", detail));
+        }
         match self {
-            Self::Ack { .. } | Self::Return | Self::Release | Self::Succeed => Ok(()),
-            Self::Nack(seconds) => {
+            Self::Ack { .. }
+            | Self::Return
+            | Self::Release
+            | Self::Succeed
+            | Self::Reject(_)
+            | Self::Fail { .. } => Ok(()),
+            Self::Nack { delay_seconds, .. } => {
                 let most = limit::DURATION_SECONDS_MAX;
-                ServiceError::check_range("/delay_seconds", seconds.unwrap_or(0), 0, most)
-            }
-            Self::Reject(_) | Self::Fail { .. } => {
-                let bytes = self.reason().map_or(0, String::len) as u64;
-                let most = limit::REJECT_REASON_BYTES_MAX as u64;
-                ServiceError::check_range("/reason", bytes, 0, most)
+                ServiceError::check_range("/delay_seconds", delay_seconds.unwrap_or(0), 0, most)
             }
             Self::Extend { seconds, .. } => check_visibility(*seconds),
         }
@@ -88,7 +111,7 @@ impl SettleAction {
 
     fn reason(&self) -> Option<&String> {
         match self {
-            Self::Reject(reason) => reason.as_ref(),
+            Self::Reject(reason) | Self::Nack { reason, .. } => reason.as_ref(),
             Self::Fail { reason, .. } => Some(reason),
             _ => None,
         }
@@ -97,8 +120,8 @@ impl SettleAction {
     pub(super) fn verb(&self, format: FormatVersion) -> SettleVerb {
         match self {
             Self::Ack { .. } => SettleVerb::Ack,
-            Self::Nack(seconds) => SettleVerb::Nack {
-                delay_ms: seconds.map(|seconds| seconds * 1_000),
+            Self::Nack { delay_seconds, .. } => SettleVerb::Nack {
+                delay_ms: delay_seconds.map(|seconds| seconds * 1_000),
             },
             Self::Reject(_) => SettleVerb::Reject,
             Self::Extend { seconds, .. } => SettleVerb::Extend {
@@ -134,6 +157,13 @@ impl Messaging<'_> {
         if matches!(settling, SettleAction::Release) && !self.has_uncounted_return() {
             let detail = "a release requires format 2: finish the cluster's upgrade, or nack";
             return Err(ServiceError::problem("", "upgrade_first", detail));
+        }
+        if let SettleAction::Nack {
+            reason: Some(_), ..
+        } = settling
+        {
+            let catalog = self.context.full_catalog();
+            check_feature(&catalog, Feature::FlowControl, "the `reason` of a nack")?;
         }
         let most = limit::RECEIVE_MESSAGES_MAX;
         if receipts.len() > most as usize {

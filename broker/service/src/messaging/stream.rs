@@ -31,6 +31,8 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_mi
 pub struct StreamRequest {
     /// Most messages that the client may have and has not settled.
     pub in_flight_max: u32,
+    /// As [`ReceiveRequest::max_per_key`].
+    pub max_per_key: Option<u32>,
     /// Length of the leases, in seconds; the queue's own when there is none.
     pub visibility_seconds: Option<u32>,
     /// Whether messages are acked by the broker once they are on their way to the client.
@@ -76,6 +78,9 @@ impl Messaging<'_> {
             self.auth()
                 .authorize(principal, Action::Ack, Resource::Queue(queue))
                 .await?;
+        }
+        if let Some(most) = request.max_per_key {
+            self.check_max_per_key(queue, "max_per_key", most).await?;
         }
         let own = self.context.fresh().await?;
         let own = Arc::clone(lookup::queue(&own, queue)?);
@@ -181,6 +186,7 @@ impl MessageStream {
     ) -> Result<Received, ServiceError> {
         let request = ReceiveRequest {
             max: self.capacity().min(MESSAGES_AT_ONCE_MAX),
+            max_per_key: self.request.max_per_key,
             wait_seconds: Some(wait_seconds),
             visibility_seconds: Some(self.next_lease_seconds()),
         };

@@ -7,7 +7,6 @@ use millrace_model::log::command::{
 };
 use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestamp};
 
-use super::event::Refused;
 use crate::context::Context;
 use crate::context::commit::GroupResult;
 
@@ -106,15 +105,6 @@ impl Pulls {
         marks.expires_at = marks.expires_at.or(item.ttl_ends).filter(counts);
         if let (Stamp::Random(value), count @ 1..) = (marks.stamp, item.receives) {
             marks.stamp = Stamp::Received(value, count);
-        }
-    }
-}
-
-/// Extends the first refusal to all later events, so that none overtakes the refused one.
-pub(crate) fn keep_order<T>(events: &mut [Result<T, Refused>]) {
-    for at in 1..events.len() {
-        if let Err(refused) = &events[at - 1] {
-            events[at] = Err(refused.clone());
         }
     }
 }

@@ -15,7 +15,7 @@ use millrace_model::observe::metric::Object;
 use millrace_model::{Account, Feature, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
-use crate::catalog::pipeline::check_feature;
+use crate::base::feature::check_feature;
 use crate::catalog::resource::{Change, NamedResource};
 use crate::{Auth, Observe, Principal, ServiceError};
 use targets::Targets;

@@ -153,6 +153,7 @@ impl Observe<'_> {
             counters,
             partitions,
             receives: self.receives_of_first(queue).await,
+            are_keys_full: self.are_keys_full(queue).await,
             has_letters,
             has_others: self.has_had_other_messages(queue),
             letters_of,
@@ -194,6 +195,17 @@ impl Observe<'_> {
         let stats = self.state.watch.now(StatsKey::Queue(queue.id));
         let stats = stats.and_then(|it| QueueFigures::read(&it));
         stats.is_some_and(|it| it.totals.sent + it.totals.delivered > 0)
+    }
+
+    /// See [`Facts::are_keys_full`].
+    async fn are_keys_full(self, queue: &Queue) -> bool {
+        let log = self.context.log();
+        queue.settings.config.max_leased_per_key.is_some()
+            && queue.moving.is_none()
+            && matches!(
+                log.ready(queue.group, queue.id, Duration::ZERO).await,
+                Ok(Ok(false))
+            )
     }
 
     /// The receive count of the first message that is not acked.

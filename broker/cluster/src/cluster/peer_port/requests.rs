@@ -50,8 +50,19 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             group,
             receive,
             wait_ms,
+        }
+        | Request::ReceivePerKey {
+            group,
+            receive,
+            wait_ms,
         } => lease(node, group, receive, Duration::from_millis(wait_ms)).await,
         Request::SettleAndReceive {
+            group,
+            receive,
+            settle,
+            will_wait,
+        }
+        | Request::SettleAndReceivePerKey {
             group,
             receive,
             settle,

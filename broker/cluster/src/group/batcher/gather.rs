@@ -55,6 +55,7 @@ mod tests {
         max: 1,
         visibility_ms: None,
         nonce: 1,
+        max_per_key: None,
     });
 
     /// Submits commands at the given milliseconds. Returns the positions of those in the first

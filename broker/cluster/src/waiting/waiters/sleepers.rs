@@ -149,6 +149,7 @@ mod tests {
             max,
             visibility_ms: None,
             nonce: 0,
+            max_per_key: None,
         }
     }
 

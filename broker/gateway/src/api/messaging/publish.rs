@@ -11,7 +11,8 @@ pub(crate) use answer::{PublishAnswer, of_queue, respond};
 
 /// Publishes events to a topic.
 pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
-    let explain = call.query()?.flag("explain");
+    let query = call.query()?;
+    let (explain, is_ordered) = (query.flag("explain"), query.flag("ordered"));
     let service = call.service().clone();
     let topic = service
         .messaging()
@@ -19,7 +20,8 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let topic = topic.await?;
     let place = ["/topics/", topic.name.as_str()].concat();
     let decoded = decode::read(&mut call, &place).await?;
-    let (events, options) = (decoded.events, decoded.options);
+    let (events, mut options) = (decoded.events, decoded.options);
+    options.is_ordered = is_ordered;
     let published = service
         .messaging()
         .publish(&topic, events, options, explain, &mut call.permit);

@@ -29,6 +29,10 @@ pub(crate) struct ReceiveBody<'a> {
     #[schema(minimum = 1, maximum = 1_000)]
     #[serde(deserialize_with = "millrace_model::whole::number")]
     max: u32,
+    /// In a FIFO queue, the maximum number of messages with the same `partitionkey`.
+    #[schema(minimum = 1, maximum = 1_000)]
+    #[serde(deserialize_with = "millrace_model::whole::optional")]
+    max_per_key: Option<u32>,
     /// How long to wait for the first message, in seconds; defaults to the queue's setting.
     #[schema(minimum = 0, maximum = 30)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
@@ -50,6 +54,7 @@ impl Default for ReceiveBody<'_> {
     fn default() -> Self {
         Self {
             max: 1,
+            max_per_key: None,
             wait_seconds: None,
             visibility_seconds: None,
             attempt: None,
@@ -150,6 +155,7 @@ async fn begin(
     let body: ReceiveBody<'_> = json::parse(&text)?;
     let request = ReceiveRequest {
         max: body.max,
+        max_per_key: body.max_per_key,
         wait_seconds: body.wait_seconds,
         visibility_seconds: body.visibility_seconds,
     };

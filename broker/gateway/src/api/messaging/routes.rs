@@ -12,12 +12,17 @@ use crate::http::query::{Kind, Param};
 use crate::http::route::{ASK, Route, VERB, delete, get, post};
 use millrace_model::config::link::BatchReceipt;
 
-/// `?explain=`.
-const EXPLAIN: &[Param] = &[Param {
+const EXPLAIN: Param = Param {
     name: "explain",
     kind: Kind::Flag,
     about: "Include each subscription's outcome for each event.",
-}];
+};
+
+const ORDERED: Param = Param {
+    name: "ordered",
+    kind: Kind::Flag,
+    about: "Stop at the first refused event of the batch. Later ones get `not_attempted`.",
+};
 
 /// Error statuses of the deletion of one message.
 const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
@@ -27,9 +32,9 @@ const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
 #[rustfmt::skip]
 pub fn messaging_routes() -> Vec<Route> {
     vec![
-        post("/v1/topics/{topic}/messages", "publish", publish::publish).query(EXPLAIN).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
+        post("/v1/topics/{topic}/messages", "publish", publish::publish).query(&[EXPLAIN, ORDERED]).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         get("/v1/queues/{queue}/messages", "peek", peek::peek).query(peek::PEEK).gives::<Page<peek::PeekedMessage<'_>>>(200).refuses(ASK),
-        post("/v1/queues/{queue}/messages", "send", send::send).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
+        post("/v1/queues/{queue}/messages", "send", send::send).query(&[ORDERED]).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", maintenance::cancel).gives_nothing(204).refuses(CANCEL),
         post("/v1/queues/{queue}/receive", "receive", receive::receive).never_held_back().takes::<receive::ReceiveBody<'_>>(false).gives::<receive::ReceiveAnswer>(200).refuses(VERB),
         post("/v1/queues/{queue}/ack", "ack", settle::ack).never_held_back().takes::<settle::AckBody<'_>>(true).gives::<settle::AckAnswer<'_>>(200).refuses(VERB),

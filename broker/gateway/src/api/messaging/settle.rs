@@ -47,6 +47,9 @@ pub(crate) struct NackBody<'a> {
     #[schema(minimum = 0, maximum = 3_162_240_000_u64)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     delay_seconds: Option<u64>,
+    /// Why the attempt failed; stored with the dead letter if it was the last. At most 256 bytes.
+    #[serde(default)]
+    reason: Option<String>,
 }
 
 /// The body of a release.
@@ -157,7 +160,10 @@ pub(crate) async fn ack(mut call: Call) -> Result<Response, Failure> {
 pub(crate) async fn nack(mut call: Call) -> Result<Response, Failure> {
     let text = json::read(&mut call).await?;
     let body: NackBody<'_> = json::parse(&text)?;
-    let settling = SettleAction::Nack(body.delay_seconds);
+    let settling = SettleAction::Nack {
+        delay_seconds: body.delay_seconds,
+        reason: body.reason,
+    };
     let (nacked, failed) = settle(&call, &body.receipts, settling).await?;
     Ok(json::answer(StatusCode::OK, &NackAnswer { nacked, failed }))
 }

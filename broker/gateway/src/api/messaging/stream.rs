@@ -29,8 +29,13 @@ pub(crate) const STREAM: &[Param] = &[
         about: "Maximum number of unacknowledged messages; 100 when absent.",
     },
     Param {
+        name: "max_per_key",
+        kind: Kind::Number(1, limit::RECEIVE_MESSAGES_MAX as u64),
+        about: "In a FIFO queue, the maximum number of unacknowledged messages with the same key.",
+    },
+    Param {
         name: "visibility_seconds",
-        kind: Kind::Number(0, limit::VISIBILITY_SECONDS_MAX as u64),
+        kind: Kind::Positive(limit::VISIBILITY_SECONDS_MAX as u64),
         about: "Lease duration; defaults to the queue's setting.",
     },
     Param {
@@ -56,6 +61,7 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let request = StreamRequest {
         in_flight_max: query.number("max_in_flight").unwrap_or(IN_FLIGHT_DEFAULT),
+        max_per_key: query.number("max_per_key"),
         visibility_seconds: query.number("visibility_seconds"),
         acks: query.flag("auto_ack"),
     };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::{Fault, Lane, Tables};
+use millrace_model::{Fault, Lane, QueueKind, Tables};
 
 use super::{Lanes, Queue, lane_of};
 use crate::keys;
@@ -14,6 +14,8 @@ use crate::scan::{damaged, each_row};
 pub(in crate::queue) struct Found {
     /// The held entries of each lane, in FIFO queues alone.
     held: BTreeMap<Lane, BTreeSet<u64>>,
+    /// The number of leases of each lane.
+    leased: BTreeMap<Lane, u32>,
     /// Entries that were taken out of their lanes.
     out: BTreeSet<u64>,
     waiting: BTreeMap<Lane, BTreeSet<u64>>,
@@ -33,6 +35,9 @@ impl Found {
         let is_out = entry.lease.is_some() || rests;
         if is_out {
             self.out.insert(sequence);
+        }
+        if entry.lease.is_some() {
+            *self.leased.entry(lane_of(entry)).or_default() += 1;
         }
         if entry.receive_count == 0 {
             self.unreceived.insert(sequence);
@@ -58,6 +63,15 @@ impl Found {
 }
 
 impl Lanes {
+    fn agree_on_leases(&self, found: &Found) -> bool {
+        let counts = self.leased.iter().map(|(lane, it)| (lane, &it.count));
+        counts.eq(&found.leased)
+            && self.leased.iter().all(|(lane, leases)| {
+                let waiting = found.waiting.get(lane).and_then(BTreeSet::first);
+                waiting.is_none_or(|first| leases.waiting_from <= *first)
+            })
+    }
+
     fn agree(&self, found: &Found) -> bool {
         let held = self.locks.iter().map(|(lane, lock)| (lane, &lock.held));
         let is_behind = |(lane, lock): (&Lane, &super::Lock)| {
@@ -77,7 +91,8 @@ impl Queue {
         found: &Found,
     ) -> Result<Vec<String>, Fault> {
         let mut violations = Vec::new();
-        if !self.lanes.agree(found) {
+        let is_fair = self.rules.kind == QueueKind::Fair;
+        if !self.lanes.agree(found) || is_fair && !self.lanes.agree_on_leases(found) {
             violations.push(format!("{:?} are held, and not {found:?}", self.lanes));
         }
         let from = keys::sequenced(keys::HELD, self.id.0, self.row.head);
@@ -100,7 +115,15 @@ impl Queue {
         for (lane, first) in found.open() {
             // Such a lane is open only if it was opened at format 1.
             let must_wait = self.is_exclusive(lane) && found.unreceived.contains(&first);
-            if must_wait && self.opened(tables, lane)?.is_none() {
+            let review = self.row.timers.review;
+            let awaits_review =
+                review.is_some_and(|it| it.from <= lane) && found.leased.contains_key(&lane);
+            let is_closed = if must_wait || awaits_review {
+                self.opened(tables, lane)?.is_none()
+            } else {
+                self.is_full(lane)
+            };
+            if is_closed {
                 open.remove(&lane);
             }
         }

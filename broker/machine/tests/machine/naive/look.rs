@@ -81,7 +81,7 @@ impl Naive {
             .collect();
         ended.sort_unstable();
         for (_, sequence) in ended {
-            self.end_lease(id, sequence, None);
+            self.end_lease(id, sequence, None, None);
         }
     }
 

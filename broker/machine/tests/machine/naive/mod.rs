@@ -137,7 +137,7 @@ impl Naive {
                     format: self.format,
                     trim_at: None,
                 });
-                queue.config = config.clone();
+                queue.configure(config);
                 queue.dead_letter = *dead_letter;
             }
             Change::QueueDeleted { id } => {

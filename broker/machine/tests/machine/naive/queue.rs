@@ -1,5 +1,7 @@
 //! A queue as a list.
 
+use std::collections::BTreeSet;
+
 use millrace_model::config::queue::Overflow;
 use millrace_model::log::query::{EntryState, Peeked};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
@@ -220,6 +222,7 @@ impl Queue {
 
     /// The ready entries of a lane that a receive may take. In a FIFO queue they end at the first
     /// entry that is leased, or rests; while there is one, also at the first that is new.
+    /// In a fair queue they end where the key would pass its limit.
     fn open(&self, lane: Lane) -> Vec<u64> {
         let own = self.entries.iter().filter(|entry| entry.lane == Some(lane));
         let is_held = |entry: &Entry| self.is_held(entry);
@@ -227,7 +230,47 @@ impl Queue {
         let open = own.take_while(|entry| !is_held(entry));
         let ready = open.filter(|entry| matches!(entry.state, State::Ready));
         let ready = ready.take_while(|entry| !is_exclusive || entry.receive_count > 0);
+        let ready = ready.take(self.places_left(Some(lane)));
         ready.map(|entry| entry.sequence).collect()
+    }
+
+    fn leased(&self) -> impl Iterator<Item = &Entry> {
+        let entries = self.entries.iter();
+        entries.filter(|it| matches!(it.state, State::Leased { .. }))
+    }
+
+    /// How many more entries the configuration lets the queue lease.
+    pub(super) fn leases_left(&self) -> usize {
+        let most = self.config.max_leased.map_or(usize::MAX, |it| it as usize);
+        let most = if self.config.paused { 0 } else { most };
+        most.saturating_sub(self.leased().count())
+    }
+
+    /// The same for one key.
+    pub(super) fn places_left(&self, lane: Option<Lane>) -> usize {
+        let most = self
+            .config
+            .max_leased_per_key
+            .map_or(usize::MAX, |it| it as usize);
+        most.saturating_sub(self.leased().filter(|it| it.lane == lane).count())
+    }
+
+    /// The most entries that a lane gives in one turn of a receive for `most`.
+    pub(super) fn share(&self, most: usize, max_per_key: Option<u32>) -> usize {
+        match self.config.kind {
+            QueueKind::Fifo => max_per_key.map_or(most, |it| it as usize),
+            QueueKind::Fair if self.format.has(Feature::FlowControl) => {
+                (most / self.turns.len().max(1)).max(1)
+            }
+            _ => most,
+        }
+    }
+
+    /// Takes on a configuration, whose limit may open or close lanes.
+    pub(super) fn configure(&mut self, config: &QueueConfig) {
+        self.config = config.clone();
+        let lanes = BTreeSet::from_iter(self.leased().map(|it| it.lane));
+        lanes.into_iter().for_each(|lane| self.review(lane));
     }
 
     /// Gives a lane a turn if it has an entry to give, and takes the turn away if it has none.
@@ -312,7 +355,7 @@ impl Queue {
             Some(lane) if self.config.kind == QueueKind::Fifo => {
                 self.open(lane).first() == Some(&entry.sequence)
             }
-            _ => matches!(entry.state, State::Ready),
+            lane => matches!(entry.state, State::Ready) && self.places_left(lane) > 0,
         };
         let ready = self.entries.iter().filter(may_go).map(|it| it.sequence);
         ready.filter(|it| *it > after).take(most).collect()
@@ -320,10 +363,14 @@ impl Queue {
 
     /// How many entries wake receivers.
     pub(super) fn receivable(&self) -> usize {
-        match self.config.kind {
-            QueueKind::Fifo => self.turns.len(),
-            _ => self.clone().next(usize::MAX, 0).len(),
-        }
+        let has_keys =
+            self.config.kind == QueueKind::Fifo || self.config.max_leased_per_key.is_some();
+        let count = if has_keys {
+            self.turns.len()
+        } else {
+            self.clone().next(usize::MAX, 0).len()
+        };
+        count.min(self.leases_left())
     }
 
     /// Appends what another group accepted at `at`, which is earlier than `now`.

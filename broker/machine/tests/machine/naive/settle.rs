@@ -54,12 +54,13 @@ impl Naive {
             return Outcome::Received(leases.filter(|lease| at < lease.visible_at).collect());
         }
         let most = receive.max.min(limit::RECEIVE_MESSAGES_MAX) as usize;
-        let mut leases = vec![];
+        let most = most.min(queue.leases_left());
+        let (mut leases, share) = (vec![], queue.share(most, receive.max_per_key));
         while leases.len() < most {
             let queue = self.queues.get_mut(&receive.queue).unwrap();
             let next = match after {
                 Some(after) => queue.next_after(1, after),
-                None => queue.next_of_one_lane(most - leases.len(), receive.nonce),
+                None => queue.next_of_one_lane(share.min(most - leases.len()), receive.nonce),
             };
             let Some(lane) = next.first().map(|it| queue.entry(*it).lane) else {
                 break;
@@ -74,7 +75,7 @@ impl Naive {
             queue.review(lane);
         }
         for lease in leases.iter().filter(|_| until <= at) {
-            self.end_lease(receive.queue, lease.receipt.sequence, Some(0));
+            self.end_lease(receive.queue, lease.receipt.sequence, Some(0), None);
         }
         self.bury();
         Outcome::Received(leases)
@@ -198,6 +199,8 @@ impl Naive {
         let state = entry.map(|entry| entry.state.clone());
         let is_revised = queue.format.has(Feature::LateSettlement);
         let is_overdue = entry.is_some_and(|entry| queue.is_overdue(self.at, entry));
+        let has_place =
+            queue.leases_left() > 0 && entry.is_some_and(|it| queue.places_left(it.lane) > 0);
         match (verb, state) {
             (SettleVerb::Ack, None) if is_revised => sequence < queue.next,
             _ if is_early || queue.config.kind == QueueKind::Fifo => false,
@@ -210,7 +213,7 @@ impl Naive {
                 self.settle_one(id, sequence, verb, None);
                 true
             }
-            (SettleVerb::Extend { .. }, Some(_)) if is_revised && !is_overdue => {
+            (SettleVerb::Extend { .. }, Some(_)) if is_revised && has_place && !is_overdue => {
                 let (nonce, until) = (receipt.nonce, self.at);
                 queue.set(sequence, State::Leased { nonce, until });
                 self.settle_one(id, sequence, verb, None);
@@ -235,8 +238,11 @@ impl Naive {
                 queue.set(sequence, State::Ready);
             }
             SettleVerb::Succeed | SettleVerb::Fail { .. } => panic!("{verb:?} was decided before"),
-            SettleVerb::Extend { visibility_ms: 0 } => self.end_lease(id, sequence, Some(0)),
-            SettleVerb::Nack { delay_ms } => self.end_lease(id, sequence, delay_ms),
+            SettleVerb::Extend { visibility_ms: 0 } => self.end_lease(id, sequence, Some(0), None),
+            SettleVerb::Nack { delay_ms } => {
+                let reason = reason.filter(|_| queue.format.has(Feature::FlowControl));
+                self.end_lease(id, sequence, delay_ms, reason);
+            }
             SettleVerb::Extend { visibility_ms } => {
                 if let State::Leased { until, .. } = &mut queue.entry(sequence).state {
                     *until = self.at.plus_ms(visibility_ms);
@@ -302,7 +308,13 @@ impl Naive {
     }
 
     /// A lease ends without an ack.
-    pub(super) fn end_lease(&mut self, id: QueueId, sequence: u64, delay_ms: Option<u64>) {
+    pub(super) fn end_lease(
+        &mut self,
+        id: QueueId,
+        sequence: u64,
+        delay_ms: Option<u64>,
+        reason: Option<String>,
+    ) {
         let at = self.at;
         let queue = self.queues.get_mut(&id).unwrap();
         let (rule, rests) = (
@@ -312,7 +324,7 @@ impl Naive {
         let silent = queue.config.transactions;
         let entry = queue.entry(sequence);
         if rule.is_some_and(|rule| entry.receive_count >= rule.max_receives) {
-            return self.die(id, sequence, DeadLetterReason::Receives, None);
+            return self.die(id, sequence, DeadLetterReason::Receives, reason);
         }
         if entry.expires_at.is_some_and(|expires_at| expires_at <= at) {
             return self.end_life(id, sequence);

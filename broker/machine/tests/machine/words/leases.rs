@@ -5,13 +5,15 @@ use millrace_model::{Command, QueueId};
 
 use super::Line;
 
-/// `receive q1 max=2 nonce=1`; with `after=3` only entries behind that sequence.
+/// `receive q1 max=2 nonce=1`; with `after=3` only entries behind that sequence, and with
+/// `per_key=1` one of each key.
 pub(super) fn receive(line: &Line<'_>) -> Command {
     let receive = Receive {
         queue: QueueId(line.id(0)),
         max: line.number("max").unwrap_or(1) as u32,
         visibility_ms: line.number("visibility"),
         nonce: line.number("nonce").unwrap_or(7),
+        max_per_key: line.number("per_key").map(|it| it as u32),
     };
     match line.number("after") {
         Some(after) => ReceiveAfter { after, receive }.into(),

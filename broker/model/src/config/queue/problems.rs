@@ -14,6 +14,7 @@ impl QueueConfig {
         out_of_range(self.ranges().into_iter().chain(self.flow_ranges()))
             .chain(self.too_many())
             .chain(self.conflict())
+            .chain(self.flow_conflict())
             .chain(out_of_range(self.partition_ranges()))
             .chain(self.partition_conflict())
             .chain(self.endless())
@@ -93,8 +94,8 @@ impl QueueConfig {
         ]
     }
 
-    /// As `ranges`, for the rate limits and the idle time.
-    fn flow_ranges(&self) -> [(&'static str, u64, u64, u64); 3] {
+    /// As `ranges`, for the limits on rates and leases, and the idle time.
+    fn flow_ranges(&self) -> [(&'static str, u64, u64, u64); 5] {
         let longest = limit::DURATION_SECONDS_MAX;
         let rate = |own: Option<u32>| u64::from(own.unwrap_or(1));
         let rate_max = u64::from(limit::EVENTS_PER_SECOND_MAX);
@@ -110,6 +111,18 @@ impl QueueConfig {
                 rate(self.max_received_per_second),
                 1,
                 rate_max,
+            ),
+            (
+                "/max_leased",
+                self.max_leased.map_or(1, u64::from),
+                1,
+                limit::QUEUE_LEASED_MAX,
+            ),
+            (
+                "/max_leased_per_key",
+                self.max_leased_per_key.map_or(1, u64::from),
+                1,
+                limit::KEY_LEASED_MAX.into(),
             ),
             (
                 "/idle_seconds",
@@ -133,6 +146,22 @@ impl QueueConfig {
         ];
         let (pointer, _) = settings.into_iter().find(|(_, is_set)| *is_set)?;
         let detail = "a queue with `transactions` cannot have this setting: use two queues";
+        Some(Problem::new(pointer, "conflicting_settings", detail))
+    }
+
+    /// A flow control setting that does not suit the queue's kind or its push.
+    fn flow_conflict(&self) -> Option<Problem> {
+        let (pointer, detail) = match self.flow_control()? {
+            pointer if self.push.is_some() => (
+                pointer,
+                "a queue with `push` cannot have this setting: use `push.paused` and \
+                 `push.max_in_flight`",
+            ),
+            _ if self.max_leased_per_key.is_some() && self.kind != QueueKind::Fair => {
+                ("/max_leased_per_key", "requires a queue of kind `fair`")
+            }
+            _ => return None,
+        };
         Some(Problem::new(pointer, "conflicting_settings", detail))
     }
 
@@ -203,6 +232,16 @@ impl QueueConfig {
                 "/idle_seconds",
                 self.idle_seconds.is_some(),
                 "cannot have `idle_seconds`",
+            ),
+            (
+                "/max_leased",
+                self.max_leased.is_some(),
+                "cannot have `max_leased`",
+            ),
+            (
+                "/max_leased_per_key",
+                self.max_leased_per_key.is_some(),
+                "cannot have `max_leased_per_key`",
             ),
             (
                 "/overflow",

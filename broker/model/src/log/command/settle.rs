@@ -22,6 +22,10 @@ pub struct Receive {
     /// Random: part of the receipts, so that they cannot be guessed. With [`Receive::AGAIN`] an
     /// earlier receive may have the same: its leases are then returned again.
     pub nonce: u64,
+    /// The most entries of one key of a FIFO queue. Needs [`Feature::FlowControl`]. It is not
+    /// encoded when unset, so a receive must come last in whatever holds it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_per_key: Option<u32>,
 }
 
 const _: () = assert!(crate::admin::recovery::RESTORE_BITS & Receive::AGAIN == 0);
@@ -61,7 +65,7 @@ pub struct Settle {
     /// The leases.
     #[serde(with = "encoding::list")]
     pub items: Vec<Settlement>,
-    /// Why entries are rejected; shown with the dead letters.
+    /// Why entries are rejected or nacked; shown with the dead letters.
     pub reason: Option<String>,
     /// Whether an ack or extend counts although the lease has ended, or the entry has a newer one.
     /// Not in a FIFO queue, where another consumer may be at work on the entry.

@@ -20,8 +20,9 @@ use crate::context::commit::GroupResult;
 use crate::context::locate::MOVE_MAX;
 use crate::messaging::cross_group;
 use crate::messaging::event::{DeduplicationRules, outlives};
+use crate::messaging::ordered::{self, keep_order};
 use crate::messaging::retained::id_crc;
-use crate::messaging::transfer::{Origin, keep_order};
+use crate::messaging::transfer::Origin;
 use crate::{Incoming, Messaging, Options, Permit, ServiceError};
 
 /// Events on their way to a topic.
@@ -119,7 +120,7 @@ impl Publishing<'_> {
                     let commit = self.commit_arriving((from, group), proposal);
                     Box::pin(commit.instrument(spans::commit(group))).await?
                 }
-                None if self.origin.is_some() => Box::pin(self.propose(group, proposal)).await?,
+                None if self.is_ordered() => Box::pin(self.propose(group, proposal)).await?,
                 None => {
                     context
                         .commit(group, proposal)
@@ -185,8 +186,17 @@ impl Publishing<'_> {
                     )
                     .await
             }
+            None if self.options.is_ordered => {
+                let events = Transferred::Publish(proposal.command);
+                ordered::commit(context, group, events, proposal.payloads).await
+            }
             None => context.commit(group, proposal).await,
         }
+    }
+
+    /// Whether the first refusal ends the batch.
+    fn is_ordered(&self) -> bool {
+        self.origin.is_some() || self.options.is_ordered
     }
 
     /// The request after the topic's admission plugin has run; `None` if the topic has none. Each
@@ -214,7 +224,7 @@ impl Publishing<'_> {
             .messaging
             .admit_attempt(catalog, route, events, is_repeat);
         let mut taken = Box::pin(admitting).await?;
-        if self.origin.is_some() {
+        if self.is_ordered() {
             keep_order(&mut taken);
         }
         Ok(Some(Request::sort(taken)))
@@ -277,7 +287,7 @@ impl Publishing<'_> {
                 if entry.refused.is_none() {
                     payloads.push(stored.clone());
                     events.push(routed(plan, headers, &mut payloads));
-                } else if self.origin.is_some() {
+                } else if self.is_ordered() {
                     stopped.clone_from(&entry.refused);
                 }
                 entry

@@ -29,7 +29,7 @@ impl Messaging<'_> {
                 .authorize(principal, action, Resource::Queue(name))
                 .await?;
         }
-        request.check()?;
+        self.check_receive(name, request).await?;
         let most = limit::RECEIVE_MESSAGES_MAX;
         if receipts.len() > most as usize {
             return Err(ServiceError::problem(

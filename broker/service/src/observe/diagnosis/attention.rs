@@ -189,6 +189,7 @@ const NEARLY_FULL: u64 = 800_000;
 fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
     let (state, totals, receivers) = (row.now.state, row.now.totals, row.now.receivers);
     let is_push = row.queue.settings.config.push.is_some();
+    let is_paused = row.queue.settings.config.paused;
     let has_letters = scope.survey.letter_sources.contains_key(&row.queue.name);
     let has_entries = state.ready + state.leased + state.delayed > 0;
     let age = match state.oldest {
@@ -207,7 +208,7 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<(u8, u64)> {
             || row.recent.expired > row.recent.acked
             || receivers.again > 0
             || state.fill >= NEARLY_FULL,
-        age >= BEHIND_MIN || is_push && has_entries,
+        age >= BEHIND_MIN || is_push && has_entries || is_paused && state.ready > 0,
         is_stuck && (has_entries && totals.redelivered > 0 || is_push),
     ];
     let level = (0..).zip(levels).find(|(_, holds)| *holds)?.0;

@@ -1,5 +1,6 @@
 //! The rules that turn the facts about a queue into findings.
 
+mod limits;
 mod push;
 mod stuck;
 
@@ -42,6 +43,8 @@ pub(super) struct Facts<'q> {
     pub(super) partitions: Vec<QueueCounters>,
     /// How often the first message was received.
     pub(super) receives: u32,
+    /// Whether the queue has `max_leased_per_key`, and no key below it has a ready message.
+    pub(super) are_keys_full: bool,
     /// Whether dead letters come here.
     pub(super) has_letters: bool,
     /// Whether other messages have come here too.
@@ -82,16 +85,18 @@ impl Facts<'_> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let delivery = match &self.queue.settings.config.push {
             Some(push) => self.push_findings(push),
-            None => [
-                self.blocked_keys().or_else(|| self.receivers()),
-                self.leased_limit().or_else(|| self.holding()),
-                self.again(),
-                self.poison(),
-                self.growing(),
-            ]
-            .into_iter()
-            .flatten()
-            .collect(),
+            None => {
+                let backlog = match self.flow_control() {
+                    Some(found) => [Some(found), None, None],
+                    None => [
+                        self.blocked_keys().or_else(|| self.receivers()),
+                        self.leased_limit().or_else(|| self.holding()),
+                        self.growing(),
+                    ],
+                };
+                let all = backlog.into_iter().chain([self.again(), self.poison()]);
+                all.flatten().collect()
+            }
         };
         let all = [
             self.full_partition().or_else(|| self.room()),
@@ -329,7 +334,10 @@ impl Facts<'_> {
             ..Evidence::default()
         };
         let found = finding(Cause::ReceiversSlower, Severity::Warn, text, evidence);
-        Some(found.with("Run more consumers, or let each receive more messages at once."))
+        Some(found.with(match self.queue.settings.config.flow_control() {
+            Some(_) => "Run more consumers, or raise the queue's limit on leased messages.",
+            None => "Run more consumers, or let each receive more messages at once.",
+        }))
     }
 
     fn stalled(&self) -> Option<Finding> {

@@ -44,6 +44,7 @@ fn facts(queue: &Queue, ready: u64, age: u64, step: Point) -> Facts<'_> {
         },
         partitions: Vec::new(),
         receives: 0,
+        are_keys_full: false,
         pushes: Default::default(),
         now: Timestamp::default(),
         has_letters: false,
@@ -231,4 +232,35 @@ fn a_delay_is_no_waiting() {
         ..Point::default()
     };
     assert_eq!(causes(&facts(&queue, 1, 600, delayed)), [Cause::Steady]);
+}
+
+#[test]
+fn a_pause_or_a_limit_is_named_instead_of_the_consumers() {
+    let paused = queue(QueueConfig {
+        paused: true,
+        ..QueueConfig::default()
+    });
+    assert_eq!(
+        causes(&facts(&paused, 9, 600, flow(50, 0))),
+        [Cause::QueuePaused]
+    );
+    assert_eq!(
+        causes(&facts(&paused, 0, 0, flow(0, 0))),
+        [Cause::QueuePaused]
+    );
+
+    let limited = queue(QueueConfig {
+        max_leased: Some(5),
+        max_leased_per_key: Some(2),
+        ..QueueConfig::default()
+    });
+    for (leased, are_keys_full, cause) in [
+        (5, false, Cause::QueueLimited),
+        (4, true, Cause::KeysLimited),
+        (4, false, Cause::ReceiversSlower),
+    ] {
+        let mut facts = facts(&limited, 900, 600, flow(50, 10));
+        (facts.counters.leased, facts.are_keys_full) = (leased, are_keys_full);
+        assert_eq!(causes(&facts), [cause]);
+    }
 }

@@ -13,9 +13,10 @@ use millrace_model::rollout::redo::{Corrected, RedoMode, RedoTask};
 use millrace_model::{Catalog, Feature, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::catalog::phase::{Phase, destinations_of};
-use crate::catalog::pipeline::{Proposed, check_feature, check_version_format};
+use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError};

@@ -35,7 +35,7 @@ impl Instructions {
             options: Options {
                 deduplication: key.as_ref().map(digested),
                 delay_ms: delay_ms(headers)?,
-                window_ms: None,
+                ..Options::default()
             },
             key,
             trace: Trace::read(headers),

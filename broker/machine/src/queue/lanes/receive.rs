@@ -1,0 +1,153 @@
+//! A receive from lanes, which take turns.
+
+use millrace_model::log::command::Receive;
+use millrace_model::tables::Row;
+use millrace_model::{Fault, Feature, Lane, QueueKind, Tables, limit};
+
+use super::{Open, Queue, Turns};
+use crate::keys;
+use crate::queue::entry::{Entry, Term};
+use crate::queue::receive::Handful;
+use crate::scan::damaged;
+
+/// Of so many receives from a queue with priorities, one goes by turns, so that nothing waits for
+/// ever. Nonces are random, and so decide which.
+const PICKS_BY_TURN: u64 = 16;
+
+const TURNS_AHEAD_MAX: usize = 64;
+
+/// The turns that a receive has read ahead. They stay valid, because it closes only the lane that
+/// it has served, and new turns come last.
+#[derive(Default)]
+struct Ahead {
+    turns: std::vec::IntoIter<Row>,
+    count: usize,
+}
+
+impl Queue {
+    /// Leases entries of one lane after the other.
+    pub(in crate::queue) fn receive_lanes(
+        &mut self,
+        tables: &mut dyn Tables,
+        handful: &mut Handful,
+        (term, receive): (Term, &Receive),
+    ) -> Result<(), Fault> {
+        let mut ahead = Ahead::default();
+        let (reach, share) = (self.reach(), self.share_of_turn(handful, receive));
+        while !self.are_lanes_blocked()
+            && handful.room() > 0
+            && let Some((lane, open)) = self.giving_lane(tables, term.nonce, &mut ahead)?
+        {
+            if self.is_full(lane) {
+                // The limit was lowered, and the review has not reached this lane.
+                self.review_lane(tables, lane)?;
+                handful.skipped += 1;
+                continue;
+            }
+            let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
+            let most = handful.room().min(share).min(self.places_left(lane));
+            let was_locked = self.lanes.locks.contains_key(&lane);
+            let waiting = self.waiting(tables, lane, open.from, most)?;
+            for &sequence in &waiting {
+                let entry = self.read(tables, sequence)?;
+                // The first entry may go in any case: its lane may have been opened at format 1.
+                let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
+                if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
+                    break;
+                }
+                tables.remove(&keys::waiting(self.id, lane, sequence));
+                self.lease_or_expire(tables, handful, (sequence, entry), term);
+                last = Some(sequence);
+            }
+            let Some(last) = last else { break };
+            self.close_lane(tables, lane, open.turn);
+            // An emptied lane needs no further scan, now or at its release.
+            let is_emptied = !was_locked && waiting.len() < most && waiting.last() == Some(&last);
+            let from = if is_emptied { u64::MAX } else { last + 1 };
+            if let Some(waiting_from) = self.lanes.waiting_from(lane) {
+                *waiting_from = from;
+            }
+            if let Some(first) = self.first_waiting(tables, lane, from)? {
+                self.open_lane(tables, lane, first)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The most entries that a lane gives in one turn. A FIFO lane that has leased any is locked,
+    /// so it has one such turn in a receive.
+    fn share_of_turn(&self, handful: &Handful, receive: &Receive) -> usize {
+        let share = match self.rules.kind {
+            QueueKind::Fifo => receive.max_per_key.map_or(usize::MAX, |it| it as usize),
+            QueueKind::Fair if self.rules.format.has(Feature::FlowControl) => {
+                let lanes = usize::try_from(self.awake_lanes()).unwrap_or(usize::MAX);
+                handful.room() / lanes.max(1)
+            }
+            _ => usize::MAX,
+        };
+        share.max(1)
+    }
+
+    /// The lane that gives the next entries.
+    fn giving_lane(
+        &self,
+        tables: &dyn Tables,
+        nonce: u64,
+        ahead: &mut Ahead,
+    ) -> Result<Option<(Lane, Open)>, Fault> {
+        if self.rules.kind != QueueKind::Priority || nonce.is_multiple_of(PICKS_BY_TURN) {
+            return self.next_lane(tables, ahead);
+        }
+        let (from, until) = (Lane(0), Lane(limit::PRIORITY_MAX + 1));
+        let from = keys::open_lane(self.id, from);
+        let until = keys::open_lane(self.id, until);
+        for (key, value) in tables.scan(&from, &until, usize::MAX)? {
+            let lane = keys::sequence(&key).ok_or_else(|| damaged("an open lane"))?;
+            let open = Open::decode(&value)?;
+            if (self.row.turns.first..self.row.turns.next).contains(&open.turn) {
+                return Ok(Some((Lane(lane), open)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The lane whose turn it is.
+    fn next_lane(
+        &self,
+        tables: &dyn Tables,
+        ahead: &mut Ahead,
+    ) -> Result<Option<(Lane, Open)>, Fault> {
+        let Turns { first, next, .. } = self.row.turns;
+        let first = first.max(self.lanes.turns_from.get());
+        let from = keys::sequenced(keys::TURN, self.id.0, first);
+        let until = keys::sequenced(keys::TURN, self.id.0, next);
+        if ahead.turns.len() == 0 {
+            ahead.count = (ahead.count * 2).clamp(1, TURNS_AHEAD_MAX);
+            ahead.turns = tables.scan(&from, &until, ahead.count)?.into_iter();
+        }
+        let Some((key, value)) = &ahead.turns.next() else {
+            self.lanes.turns_from.set(next);
+            return Ok(None);
+        };
+        let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
+        self.lanes.turns_from.set(turn);
+        let lane = value[..].try_into().map_err(|_| damaged("a turn"))?;
+        let lane = Lane(u64::from_be_bytes(lane));
+        let open = self.opened(tables, lane)?;
+        Ok(Some((lane, open.ok_or_else(|| damaged("an open lane"))?)))
+    }
+
+    /// Takes out the first entry of the lane whose turn it is.
+    pub(in crate::queue) fn take_from_lane(
+        &mut self,
+        tables: &mut dyn Tables,
+    ) -> Result<Option<(u64, Entry)>, Fault> {
+        let Some((lane, open)) = self.next_lane(tables, &mut Ahead::default())? else {
+            return Ok(None);
+        };
+        let first = self.waiting(tables, lane, open.from, 1)?.pop();
+        let sequence = first.ok_or_else(|| damaged("an open lane"))?;
+        self.leave_lane(tables, lane, sequence)?;
+        Ok(Some((sequence, self.read(tables, sequence)?)))
+    }
+}

@@ -1,0 +1,55 @@
+//! Batches that stop at their first refused event: those of links, and those with `is_ordered`.
+
+use bytes::Bytes;
+use millrace_model::log::command::{Paired, Publish, Transfer, Transferred};
+use millrace_model::{Command, Feature, GroupId, Proposal};
+
+use super::event::{CheckedEvent, Options, Refused};
+use crate::base::feature::check_feature;
+use crate::context::Context;
+use crate::context::commit::GroupResult;
+use crate::{EventResult, ServiceError};
+
+/// Refuses `is_ordered` while the cluster lacks the command for it.
+pub(super) fn check(context: &Context, options: Options) -> Result<(), ServiceError> {
+    if !options.is_ordered {
+        return Ok(());
+    }
+    check_feature(&context.full_catalog(), Feature::Links, "`ordered`")
+}
+
+/// Extends the first refusal to all later events, so that none overtakes the refused one.
+pub(super) fn keep_order(events: &mut [Result<CheckedEvent, Refused>]) {
+    for at in 1..events.len() {
+        if let Err(Refused { denied, .. }) = &events[at - 1] {
+            let id = match &events[at] {
+                Ok(checked) => Some(checked.event.id.clone()),
+                Err(refused) => refused.id.clone(),
+            };
+            let denied = denied.clone();
+            events[at] = Err(Refused { id, denied });
+        }
+    }
+}
+
+/// Commits events up to the first one that their group refuses.
+pub(super) async fn commit(
+    context: &Context,
+    group: GroupId,
+    events: Transferred,
+    payloads: Vec<Bytes>,
+) -> GroupResult<<Publish as Paired>::Outcome> {
+    let command = Command::Transfer(Box::new(Transfer { head: None, events }));
+    context
+        .commit_any(group, Proposal { command, payloads }, Publish::told)
+        .await
+}
+
+/// Replaces the copies of the first refusal, which say nothing about the events that have them.
+pub(super) fn mark_unattempted(results: &mut [EventResult]) {
+    for event in results.iter_mut().filter(|it| it.result.is_err()).skip(1) {
+        let detail = "an earlier event of this ordered batch was refused: send this one again";
+        event.result = Err(ServiceError::problem("", "not_attempted", detail));
+        event.explained.clear();
+    }
+}

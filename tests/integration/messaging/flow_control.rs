@@ -1,0 +1,274 @@
+//! Flow control for worker pools: pauses, limits on leases, `max_per_key` and ordered batches.
+
+use std::time::Duration;
+
+use millrace_tests::{Answer, Broker, Client, Cluster, eventually};
+use serde_json::{Value, json};
+
+use crate::scene::{
+    counter, get, queue, queue_with, receive, receive_with, settle, subscribe, topic,
+};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// An event whose key is the first letter of its id.
+fn event(id: &str) -> Value {
+    json!({"specversion": "1.0", "id": id, "source": "/", "type": "t", "partitionkey": &id[..1]})
+}
+
+fn post_batch(client: &Client, path: &str, key: Option<&str>, events: &[Value]) -> Answer {
+    let mut headers = vec![("content-type", "application/cloudevents-batch+json")];
+    headers.extend(key.map(|key| ("idempotency-key", key)));
+    client.send("POST", path, &headers, json!(events).to_string().as_bytes())
+}
+
+fn send(client: &Client, queue: &str, ids: &str) {
+    let events = Vec::from_iter(ids.split(' ').map(event));
+    post_batch(
+        client,
+        &format!("/v1/queues/{queue}/messages"),
+        None,
+        &events,
+    )
+    .expect(200);
+}
+
+fn ids(messages: &[Value]) -> String {
+    let ids = messages
+        .iter()
+        .map(|it| it["event"]["id"].as_str().unwrap());
+    Vec::from_iter(ids).join(" ")
+}
+
+/// Receives and acks all that is ready.
+fn consume(client: &Client, queue: &str) -> Vec<Value> {
+    let messages = receive(client, queue, 100);
+    settle(client, queue, "ack", &messages, json!({})).expect(200);
+    messages
+}
+
+/// The id of each event of a batch, with its error code if it was refused.
+fn results(response: &Answer) -> String {
+    let result = |it: &Value| {
+        let code = it["error"]["code"].as_str().unwrap_or("ok");
+        format!("{}:{code}", it["id"].as_str().unwrap())
+    };
+    Vec::from_iter(
+        response.json()["messages"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(result),
+    )
+    .join(" ")
+}
+
+fn first_finding(client: &Client, queue: &str) -> Value {
+    get(client, &format!("queues/{queue}/diagnosis"))["findings"][0]["code"].clone()
+}
+
+/// Starts a long poll, runs `release`, and returns what the poll gets.
+fn woken_by(client: &Client, queue: &str, release: impl FnOnce()) -> Vec<Value> {
+    std::thread::scope(|scope| {
+        let request = json!({"max": 10, "wait_seconds": 25});
+        let poll = scope.spawn(move || receive_with(client, queue, &request));
+        std::thread::sleep(Duration::from_millis(300));
+        assert!(!poll.is_finished());
+        release();
+        poll.join().unwrap()
+    })
+}
+
+#[test]
+fn a_paused_queue_accepts_messages_and_a_resume_wakes_its_consumers() {
+    let broker = Broker::start();
+    let client = broker.client();
+    for (name, config) in [("one", json!({})), ("split", json!({"partitions": 2}))] {
+        queue_with(&client, name, &config);
+        let paused = broker.cli(&format!("queue pause {name}")).ok();
+        assert_eq!(paused.trim(), format!("queue {name} paused"));
+        // Another update keeps the pause.
+        broker
+            .cli(&format!("queue update {name} --visibility-seconds 600"))
+            .ok();
+        send(&client, name, "a1");
+        assert_eq!(ids(&receive(&client, name, 10)), "");
+        assert_eq!(first_finding(&client, name), "queue_paused");
+        let shown = broker.cli(&format!("queue show {name}")).ok();
+        assert!(
+            shown.lines().next().unwrap().ends_with("; paused"),
+            "{shown}"
+        );
+        let empty = broker.cli(&format!("receive {name}")).run().text();
+        assert!(empty.contains("is paused"), "{empty}");
+        eventually(
+            "the account's diagnosis to list the pause",
+            PATIENCE,
+            || {
+                let findings = get(&client, "diagnosis")["findings"].clone();
+                let is_it = |it: &Value| it["code"] == "queue_paused" && it["name"] == name;
+                findings.as_array().unwrap().iter().any(is_it)
+            },
+        );
+        let resume = || drop(broker.cli(&format!("queue resume {name}")).ok());
+        assert_eq!(ids(&woken_by(&client, name, resume)), "a1");
+    }
+}
+
+#[test]
+fn limits_hold_over_all_nodes_and_an_ack_wakes_a_consumer() {
+    let cluster = Cluster::start(3);
+    let [one, two, three] = [1, 2, 3].map(|node| cluster.client(node));
+    let mut config = json!({"kind": "fair", "visibility_seconds": 600, "max_leased_per_key": 2});
+    queue_with(&one, "jobs", &config);
+    send(&one, "jobs", "a1 a2 a3 a4 b1");
+    let held = receive(&two, "jobs", 10);
+    assert_eq!((held.len(), receive(&three, "jobs", 10).len()), (3, 0));
+    assert_eq!(first_finding(&three, "jobs"), "keys_limited");
+    let ack = |id: &str| {
+        let message = held.iter().find(|it| it["event"]["id"] == id).unwrap();
+        one.post(
+            "/v1/queues/jobs/ack",
+            &json!({"receipts": [message["receipt"]]}),
+        )
+        .expect(200);
+    };
+    assert_eq!(ids(&woken_by(&three, "jobs", || ack("a1"))), "a3");
+
+    config["max_leased"] = json!(3);
+    one.put("/v1/queues/jobs", &config).expect(200);
+    send(&two, "jobs", "c1 c2");
+    assert_eq!(first_finding(&two, "jobs"), "queue_limited");
+    assert_eq!(ids(&woken_by(&two, "jobs", || ack("b1"))), "c1");
+}
+
+#[test]
+fn max_per_key_works_through_every_node_and_spares_the_messages_behind_a_bad_one() {
+    let cluster = Cluster::start(3);
+    let client = cluster.client(1);
+    queue_with(&client, "dead", &json!({"kind": "fifo"}));
+    let dead_letter = json!({"queue": "dead", "max_receives": 1});
+    let config = json!({"kind": "fifo", "visibility_seconds": 600, "dead_letter": dead_letter});
+    queue_with(&client, "jobs", &config);
+    for node in 1..=3 {
+        let client = cluster.client(node);
+        send(&client, "jobs", "a1 a2 a3 b1");
+        let request = |ack: &[Value]| {
+            let ack = Vec::from_iter(ack.iter().map(|it| &it["receipt"]));
+            json!({"max": 10, "max_per_key": 1, "ack": ack})
+        };
+        let first = receive_with(&client, "jobs", &request(&[]));
+        assert_eq!(ids(&first), "a1 b1");
+        let second = receive_with(&client, "jobs", &request(&first));
+        assert_eq!(ids(&second), "a2");
+        let nack = json!({"receipts": [second[0]["receipt"]], "reason": "no such customer"});
+        client.post("/v1/queues/jobs/nack", &nack).expect(200);
+        assert_eq!(ids(&consume(&client, "jobs")), "a3");
+        let dead = consume(&client, "dead");
+        assert_eq!(ids(&dead), "a2");
+        assert_eq!(dead[0]["dead_letter"]["detail"], "no such customer");
+    }
+}
+
+#[test]
+fn max_per_key_is_refused_for_other_kinds_before_anything_is_acked() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(
+        &client,
+        "jobs",
+        &json!({"kind": "fair", "visibility_seconds": 600}),
+    );
+    send(&client, "jobs", "a1");
+    let receipt = &receive(&client, "jobs", 1)[0]["receipt"];
+    let request = json!({"max_per_key": 1, "ack": [receipt]});
+    client
+        .post("/v1/queues/jobs/receive", &request)
+        .fails(422, "conflicting_settings");
+    client
+        .get("/v1/queues/jobs/stream?max_per_key=1")
+        .fails(422, "conflicting_settings");
+    assert_eq!(counter(&client, "jobs", "leased"), 1);
+}
+
+#[test]
+fn an_ordered_batch_stops_at_its_first_refused_event() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    queue_with(
+        &client,
+        "jobs",
+        &json!({"max_entries": 2, "max_message_bytes": 500}),
+    );
+    topic(&client, "t");
+    client
+        .put("/v1/topics/t", &json!({"max_message_bytes": 500}))
+        .expect(200);
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "jobs"}}));
+    let mut large = event("a2");
+    large["data"] = json!("x".repeat(600));
+    for place in ["topics/t", "queues/jobs"] {
+        let path = format!("/v1/{place}/messages?ordered=true");
+        let events = [event("a1"), large.clone(), event("a3")];
+        for key in [None, Some("first")] {
+            let expected = "a1:ok a2:message_too_large a3:not_attempted";
+            assert_eq!(results(&post_batch(&client, &path, key, &events)), expected);
+            assert_eq!(ids(&consume(&client, "jobs")), "a1");
+        }
+        // The retry gets the first results, although the queue has space by then.
+        let events = ["a1", "a2", "a3", "a4"].map(event);
+        for stored in ["a1 a2", ""] {
+            let response = post_batch(&client, &path, Some("second"), &events);
+            assert_eq!(
+                results(&response),
+                "a1:ok a2:ok a3:queue_full a4:not_attempted"
+            );
+            assert_eq!(ids(&consume(&client, "jobs")), stored);
+        }
+    }
+}
+
+#[test]
+fn no_event_of_an_ordered_batch_overtakes_one_whose_other_queue_is_full() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    queue(&client, "ledger");
+    queue_with(&client, "audit", &json!({"max_entries": 1}));
+    send(&client, "audit", "x1");
+    topic(&client, "t");
+    subscribe(&client, "t", "ledger", &json!({"to": {"queue": "ledger"}}));
+    let audit = json!({"to": {"queue": "audit"}, "filter": {"tags": ["audit"]}});
+    subscribe(&client, "t", "audit", &audit);
+    let mut events = [event("a1"), event("a2")];
+    events[0]["tags"] = json!("audit");
+    let response = post_batch(&client, "/v1/topics/t/messages?ordered=true", None, &events);
+    assert_eq!(
+        results(&response.with(429)),
+        "a1:queue_full a2:not_attempted"
+    );
+    assert_eq!(counter(&client, "ledger", "ready"), 0);
+}
+
+#[test]
+fn flow_control_waits_for_the_upgrade() {
+    let broker = Broker::start_with_flags(&["--format-version-max", "2"]);
+    let client = broker.client();
+    for config in [
+        json!({"paused": true}),
+        json!({"max_leased": 1}),
+        json!({"kind": "fair", "max_leased_per_key": 1}),
+    ] {
+        client
+            .put("/v1/queues/jobs", &config)
+            .fails(409, "upgrade_first");
+    }
+    queue_with(&client, "jobs", &json!({"kind": "fifo"}));
+    for (verb, body) in [
+        ("receive", json!({"max_per_key": 1})),
+        ("nack", json!({"receipts": [], "reason": "no"})),
+    ] {
+        client
+            .post(&format!("/v1/queues/jobs/{verb}"), &body)
+            .fails(409, "upgrade_first");
+    }
+}
