@@ -26,6 +26,9 @@ const GROWTH_MIN = 0.5
 export const isSuspect = ({ push, counters }: Queue) =>
   !!push || (counters?.oldest_ready_age_seconds ?? 0) >= WAITED_MIN
 
+/** A push queue has its own setting for the pause. */
+export const isPaused = (queue: Queue) => !!(queue.push ?? queue).paused
+
 const reported = ({ name }: Queue, series: string) =>
   latest(`queue:${name} ${series}`, `queue:${name} ready`)
 
@@ -54,15 +57,22 @@ export function diagnose(queue: Queue, sources: string[] = []): Finding {
   if (ratio >= 0.98 && queue.overflow === 'drop_oldest')
     return find('drops_oldest', 'warn', { ratio })
   if (ratio >= 0.98) return find('full', 'bad', { ratio })
-  if (push?.paused && messages > 0) return find('push_paused', 'warn', { messages })
+  if (isPaused(queue) && messages > 0) {
+    return find(push ? 'push_paused' : 'queue_paused', 'warn', { messages })
+  }
   if (sources.length > 0 && messages > 0) {
     return find('dead_letters', 'warn', { messages, names: sources })
   }
   if (isWaiting) {
     return find(push ? 'push_fails' : 'no_receivers', 'bad', { messages, seconds: age })
   }
+  // More consumers would not help a queue at its limit. Only the broker knows whether keys are.
+  const leased = counters?.leased ?? 0
+  const isLimited = messages > 0 && leased >= (queue.max_leased ?? Infinity)
+  if (isLimited && age >= WAITED_MIN) return find('queue_limited', 'warn', { messages })
+  const mayBeLimited = isLimited || leased >= (queue.max_leased_per_key ?? Infinity)
   const isGrowing = growth > GROWTH_MIN && age >= BEHIND_MIN
-  if (isGrowing && rest(queue.name).hasMoved) {
+  if (isGrowing && !mayBeLimited && rest(queue.name).hasMoved) {
     return find('receivers_slower', 'warn', { per_second: growth })
   }
   if (ratio >= 0.8) return find('nearly_full', 'warn', { ratio })

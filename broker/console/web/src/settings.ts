@@ -9,6 +9,8 @@ export interface Field {
   kind: Kind
   /** What the broker uses if the field is empty. */
   unset: number | 'none' | 'never' | 'unlimited'
+  /** Whether a resource with this configuration can have the setting. By default, all can. */
+  applies?: (config: Config) => boolean
 }
 
 export type Config = Record<string, unknown>
@@ -19,6 +21,10 @@ const field = (path: string, kind: Kind, unset: Field['unset'] = 'none'): Field 
   unset,
 })
 
+const isPulled = (queue: Config) => !queue.push
+const canLimitLeases = (queue: Config) =>
+  isPulled(queue) && ![queue.partitions, queue.max_partitions].some((count) => Number(count) > 1)
+
 export const QUEUE = {
   delivery: [
     field('visibility_seconds', 'seconds', 30),
@@ -26,6 +32,12 @@ export const QUEUE = {
     field('delay_seconds', 'seconds', 0),
     field('retry_seconds', 'list'),
     field('max_received_per_second', 'number', 'unlimited'),
+    { ...field('max_leased', 'number', 'unlimited'), applies: canLimitLeases },
+    {
+      ...field('max_leased_per_key', 'number', 'unlimited'),
+      applies: (queue) => queue.kind === 'fair' && canLimitLeases(queue),
+    },
+    { ...field('paused', 'flag'), applies: isPulled },
   ],
   keeping: [
     field('retention_seconds', 'seconds', 345_600),
@@ -50,7 +62,7 @@ export const QUEUE = {
     field('push.url', 'text'),
     field('push.format', ['binary', 'structured', 'batch', 'sns']),
     field('push.max_in_flight', 'number', 10),
-    field('push.paused', 'flag'),
+    { ...field('push.paused', 'flag'), applies: (queue) => !isPulled(queue) },
     field('push.headers', 'json'),
     field('push.ca', 'lines'),
   ],

@@ -1,13 +1,17 @@
 <script lang="ts">
-  import { call } from '../api/client'
-  import { diagnose, letterSources, type Finding } from '../diagnosis'
+  import { call, precondition } from '../api/client'
+  import { Deed } from '../deed.svelte'
+  import { diagnose, isPaused, letterSources, type Finding } from '../diagnosis'
   import { look, noteQueues, SHOWN_MAX, subscriptions, type Queue } from '../figures'
   import { bytes, duration, language, pace, short, signed } from '../language.svelte'
   import { live, OFTEN, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
   import { router } from '../route.svelte'
+  import { configOf, write } from '../settings'
   import Figure from '../ui/Figure.svelte'
   import History from '../ui/History.svelte'
+  import Icon from '../ui/Icon.svelte'
+  import Refusal from '../ui/Refusal.svelte'
   import State from '../ui/State.svelte'
   import Tabs from '../ui/Tabs.svelte'
   import Title from '../ui/Title.svelte'
@@ -47,6 +51,19 @@
   const sources = $derived(others.data?.get(name) ?? letters?.evidence.names ?? [])
   const change = $derived(speed(`queue:${name} ready`))
 
+  const deed = new Deed()
+
+  function toggle(queue: Queue) {
+    const body = write(configOf(queue), queue.push ? 'push.paused' : 'paused', !isPaused(queue))
+    const headers = precondition(queue)
+    void deed.run(() => call('put', '/v1/queues/{queue}', { path, body, headers }))
+  }
+
+  function leaseLimit({ max_leased: most, max_leased_per_key: perKey }: Queue): string {
+    if (most) return text.leasedOf(short(most))
+    return perKey ? text.leasedPerKey(short(perKey)) : text.leasedWhat
+  }
+
   /** The broker's findings. It can miss a failing endpoint while requests are being retried. */
   function withPush(queue: Queue, found: Finding[]): Finding[] {
     const own = diagnose(queue, sources)
@@ -63,10 +80,17 @@
         {#if (queue.kind ?? 'standard') !== 'standard'}<span class="tag">{queue.kind}</span>{/if}
         {#if sources.length}<span class="tag">{text.isLetters}</span>{/if}
         {#if queue.push}<span class="tag">push</span>{/if}
+        {#if isPaused(queue)}<span class="tag warn">{text.paused}</span>{/if}
       {/snippet}
+      <button class="button" disabled={shown.isStale} onclick={() => toggle(queue)}>
+        <Icon name={isPaused(queue) ? 'play' : 'pause'} size={14} />{isPaused(queue)
+          ? text.resume
+          : text.pause}
+      </button>
       <Actions {queue} isLetters={sources.length > 0} />
     </Title>
 
+    {#if deed.problem}<div class="refusal"><Refusal problem={deed.problem} /></div>{/if}
     {#if sources.length}<Redrives {queue} />{/if}
     <State of={findings} height={46}>
       {#snippet children(found)}<Diagnosis {queue} findings={withPush(queue, found)} />{/snippet}
@@ -97,7 +121,11 @@
                 value={short(counters.ready)}
                 detail={change === undefined ? '' : `${signed(change)}${language.text.perSecond}`}
               />
-              <Figure name={text.leased} value={short(counters.leased)} detail={text.leasedWhat} />
+              <Figure
+                name={text.leased}
+                value={short(counters.leased)}
+                detail={leaseLimit(queue)}
+              />
               <Figure
                 name={text.delayed}
                 value={short(counters.delayed)}
@@ -151,6 +179,10 @@
 </State>
 
 <style>
+  .refusal {
+    margin-bottom: 12px;
+  }
+
   .parts {
     display: flex;
     flex-direction: column;

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { letterSources } from '../diagnosis'
+  import { isPaused, letterSources } from '../diagnosis'
   import { look, type Queue } from '../figures'
   import { diagnosis, findingTrouble } from '../findings'
   import { checkedQueues, queueTrouble } from '../health'
@@ -34,9 +34,12 @@
     const own = diagnosed.data?.findings.find(
       (one) => one.kind === 'queue' && one.name === queue.name && one.severity !== 'info',
     )
-    return own
+    const found = own
       ? { ...findingTrouble(own), severity: own.severity }
       : queueTrouble(queue, sources.get(queue.name))
+    // The row's tag already shows a pause.
+    const pause = language.text.findings[queue.push ? 'push_paused' : 'queue_paused']({})
+    return found?.title === pause.title ? undefined : found
   }
 
   const span = $derived(reach(5))
@@ -115,6 +118,7 @@
                       {#if (queue.kind ?? 'standard') !== 'standard'}<span class="tag mid">
                           {queue.kind}
                         </span>{/if}
+                      {#if isPaused(queue)}<span class="tag warn">{text.paused}</span>{/if}
                       {#if wrong}<span class="small cut trouble {wrong.severity}">
                           {wrong.title}
                         </span>{/if}

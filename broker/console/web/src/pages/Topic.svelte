@@ -8,6 +8,7 @@
   import { ofAdmission, ofSubscription } from '../pipeline'
   import { open, router } from '../route.svelte'
   import { TOPIC, type Config } from '../settings'
+  import { fields } from '../text/fields'
   import Confirm from '../ui/Confirm.svelte'
   import Figure from '../ui/Figure.svelte'
   import Form from '../ui/Form.svelte'
@@ -89,7 +90,7 @@
     {:else if tab === 'access'}
       <OwnPolicy kind="topic" {name} isThere={topic.has_policy === true} />
     {:else if tab === 'settings'}
-      <Form thing={topic} groups={TOPIC} words={language.text.settings.topic} {save} />
+      <Form thing={topic} groups={TOPIC} words={fields().topic} {save} />
       <div class="row spread wrap end">
         <p class="small muted">{text.deleteWhy}</p>
         <button class="button danger" onclick={() => (asked = 'delete')}>{text.delete}</button>

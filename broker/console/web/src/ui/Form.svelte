@@ -1,7 +1,7 @@
 <script lang="ts">
   // The settings of a thing: as fields, or as the JSON that the API takes.
   import { Deed } from '../deed.svelte'
-  import { bytes, duration, language, type Text } from '../language.svelte'
+  import { bytes, duration, language } from '../language.svelte'
   import { configOf, read, write, type Config, type Field as Spec } from '../settings'
   import { told } from '../told.svelte'
   import Field from './Field.svelte'
@@ -11,7 +11,8 @@
     /** The thing as the API shows it. */
     thing: { version: number }
     groups: Record<string, Spec[]>
-    words: Text['settings']['queue'] | Text['settings']['topic']
+    /** The label and the help of each field, by its path. */
+    words: Record<string, string[]>
     /** Stores the configuration, if nobody has changed it meanwhile. */
     save: (config: Config, version: number) => Promise<{ version: number }>
   }
@@ -19,7 +20,6 @@
   let { thing, groups, words, save }: Props = $props()
 
   const text = $derived(language.text.settings)
-  const about = $derived(words as Record<string, string[]>)
   const titles = $derived(text.groups as Record<string, string>)
   const deed = new Deed()
 
@@ -45,6 +45,10 @@
     deed.problem = undefined
     if (json !== undefined) json = JSON.stringify(draft, null, 2)
   }
+
+  // An edit hides no field that has a value: a conflicting one must be there to be cleared.
+  const isShown = ({ applies, path }: Spec) =>
+    !applies || applies(thing) || applies(draft) || read(draft, path) !== undefined
 
   function change(spec: Spec, value: unknown) {
     draft = write(draft, spec.path, value)
@@ -120,9 +124,9 @@
     {#each Object.entries(groups) as [group, specs] (group)}
       <fieldset>
         <legend><h2 class="small">{titles[group]}</h2></legend>
-        {#each specs as spec (spec.path)}
+        {#each specs.filter(isShown) as spec (spec.path)}
           {@const value = read(draft, spec.path)}
-          {@const [label = spec.path, help = ''] = about[spec.path] ?? []}
+          {@const [label = spec.path, help = ''] = words[spec.path] ?? []}
           {#if spec.kind === 'flag'}
             <label class="flag">
               <input

@@ -4,6 +4,7 @@
   import { language } from '../../language.svelte'
   import { open } from '../../route.svelte'
   import { QUEUE, type Config } from '../../settings'
+  import { fields } from '../../text/fields'
   import Confirm from '../../ui/Confirm.svelte'
   import Form from '../../ui/Form.svelte'
 
@@ -23,7 +24,7 @@
   }
 </script>
 
-<Form thing={queue} groups={QUEUE} words={language.text.settings.queue} {save} />
+<Form thing={queue} groups={QUEUE} words={fields().queue} {save} />
 <div class="row spread wrap end">
   <p class="small muted">{text.deleteWhy}</p>
   <button class="button danger" onclick={() => (isLeaving = true)}>{text.delete}</button>

@@ -104,6 +104,12 @@ export const findings: Record<Cause, Words> = {
     title: 'Lease limit reached',
     why: `${some(it.messages ?? 0, 'message')} leased. No more are delivered until some are acknowledged.`,
   }),
+  queue_paused: (it) => ({
+    title: 'Delivery is paused',
+    why: `${some(it.messages ?? 0, 'message')} waiting. Consumers get nothing until the queue is resumed.`,
+  }),
+  queue_limited: (it) => ({ title: 'The queue is at its lease limit', why: limited(it) }),
+  keys_limited: (it) => ({ title: 'Keys are at their lease limit', why: limited(it) }),
   receivers_stalled: (it) => ({
     title: 'Consumers may hang',
     why: `${some(it.messages ?? 0, 'message')} leased, none received for ${age(it)}.`,
@@ -115,7 +121,7 @@ export const findings: Record<Cause, Words> = {
   }),
   push_paused: (it) => ({
     title: 'Push is paused',
-    why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint. Resume push in the settings.`,
+    why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint.`,
   }),
   dead_letters: (it) => ({
     title: some(it.messages ?? 0, 'dead letter'),
@@ -175,4 +181,6 @@ export const findings: Record<Cause, Words> = {
 }
 
 const names = (it: Evidence) => it.names?.join(', ') ?? ''
+const limited = (it: Evidence) =>
+  `${some(it.messages ?? 0, 'message')} waiting. Raise the limit, or check whether consumers hang.`
 const age = (it: Evidence) => duration(it.seconds ?? 0)

@@ -91,6 +91,12 @@ export const findings: Record<Cause, Words> = {
     title: '处理中的消息已达上限',
     why: `${count(it)} 条消息在处理中。确认其中一些之后，才能继续接收。`,
   }),
+  queue_paused: (it) => ({
+    title: '投递已暂停',
+    why: `${count(it)} 条消息在等待。恢复队列之前，消费者收不到消息。`,
+  }),
+  queue_limited: (it) => ({ title: '队列已达处理中上限', why: limited(it) }),
+  keys_limited: (it) => ({ title: '键已达处理中上限', why: limited(it) }),
   receivers_stalled: (it) => ({
     title: '消费者可能卡住了',
     why: `${count(it)} 条消息在处理中，已有 ${age(it)}没有接收新消息。`,
@@ -99,7 +105,7 @@ export const findings: Record<Cause, Words> = {
   messages_expire: (it) => ({ title: '消息正在过期', why: `${age(it)}内有 ${count(it)} 条过期。` }),
   push_paused: (it) => ({
     title: '推送已暂停',
-    why: `${count(it)} 条消息在等待推送。可在设置中恢复。`,
+    why: `${count(it)} 条消息在等待推送。`,
   }),
   dead_letters: (it) => ({
     title: `${count(it)} 条死信`,
@@ -156,4 +162,5 @@ export const findings: Record<Cause, Words> = {
 
 const count = (it: Evidence) => whole(it.messages ?? 0)
 const names = (it: Evidence) => it.names?.join('、') ?? ''
+const limited = (it: Evidence) => `${count(it)} 条消息在等待。请提高上限，或检查消费者是否卡住。`
 const age = (it: Evidence) => duration(it.seconds ?? 0)
