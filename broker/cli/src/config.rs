@@ -45,9 +45,9 @@ Examples:
   millrace config apply broker.json --dry-run
 
 Resources that are not in the file are kept, unless --prune is given. Settings that the
-file omits are reset to their defaults. A resource is listed as `confirm` if it matches
-the file but has settings that the file omits: it is written again, and changes only if
-those settings are not at their defaults. Upload your own plugins first.")]
+file omits are reset to their defaults, except a queue's `paused`. A resource is listed as
+`confirm` if it matches the file but has settings that the file omits: it is written
+again, and changes only if those settings are not at their defaults. Upload your own plugins first.")]
     Apply {
         /// Which broker.
         #[command(flatten)]

@@ -62,6 +62,9 @@ struct What {
     /// Leave out the first N events of the file, to resume an interrupted batch
     #[arg(long, value_name = "N", requires = "batch_file", conflicts_with_all = ["file", "data", "text"])]
     skip: Option<usize>,
+    /// Stop the batch at the first rejected event, so that no later one overtakes it
+    #[arg(long, requires = "batch_file", conflicts_with_all = ["file", "data", "text"])]
+    ordered: bool,
     /// Key that makes retries safe: a repeated request is not published again
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
@@ -101,8 +104,12 @@ impl What {
             batch::post(
                 client,
                 out,
-                &endpoint,
-                (file, self.skip.unwrap_or(0)),
+                &endpoint.query("ordered", self.ordered.then_some(true)),
+                batch::Source {
+                    file,
+                    skip: self.skip.unwrap_or(0),
+                    is_ordered: self.ordered,
+                },
                 &headers,
             )
             .await?;

@@ -215,6 +215,13 @@ fn an_ordered_batch_stops_at_its_first_refused_event() {
             assert_eq!(results(&post_batch(&client, &path, key, &events)), expected);
             assert_eq!(ids(&consume(&client, "jobs")), "a1");
         }
+        let plain = post_batch(
+            &client,
+            &format!("/v1/{place}/messages"),
+            Some("first"),
+            &events,
+        );
+        assert!(results(&plain).ends_with("a3:not_attempted"));
         // The retry gets the first results, although the queue has space by then.
         let events = ["a1", "a2", "a3", "a4"].map(event);
         for stored in ["a1 a2", ""] {
@@ -247,6 +254,72 @@ fn no_event_of_an_ordered_batch_overtakes_one_whose_other_queue_is_full() {
         "a1:queue_full a2:not_attempted"
     );
     assert_eq!(counter(&client, "ledger", "ready"), 0);
+}
+
+#[test]
+fn a_retry_to_a_partitioned_queue_is_not_judged_by_a_lowered_limit() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "jobs", &json!({"partitions": 2}));
+    let mut events = ["a1", "a2", "b1"].map(event);
+    events[1]["data"] = json!("x".repeat(600));
+    let post = |key| {
+        let path = "/v1/queues/jobs/messages?ordered=true";
+        results(&post_batch(&client, path, Some(key), &events))
+    };
+    assert_eq!(post("first"), "a1:ok a2:ok b1:ok");
+    broker.cli("queue update jobs --max-message-bytes 500").ok();
+    assert_eq!(post("first"), "a1:ok a2:ok b1:ok");
+    assert_eq!(counter(&client, "jobs", "ready"), 3);
+    assert_eq!(
+        post("second"),
+        "a1:ok a2:message_too_large b1:not_attempted"
+    );
+}
+
+#[test]
+fn an_ordered_batch_file_stops_and_says_how_to_resume() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(
+        &client,
+        "jobs",
+        &json!({"kind": "fifo", "max_message_bytes": 500}),
+    );
+    let mut events = ["a1", "a2", "a3"].map(event);
+    events[1]["data"] = json!("x".repeat(600));
+    let send = |more: &str| {
+        let command = broker.cli(&format!("send jobs --batch-file - --ordered{more}"));
+        command.input(json!(events).to_string().as_bytes()).run()
+    };
+    let stopped = send("").failed();
+    assert!(
+        stopped.contains("leave that event out with `--skip 2`"),
+        "{stopped}"
+    );
+    assert!(stopped.contains("rejected: 1 event"), "{stopped}");
+    assert_eq!(ids(&consume(&client, "jobs")), "a1");
+    send(" --skip 2").ok();
+    assert_eq!(ids(&consume(&client, "jobs")), "a3");
+}
+
+#[test]
+fn only_a_file_that_names_the_pause_ends_it() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "jobs", &json!({"paused": true}));
+    let mut file = broker.cli("config export").run().json();
+    for (config, paused) in [
+        (json!({"wait_seconds": 1}), json!(true)),
+        (json!({"paused": false}), Value::Null),
+    ] {
+        file["queues"]["jobs"] = config;
+        broker
+            .cli("config apply /dev/stdin")
+            .input(file.to_string().as_bytes())
+            .ok();
+        assert_eq!(get(&client, "queues/jobs")["paused"], paused);
+    }
 }
 
 #[test]

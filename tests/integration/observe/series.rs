@@ -190,7 +190,8 @@ fn a_queue_tells_who_asks_for_messages_and_when_nobody_does() {
     queue_with(&client, "pushed", &json!({"push": {"url": endpoint.url()}}));
     let soon = json!({"threshold": 3, "period_seconds": 10});
     change(&client, "no-receivers", &soon);
-    for queue in ["used", "left", "pushed"] {
+    queue_with(&client, "paused", &json!({"paused": true}));
+    for queue in ["paused", "used", "left", "pushed"] {
         (0..6).for_each(|number| drop(send(&client, queue, &json!(number))));
     }
     // Two requests get something, and two come too late.
@@ -212,6 +213,7 @@ fn a_queue_tells_who_asks_for_messages_and_when_nobody_does() {
         firing(&client, "no-receivers").contains(&"left".to_owned())
     });
     assert!(!firing(&client, "no-receivers").contains(&"used".to_owned()));
+    assert!(!firing(&client, "no-receivers").contains(&"paused".to_owned()));
     eventually("the endpoint", SAMPLES_MAX, || {
         look(&client, "queue:pushed")["push_fails"] == 1
     });

@@ -130,6 +130,7 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
             verb,
         };
         for (name, config) in given {
+            let config = &with_pause(kind, config, own.get(name));
             let stored = [SUBSCRIPTIONS, "topics"]
                 .contains(&kind)
                 .then(|| stages::normalized(config));
@@ -150,6 +151,20 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
     }
     changes.extend(deletions.into_iter().rev());
     changes
+}
+
+/// An operator pauses a queue in an incident. A restart with `--apply` must not resume it, so only
+/// a file that names `paused` changes that.
+fn with_pause(kind: &str, wanted: &Value, present: Option<&Value>) -> Value {
+    let mut wanted = wanted.clone();
+    if kind == "queues"
+        && present.is_some_and(|it| it["paused"] == true)
+        && wanted["push"].is_null()
+        && let Some(fields) = wanted.as_object_mut()
+    {
+        fields.entry("paused").or_insert(true.into());
+    }
+    wanted
 }
 
 /// Whether the file names every setting that a thing has, at any depth.

@@ -26,6 +26,16 @@ const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Refusals that are shown one by one; the rest is only counted.
 const SHOWN_MAX: usize = 10;
 
+/// The events to send.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) file: &'a Path,
+    /// How many events to leave out at its start.
+    pub(super) skip: usize,
+    /// Whether the first rejection ends the batch.
+    pub(super) is_ordered: bool,
+}
+
 /// What became of the events so far.
 #[derive(Debug, Default)]
 struct Tally {
@@ -36,6 +46,8 @@ struct Tally {
     errors: Vec<(usize, Problem)>,
     /// The indexes of all rejected events.
     rejected: Vec<Range<usize>>,
+    /// The indexes of the events that an ordered request did not try.
+    unattempted: Vec<usize>,
     /// Whether the last request had a rejection that a later one may not get.
     is_backed_up: bool,
 }
@@ -49,7 +61,11 @@ pub(super) async fn post(
     client: &mut Client,
     out: Output,
     endpoint: &Endpoint,
-    (file, skip): (&Path, usize),
+    Source {
+        file,
+        skip,
+        is_ordered,
+    }: Source<'_>,
     headers: &Headers,
 ) -> Result<()> {
     let (name, text) = if file.as_os_str() == "-" {
@@ -79,6 +95,11 @@ pub(super) async fn post(
         }
         sent?;
         bar.inc(batch.len() as u64);
+        if is_ordered && tally.failed > 0 {
+            bar.finish_and_clear();
+            failure::note(&tally.stop_advice(first + batch.len()));
+            break;
+        }
         let has_keys = || batch.iter().any(|it| it.get().contains("\"partitionkey\""));
         first += batch.len();
         if std::mem::take(&mut tally.is_backed_up) && first < events.len() && has_keys() {
@@ -145,6 +166,9 @@ impl Tally {
 
     fn count(&mut self, index: usize, result: PublishResult) {
         if let Some(error) = result.error {
+            if error.code == "not_attempted" {
+                return self.unattempted.push(index);
+            }
             return self.refused(index, 1, error);
         }
         self.accepted += 1;
@@ -175,6 +199,32 @@ impl Tally {
         format!(
             "stopped after event {next}, so that later events with the same key do not overtake \
              the rejected ones; when the destination accepts events again, {how}"
+        )
+    }
+
+    /// How to go on after a rejection in an ordered batch, whose last request ended before `next`.
+    fn stop_advice(&self, next: usize) -> String {
+        let first = self.rejected.first().map_or(next, |it| it.start);
+        if self.failed + self.unattempted.len() as u64 == (next - first) as u64 {
+            return format!(
+                "stopped at event {}; remove the cause and resume with `--skip {first}`, or leave \
+                 that event out with `--skip {}`",
+                first + 1,
+                first + 1
+            );
+        }
+        // Other partitions have accepted later events.
+        let open = self
+            .rejected
+            .iter()
+            .cloned()
+            .flatten()
+            .chain(self.unattempted.iter().copied());
+        let open = Vec::from_iter(open.map(|it| (it + 1).to_string()));
+        format!(
+            "stopped after event {next}; send these events again, then resume with \
+             `--skip {next}`: {}",
+            open.join(", ")
         )
     }
 
@@ -297,7 +347,11 @@ mod tests {
             &mut client,
             out,
             &Endpoint::of(["v1"]),
-            (file.path(), 0),
+            Source {
+                file: file.path(),
+                skip: 0,
+                is_ordered: false,
+            },
             &headers,
         )
         .await;

@@ -161,6 +161,7 @@ impl Resource for QueueConfig {
             "counters/delayed",
             "counters/oldest_ready_age_seconds",
             "dead_letter/queue",
+            "paused",
         ],
         empty: Some("there are no queues; create one with `millrace queue create NAME`"),
         unset: Some((

@@ -320,7 +320,8 @@ impl WaitersByQueue {
         match receivable {
             Some(receivable) => {
                 let waiters = queues.entry((group, queue)).or_default();
-                if waiters.is_some() || receivable.count() > 0 {
+                let is_at_limit = receivable == Receivable::AtLimit;
+                if waiters.is_some() || receivable.count() > 0 || is_at_limit {
                     let waiters = waiters.get_or_insert_default();
                     waiters.set_receivable(receivable);
                 }
@@ -384,6 +385,17 @@ impl Drop for Waiting<'_> {
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[test]
+    fn a_queue_that_was_paused_before_its_first_consumer_has_no_demand() {
+        let queues = WaitersByQueue::default();
+        queues.update(GroupId::DATA, QueueId(1), Some(Receivable::AtLimit));
+        let waiters = queues.get(GroupId::DATA, QueueId(1)).expect("the queue");
+        let _watcher = waiters.watchers.get_or_init(Default::default).subscribe();
+        assert_eq!(waiters.demand(), 0);
+        queues.update(GroupId::DATA, QueueId(1), Some(Receivable::Entries(0)));
+        assert!(waiters.demand() > 0);
+    }
 
     #[test]
     fn claims_never_exceed_what_is_receivable() {

@@ -93,9 +93,9 @@ async fn run(jobs: OwnedPart<JobsState>, task: Task) {
 }
 
 /// A queue with an endpoint is never idle: nothing is received while the endpoint is busy, away or
-/// paused, but the messages are still wanted.
+/// paused, but the messages are still wanted. The same holds for a paused queue.
 fn can_be_idle(config: &QueueConfig) -> bool {
-    config.idle_seconds.is_some() && config.push.is_none()
+    config.idle_seconds.is_some() && config.push.is_none() && !config.paused
 }
 
 /// The timers of led queues. A timer restarts whenever the catalog has rewritten its queue. That
@@ -114,4 +114,20 @@ fn carried_over(timers: &Timers, leadership: &Leadership, now: Timestamp) -> Tim
 
 fn idle_ms(queue: &Queue) -> u64 {
     queue.settings.config.idle_seconds.unwrap_or(0) * 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_paused_queue_is_not_idle() {
+        let mut config = QueueConfig {
+            idle_seconds: Some(60),
+            ..QueueConfig::default()
+        };
+        assert!(can_be_idle(&config));
+        config.paused = true;
+        assert!(!can_be_idle(&config));
+    }
 }

@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use crate::ServiceError;
 
 /// An event of a request, and its size when it was published.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Incoming {
     /// The event. What is added to it later does not count.
     pub event: Event,

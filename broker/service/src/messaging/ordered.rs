@@ -48,8 +48,14 @@ pub(super) async fn commit(
 /// Replaces the copies of the first refusal, which say nothing about the events that have them.
 pub(super) fn mark_unattempted(results: &mut [EventResult]) {
     for event in results.iter_mut().filter(|it| it.result.is_err()).skip(1) {
-        let detail = "an earlier event of this ordered batch was refused: send this one again";
-        event.result = Err(ServiceError::problem("", "not_attempted", detail));
+        event.result = Err(not_attempted());
         event.explained.clear();
     }
+}
+
+pub(super) const NOT_ATTEMPTED: &str = "not_attempted";
+
+pub(super) fn not_attempted() -> ServiceError {
+    let detail = "an earlier event of this ordered batch was refused: send this one again";
+    ServiceError::problem("", NOT_ATTEMPTED, detail)
 }

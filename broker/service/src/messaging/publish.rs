@@ -272,12 +272,13 @@ impl Messaging<'_> {
         Published::new(request, results)
     }
 
-    /// Counts the events for which the publisher gets an error.
+    /// Counts the events that were tried and refused.
     fn note_refused(self, topic: &Topic, count: u64, published: &Result<Published, ServiceError>) {
         let errors: Vec<_> = match published {
             Ok(published) => {
                 let results = published.results.iter();
                 let errors = results.filter_map(|event| event.result.as_ref().err());
+                let errors = errors.filter(|it| it.code() != ordered::NOT_ATTEMPTED);
                 errors.map(|error| (error, 1)).collect()
             }
             Err(error) => vec![(error, count)],

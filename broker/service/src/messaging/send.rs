@@ -3,6 +3,7 @@
 mod partitioned;
 mod repeat;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
@@ -88,13 +89,22 @@ impl Messaging<'_> {
         let bytes = events.iter().flatten().map(Incoming::charged).sum();
         let config = &queue.settings.config;
         let delay = (self.context.clock().now(), options.delay_ms);
-        let events = events.into_iter().map(|event| match Origin::pulls(origin) {
+        let judge = |event: Incoming| {
+            let event = event.fits(config.kind)?.in_time(queue, delay)?;
+            event.taken(config.event_bytes_max())
+        };
+        let mut stored = BTreeSet::new();
+        if origin.is_none() && repeat::may_meet_new_limits(queue, options, delay.0) {
+            let is_refused = |event: &Incoming| judge(event.clone()).is_err();
+            let found = repeat::stored_before(self, queue, (&events, options), &is_refused);
+            stored = Box::pin(found).await.map_err(unknown)?;
+        }
+        let events = events.into_iter().enumerate();
+        let events = events.map(|(at, event)| match Origin::pulls(origin) {
             Some(pulls) if pulls.is_rejected || pulls.is_redrive => event?.taken(usize::MAX),
             Some(_) => event?.fits(config.kind)?.taken(config.event_bytes_max()),
-            None => {
-                let event = event?.fits(config.kind)?.in_time(queue, delay)?;
-                event.taken(config.event_bytes_max())
-            }
+            None if stored.contains(&at) => event?.taken(usize::MAX),
+            None => judge(event?),
         });
         let mut events: Vec<_> = events.collect();
         if origin.is_some() || options.is_ordered {
@@ -186,7 +196,8 @@ impl Sending<'_> {
         }
         let command = Send {
             queue: queue.id,
-            deduplication: key.map(|key| deduplication(key, key_ms, &pending)),
+            deduplication: key
+                .map(|key| deduplication(key, key_ms, &pending, self.options.is_ordered)),
             events,
             marks: self.marks(config.kind),
             partitions: None,

@@ -302,7 +302,8 @@ impl Publishing<'_> {
             revision: catalog.revision,
             since: since.unwrap_or_default(),
             elsewhere: cross_group::elsewhere(catalog, route.topic.group, plans),
-            deduplication: key.map(|key| deduplication(key, window_ms, &pending)),
+            deduplication: key
+                .map(|key| deduplication(key, window_ms, &pending, self.options.is_ordered)),
             events,
         };
         (Proposal { command, payloads }, pending)

@@ -7,6 +7,7 @@ use millrace_model::{DeduplicationKey, Refusal};
 
 use super::{EventResult, Request, Slot};
 use crate::ServiceError;
+use crate::messaging::ordered::not_attempted;
 
 /// What is known of one event before its command has an outcome.
 #[derive(Default)]
@@ -34,15 +35,22 @@ pub(crate) fn deduplication(
     key: DeduplicationKey,
     window_ms: u64,
     pending: &[PendingResult],
+    is_ordered: bool,
 ) -> Deduplication {
     let declined = (0..).zip(pending).filter_map(|(place, entry)| {
         let denied = entry.refused.as_ref()?;
         Some((place, denied.told().shortened()))
     });
+    let mut declined: Vec<_> = declined.collect();
+    if is_ordered {
+        for (_, reason) in declined.iter_mut().skip(1) {
+            *reason = not_attempted().told();
+        }
+    }
     Deduplication {
         key,
         window_ms,
-        declined: declined.collect(),
+        declined,
     }
 }
 

@@ -1,22 +1,71 @@
 //! Finds the results of an earlier send with the same idempotency key, without a command.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::log::outcome::Accepted;
-use millrace_model::{DeduplicationKey, KeyScope, Refusal};
+use millrace_model::{DeduplicationKey, KeyScope, Refusal, Timestamp};
 
 use super::Sending;
 use super::partitioned::Item;
 use crate::context::commit::GroupResult;
 use crate::context::locate::moving;
-use crate::messaging::publish::Slot;
-use crate::{EventResult, ServiceError};
+use crate::messaging::publish::{Request, Slot};
+use crate::{EventResult, Incoming, Messaging, Options, Refused, ServiceError};
 
 /// A partitioned queue remembers each event by itself. If it knows none of the first few, the
 /// request counts as new, so that a refusal stays cheap.
 const PROBED_EVENTS: usize = 4;
+
+/// Whether the request may be a retry to a partitioned queue whose limits have changed since the
+/// first attempt. Other queues remember a request as a whole.
+pub(super) fn may_meet_new_limits(queue: &Queue, options: Options, now: Timestamp) -> bool {
+    let own_ms = queue.settings.config.deduplication_seconds * 1_000;
+    let window_ms = options.window_ms.unwrap_or(own_ms);
+    queue.is_partitioned()
+        && options.deduplication.is_some()
+        && now < queue.settings.updated_at.plus_ms(window_ms)
+}
+
+/// The positions of the events that the queue's limits refuse now, but that it has stored before.
+pub(super) async fn stored_before(
+    messaging: Messaging<'_>,
+    queue: &Queue,
+    (events, options): (&[Result<Incoming, Refused>], Options),
+    is_refused: &(dyn Fn(&Incoming) -> bool + Sync),
+) -> Result<BTreeSet<usize>, ServiceError> {
+    let refused = (0..events.len()).filter(|at| events[*at].as_ref().is_ok_and(is_refused));
+    let (refused, mut stored) = (Vec::from_iter(refused), BTreeSet::new());
+    if refused.is_empty() {
+        return Ok(stored);
+    }
+    let unlimited = events.iter().map(|it| it.clone()?.taken(usize::MAX));
+    let request = Request::sort(unlimited.collect());
+    let sending = Sending {
+        messaging,
+        request: &request,
+        check: &|_| Ok(()),
+        origin: None,
+        options,
+    };
+    let items = sending.items(queue);
+    let item = |at: &usize| match request.slots[*at] {
+        Slot::Passed(index) => Some((*at, &items[index])),
+        Slot::Refused(_) => None,
+    };
+    for chunk in Vec::from_iter(refused.iter().filter_map(item)).chunks(64) {
+        let found = try_join_all(chunk.iter().map(|(_, it)| sending.recall_one(queue, it))).await?;
+        stored.extend(
+            chunk
+                .iter()
+                .zip(found)
+                .filter_map(|((at, _), found)| found.map(|_| *at)),
+        );
+    }
+    Ok(stored)
+}
 
 impl Sending<'_> {
     /// Events that an earlier attempt has not stored in a partitioned queue get `refusal`. Without

@@ -72,6 +72,11 @@ impl<'t> Targets<'t> {
             .collect()
     }
 
+    pub(super) fn paused_queues(&self) -> impl Iterator<Item = &str> {
+        let queues = self.named(&self.catalog.queues);
+        queues.filter_map(|(name, it)| it.settings.config.paused.then_some(name))
+    }
+
     pub(super) fn topics(&self) -> impl Iterator<Item = (&str, StatsKey)> {
         let topics = self.named(&self.catalog.topics);
         topics.map(|(name, route)| (name, StatsKey::Topic(route.topic.id)))

@@ -58,7 +58,11 @@ pub(super) fn watched<'w>(
         Some(Kind::Queue) => {
             let is_whole = config.dead_letter_queues || config.only().is_some();
             let left_out = (!is_whole).then(|| things.dead_letter_queues());
-            let left_out = left_out.unwrap_or_default();
+            let mut left_out = left_out.unwrap_or_default();
+            if config.metric == "queue.unattended_seconds" {
+                // Their consumers get nothing, however many there are.
+                left_out.extend(things.paused_queues());
+            }
             let queues = things.queues().take(most);
             let queues = queues.filter(move |(name, _)| !left_out.contains(name));
             those(config, queues)

@@ -1,5 +1,6 @@
 //! The findings for a queue whose own settings keep its messages from consumers.
 
+use millrace_model::QueueKind;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 
 use super::{Facts, Fix, WAITED_MIN, are, counted, finding, time};
@@ -61,6 +62,16 @@ impl Facts<'_> {
             )
         } else {
             format!("To process more messages at once, raise `{setting}` of the queue.")
+        };
+        let is_queue_limit = code == Cause::QueueLimited;
+        let fix = match (config.kind, config.max_leased_per_key) {
+            (QueueKind::Fifo, _) => {
+                format!("{fix} Messages behind a leased one with the same key wait in any case.")
+            }
+            (_, Some(most)) if is_queue_limit => {
+                format!("{fix} Each key also has `max_leased_per_key`, which is {most}.")
+            }
+            _ => fix,
         };
         let text = format!("{} waiting, because {why}.", are(ready));
         let evidence = Evidence {

@@ -76,7 +76,7 @@ impl Facts<'_> {
         (ready > 0).then(|| {
             found.with(format!(
                 "Resume it with {}.",
-                self.command("update --push-paused=false", &self.queue.name)
+                self.command("resume", &self.queue.name)
             ))
         })
     }
