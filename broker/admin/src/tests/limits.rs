@@ -225,6 +225,25 @@ async fn a_queue_with_an_endpoint_is_never_idle() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_queue_is_not_idle_while_it_is_paused_or_a_consumer_is_busy() {
+    let node = Node::new().with_orders().await;
+    let mut queue = json!({"idle_seconds": 60, "paused": true});
+    node.put("/v1/queues/work", &queue).await.expect(200);
+    let _supervisor = delete_idle_queues(&node);
+    sent(&node, 1).await;
+    pass(&node, 70).await;
+    queue["paused"] = json!(false);
+    node.put("/v1/queues/work", &queue).await.expect(200);
+    pass(&node, 30).await;
+    let held = received(&node, json!({"visibility_seconds": 600})).await;
+    pass(&node, 130).await;
+    let ack = json!({"receipts": receipts(&held)});
+    node.post("/v1/queues/work/ack", &ack).await.expect(200);
+    pass(&node, 70).await;
+    node.get("/v1/queues/work").await.expect(404);
+}
+
 /// Lets so many seconds pass, for the broker's clock and for its timers.
 async fn pass(node: &Node, seconds: u64) {
     for _ in 0..seconds {

@@ -39,6 +39,10 @@ impl Jobs<'_> {
         if until > now {
             return Ok(until);
         }
+        // A consumer that is busy with its messages does not receive.
+        if self.catalog().count(queue).await??.leased > 0 {
+            return Ok(now.plus_ms(idle_ms(queue)));
+        }
         // Checked before any subscription is deleted: a queue that stays must keep getting events.
         let catalog = self.context.fresh().await?;
         let known = catalog.queues.get(&queue.name);
@@ -114,20 +118,4 @@ fn carried_over(timers: &Timers, leadership: &Leadership, now: Timestamp) -> Tim
 
 fn idle_ms(queue: &Queue) -> u64 {
     queue.settings.config.idle_seconds.unwrap_or(0) * 1_000
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_paused_queue_is_not_idle() {
-        let mut config = QueueConfig {
-            idle_seconds: Some(60),
-            ..QueueConfig::default()
-        };
-        assert!(can_be_idle(&config));
-        config.paused = true;
-        assert!(!can_be_idle(&config));
-    }
 }
