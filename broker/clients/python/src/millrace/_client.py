@@ -1,0 +1,281 @@
+"""The client, and its topics and queues."""
+
+import math
+import os
+import uuid
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote, urlencode
+
+from . import _errors as errors
+from ._errors import Error, LeaseLost
+from ._events import Accepted, EventOptions, Message, build_event, key_of
+from ._handlers import Handler
+from ._leases import Leases, cut
+from ._pool import Options
+from ._runtime import Future
+from ._session import Sessions, all_done
+from ._tracing import start_send
+from ._transport import Retries, Settings, check_urls, encode, tls_context
+from ._worker import Worker
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+
+class Client:
+    """A connection to a broker, for any number of threads and event loops. Times are in seconds.
+
+    `urls` are the nodes. A `token` function is called for each request. `ca` and `cert` are PEM
+    files: the authority to trust, and the client's certificate with its key. These and `account`
+    default to the variables of the CLI.
+
+    A call is retried for `timeout`, which must stay well below `deduplication_seconds`. A node
+    that is silent for `request_timeout`, or a third of `timeout`, is left for the next.
+    """
+
+    def __init__(
+        self,
+        urls: str | Sequence[str] | None = None,
+        *,
+        token: str | Callable[[], str] | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        cert: str | os.PathLike[str] | None = None,
+        account: str | None = None,
+        timeout: float = 60,
+        request_timeout: float = 10,
+        buffer_bytes: int = 32 << 20,
+    ) -> None:
+        if not (timeout > 0 and 0 < request_timeout < math.inf and buffer_bytes > 0):
+            raise ValueError("timeout, request_timeout and buffer_bytes must be positive")
+        if urls is None:
+            urls = _variable("SERVER") or "http://127.0.0.1:7440"
+        nodes = check_urls(urls.split(",") if isinstance(urls, str) else urls)
+        if token is None:
+            file = _variable("TOKEN_FILE")
+            token = Path(file).read_text if file else _variable("TOKEN")
+        ca_file = os.fspath(ca) if ca else _variable("CA")
+        tls = tls_context(nodes[0], ca_file, os.fspath(cert) if cert else _variable("CERT"))
+        account, limit = account or _variable("ACCOUNT"), min(request_timeout, timeout / 3)
+        self._timeout = timeout
+        self._sessions = Sessions(
+            Settings(nodes, token, account, tls, timeout, limit, buffer_bytes)
+        )
+
+    def topic(self, name: str) -> "Topic":
+        return Topic(self, name)
+
+    def queue(self, name: str) -> "Queue":
+        return Queue(self, name)
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        *,
+        query: Mapping[str, str | int | bool] | None = None,
+        headers: Mapping[str, str] | None = None,
+        idempotent: bool | None = None,
+    ) -> Future[Any]:
+        """Calls any route. `body` and the result are JSON values, or else bytes.
+
+        A POST whose outcome is unknown fails with `OutcomeUnknown`, unless you declare it
+        `idempotent`. All its attempts have the same `Idempotency-Key`.
+        """
+        if not path.startswith("/"):
+            raise ValueError("the path must start with /, as in /v1/queues")
+        if query:
+            pairs = {k: str(v).lower() if isinstance(v, bool) else v for k, v in query.items()}
+            path += ("&" if "?" in path else "?") + urlencode(pairs)
+        method, session = method.upper(), self._sessions.current()
+        content = body if body is None or isinstance(body, bytes) else encode(body)
+        fields = {"idempotency-key": str(uuid.uuid4())} if method == "POST" else {}
+        fields |= {name.lower(): value for name, value in (headers or {}).items()}
+        is_read = method in ("GET", "HEAD", "OPTIONS")
+        if idempotent is None:
+            idempotent = is_read or method in ("PUT", "DELETE")
+
+        async def call() -> Any:
+            retries = Retries(self._timeout, has_effect=not is_read)
+            while True:
+                try:
+                    return (
+                        await session.transport.attempt(method, path, content, fields)
+                    ).checked()
+                except Error as error:
+                    if error._in_doubt and not idempotent:
+                        raise errors.unknown(error) from error
+                    await retries.after(error)
+
+        return (
+            session.runtime.submit(call(), cancellable=True) if is_read else session.finish(call())
+        )
+
+    def flush(self) -> None:
+        """Waits until the events and changes submitted so far have their results."""
+        self._flush().result()
+
+    async def aflush(self) -> None:
+        await self._flush()
+
+    def close(self) -> None:
+        """Stops the workers, flushes, and closes the connections."""
+        self._sessions.close().result()
+
+    async def aclose(self) -> None:
+        await self._sessions.close()
+
+    def __enter__(self) -> "Self":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> "Self":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def _flush(self) -> Future[None]:
+        session = self._sessions.current()
+        return session.runtime.submit(all_done(session.unfinished()))
+
+
+def _variable(name: str) -> str | None:
+    return os.environ.get(f"MILLRACE_{name}") or None
+
+
+class _Destination:
+    _KIND: str
+
+    def __init__(self, client: Client, name: str) -> None:
+        self.name, self._client = name, client
+        self._path = f"/v1/{self._KIND}/{quote(name, safe=':')}"
+
+    def _add(self, data: object, options: EventOptions) -> Future[Accepted]:
+        event = build_event(data, options)
+        end_span = start_send(self.name, event)
+        try:
+            producer = self._client._sessions.current().producer
+            future = producer.add(f"{self._path}/messages", encode(event), key_of(event))
+        except BaseException as error:
+            end_span(error)
+            raise
+        future.add_done_callback(lambda it: end_span(it.exception()))
+        return future
+
+
+class Topic(_Destination):
+    """A topic. Creating this object sends no request."""
+
+    _KIND = "topics"
+
+    def publish(self, data: object = None, **options: "Unpack[EventOptions]") -> Future[Accepted]:
+        """Publishes JSON data, text or bytes. Concurrent calls share a request.
+
+        Blocks while the buffer is full, except on an event loop: await the result there.
+        """
+        return self._add(data, options)
+
+
+class Queue(_Destination):
+    """A queue. Creating this object sends no request.
+
+    The methods that settle take messages or receipts, and fail with `LeaseLost` if leases ended.
+    """
+
+    _KIND = "queues"
+
+    def send(self, data: object = None, **options: "Unpack[EventOptions]") -> Future[Accepted]:
+        """Like `Topic.publish`."""
+        return self._add(data, options)
+
+    def work(
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        ordered: bool = False,
+        lease: int = 30,
+        handler_timeout: float = 3600,
+        grace: float = 20,
+    ) -> Worker:
+        """A worker that acks a message if `handler` returns, and nacks it if that raises.
+
+        Set `ordered` for a FIFO queue. `lease` replaces the queue's `visibility_seconds`, and is
+        extended while a handler runs. A handler is cancelled after `handler_timeout`, and `grace`
+        after a stop.
+        """
+        if not callable(handler):
+            raise TypeError("the handler must be a function that takes a message")
+        if not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
+            raise ValueError("concurrency must be an integer from 1 to 1000")
+        if not (isinstance(lease, int) and 3 <= lease <= 43_200):
+            raise ValueError("lease must be an integer from 3 to 43200")
+        if not (handler_timeout > 0 and grace >= 0):
+            raise ValueError("handler_timeout must be positive, and grace cannot be negative")
+        options = Options(concurrency, ordered, lease, handler_timeout, grace)
+        return Worker(self._client._sessions, self.name, self._path, handler, options)
+
+    def receive(
+        self, max: int = 1, *, wait: int = 0, lease: int | None = None
+    ) -> Future[list[Message]]:
+        """Leases up to `max` messages, waiting up to `wait` seconds for the first.
+
+        Nothing extends these leases. Cancelling the future ends the wait.
+        """
+        session = self._client._sessions.current()
+        fields = {"max": max, "wait_seconds": wait, "visibility_seconds": lease}
+
+        async def call() -> list[Message]:
+            leases = Leases(session.transport, self._path)
+            retries = Retries(self._client._timeout + wait, has_effect=False)
+            while True:
+                try:
+                    response = await leases.post("receive", fields)
+                    return [Message(it) for it in response.field("messages")]
+                except Error as error:
+                    await retries.after(error)
+
+        return session.runtime.submit(call(), cancellable=True)
+
+    def ack(self, *messages: Message | str) -> Future[None]:
+        """Deletes the messages."""
+        return self._settle("ack", messages)
+
+    def nack(
+        self, *messages: Message | str, delay: int | None = None, reason: str | None = None
+    ) -> Future[None]:
+        """Returns the messages after `delay` seconds, by default the queue's `retry_seconds`."""
+        return self._settle("nack", messages, delay_seconds=delay, reason=cut(reason))
+
+    def reject(self, *messages: Message | str, reason: str | None = None) -> Future[None]:
+        """Dead-letters the messages, or deletes them if there is no dead-letter queue."""
+        return self._settle("reject", messages, reason=cut(reason))
+
+    def extend(self, *messages: Message | str, lease: int) -> Future[None]:
+        """Makes the leases end `lease` seconds from now."""
+        return self._settle("extend", messages, visibility_seconds=lease)
+
+    def release(self, *messages: Message | str) -> Future[None]:
+        """Returns messages that were not tried, so that their receive does not count."""
+        return self._settle("release", messages)
+
+    def _settle(self, verb: str, messages: Sequence[Message | str], **fields: Any) -> Future[None]:
+        receipts = [it if isinstance(it, str) else it.receipt for it in messages]
+        session = self._client._sessions.current()
+
+        async def call() -> None:
+            retries, leases = Retries(self._client._timeout), Leases(session.transport, self._path)
+            if lost := await leases.settle(verb, receipts, fields, retries):
+                detail = f"{len(lost)} of {len(receipts)} receipts have no lease"
+                error = LeaseLost(detail, next(iter(lost.values())))
+                error.receipts = list(lost)
+                # An attempt without a response may be what ended the leases.
+                is_unknown = retries.in_doubt and verb not in ("ack", "extend")
+                raise errors.unknown(error) if is_unknown else error
+
+        return session.finish(call())

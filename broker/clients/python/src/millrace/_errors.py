@@ -1,0 +1,127 @@
+"""The errors of the library, and how the broker's problem documents map to them."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+
+class Error(Exception):
+    """The base of all errors. `status` and `request_id` are None if there was no response."""
+
+    code = "error"
+    """The broker's error code, or one of the library's."""
+    retry_after = 0.0
+    """The seconds that the broker asked to wait."""
+    _transient = False
+    _in_doubt = False
+
+    def __init__(
+        self, detail: str, code: str = "", status: int | None = None, request_id: str | None = None
+    ) -> None:
+        super().__init__(detail)
+        self.code, self.status, self.request_id = code or self.code, status, request_id
+
+    def __str__(self) -> str:
+        request = f" (request {self.request_id})" if self.request_id else ""
+        return f"{self.code}: {self.args[0]}{request}"
+
+
+class BadAddress(Error):
+    """A URL is invalid, or what answers there is not a Millrace broker."""
+
+    code = "bad_address"
+
+
+class CertificateError(Error):
+    """A certificate cannot be read, or the client or the broker does not trust the other's."""
+
+    code = "bad_certificate"
+
+
+class AuthError(Error):
+    """The token is missing or invalid, or lacks a permission."""
+
+    code = "bad_token"
+
+
+class Unavailable(Error):
+    """No node could be reached, or none could serve the request. It had no effect."""
+
+    code = "unreachable"
+    _transient = True
+
+
+class OutcomeUnknown(Error):
+    """The request may have taken effect. Repeating it as a new request can make a duplicate."""
+
+    code = "outcome_unknown"
+
+
+class Refused(Error):
+    """The broker refused the request or the event, and `code` says why."""
+
+
+class NotFound(Refused):
+    """The topic, queue or other resource does not exist."""
+
+
+class TooLarge(Refused):
+    """The event or request is too large."""
+
+
+class QueueFull(Refused):
+    """A queue stayed full until the client's timeout."""
+
+
+class RateLimited(Refused):
+    """A rate limit or quota lasts longer than the client's timeout."""
+
+
+class LeaseLost(Refused):
+    """The leases of `receipts` have ended. The other messages of the call were settled."""
+
+    receipts: Sequence[str] = ()
+
+
+class EarlierEventFailed(Error):
+    """The event was not stored, since it would have overtaken a failed event with its key."""
+
+    code = "earlier_event_failed"
+
+
+class BufferFull(Error):
+    """Code on an event loop keeps publishing without awaiting the results."""
+
+    code = "buffer_full"
+
+
+class HandlersStuck(Error):
+    """Handlers that ignore their cancellation occupy the whole worker."""
+
+    code = "handlers_stuck"
+
+
+class Closed(Error):
+    """The client is closed."""
+
+    code = "closed"
+
+
+def from_problem(problem: Mapping[str, Any], request_id: str | None, retry_after: float) -> Error:
+    """The error of a response, or of one event in it."""
+    code, status = problem["code"], problem["status"]
+    kinds = {401: AuthError, 403: AuthError, 404: NotFound, 413: TooLarge, 429: RateLimited}
+    by_code = {"queue_full": QueueFull, "too_many_wrong_tokens": AuthError}
+    kind = by_code.get(code) or kinds.get(status) or (Unavailable if status >= 500 else Refused)
+    error = kind(problem.get("detail", ""), code, status, request_id)
+    error.retry_after = retry_after
+    error._transient = kind is not AuthError and (status in (408, 429) or status >= 500)
+    error._in_doubt = status >= 500 and status not in (503, 507)
+    return error
+
+
+def unknown(last: Error) -> OutcomeUnknown:
+    """The final error of a request of which an attempt may have taken effect."""
+    detail = f"the request may have taken effect; it ended with {last.code}: {last.args[0]}"
+    error = OutcomeUnknown(detail, status=last.status, request_id=last.request_id)
+    error.__cause__ = last
+    return error

@@ -1,0 +1,72 @@
+"""The requests that take and settle leases, with their fallbacks for older brokers."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from ._errors import Error, Unavailable
+from ._runtime import warn
+from ._transport import Line, Response, Retries, Transport, encode
+
+RECEIPTS_MAX = 1000
+REASON_BYTES = 256
+LOST = ("receipt_expired", "receipt_invalid")
+
+
+def cut(reason: str | None) -> str | None:
+    """The broker refuses a longer reason."""
+    return reason and reason.encode(errors="replace")[:REASON_BYTES].decode(errors="ignore")
+
+
+class Leases:
+    """The leases of one queue. `timeout` bounds each attempt."""
+
+    def __init__(self, transport: Transport, path: str, timeout: float | None = None) -> None:
+        self._transport, self._path, self._timeout = transport, path, timeout
+
+    async def post(
+        self, verb: str, fields: Mapping[str, Any], line: Line | None = None
+    ) -> Response:
+        """Makes one attempt. Fields that are None are left out."""
+        body = encode({name: value for name, value in fields.items() if value is not None})
+        path, wait = f"{self._path}/{verb}", fields.get("wait_seconds") or 0
+        return await self._transport.attempt(
+            "POST", path, body, timeout=self._timeout, wait=wait, line=line
+        )
+
+    async def settle(
+        self, verb: str, receipts: Sequence[str], fields: Mapping[str, Any], retries: Retries
+    ) -> dict[str, str]:
+        """Repeats the request until each receipt has a result. Returns the codes of lost leases."""
+        remaining, lost = list(receipts), {}
+        while remaining:
+            part = remaining[:RECEIPTS_MAX]
+            route, body, feature = self._request(verb, fields, retries.in_doubt)
+            try:
+                failed = (await self.post(route, {"receipts": part, **body})).field("failed")
+                lost.update({it["receipt"]: it["code"] for it in failed if it["code"] in LOST})
+                again = [it for it in failed if it["code"] not in LOST]
+                remaining[: len(part)] = [it["receipt"] for it in again]
+                if again:
+                    error = Unavailable("some messages are unavailable", again[0]["code"])
+                    error._in_doubt = any(it["code"] == "outcome_unknown" for it in again)
+                    raise error
+            except Error as error:
+                if not (feature and self._transport.drop_if_unsupported(feature, error)):
+                    await retries.after(error)
+                    warn(f"retrying requests to {self._path}", error)
+        return lost
+
+    def _request(
+        self, verb: str, fields: Mapping[str, Any], in_doubt: bool
+    ) -> tuple[str, Mapping[str, Any], str | None]:
+        """The route and fields to use now, and the optional feature that they need."""
+        supports = self._transport.supports
+        if verb == "ack" and in_doubt:
+            return verb, {"late": True}, None
+        if verb == "release":
+            return (verb, {}, verb) if supports(verb) else ("nack", {"delay_seconds": 0}, None)
+        if verb == "nack" and fields.get("reason") is not None:
+            if supports("reason"):
+                return verb, fields, "reason"
+            return verb, {**fields, "reason": None}, None
+        return verb, fields, None

@@ -1,0 +1,305 @@
+"""Requests to the nodes of a broker: failover, timeouts, retries and optional features."""
+
+import asyncio
+import json
+import random
+import re
+import socket
+import ssl
+import time
+import weakref
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Any
+
+import httpx
+
+from . import _errors as errors
+from ._errors import AuthError, BadAddress, CertificateError, Error, Unavailable
+
+FEATURE_RETRY_SECONDS = 300
+# Below the broker's 75 s, so that it never closes a connection under a request.
+IDLE_SECONDS = 50
+CONCURRENT_REQUESTS = 32
+
+
+@dataclass(frozen=True, repr=False)
+class Settings:
+    urls: Sequence[str]
+    token: str | Callable[[], str] | None
+    account: str | None
+    tls: ssl.SSLContext
+    timeout: float
+    request_timeout: float
+    buffer_bytes: int
+
+
+def check_urls(urls: Sequence[str]) -> list[str]:
+    """The errors do not quote a URL, which could contain a secret."""
+    try:
+        parsed = [httpx.URL(url.strip()) for url in urls]
+    except httpx.InvalidURL:
+        parsed = []
+    if not parsed or any(
+        url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) < 65536
+        for url in parsed
+    ):
+        raise BadAddress("give each node as http://HOST:PORT or https://HOST:PORT")
+    if any(url.userinfo or url.query or url.fragment for url in parsed):
+        raise BadAddress("a URL cannot have credentials, a query or a fragment; use `token`")
+    if len({url.scheme for url in parsed}) > 1:
+        raise BadAddress("the URLs mix http and https; use the same scheme for all nodes")
+    return [str(url).rstrip("/") for url in parsed]
+
+
+def tls_context(url: str, ca: str | None, cert: str | None) -> ssl.SSLContext:
+    if url.startswith("http:"):
+        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # Unused, so it need not load the roots.
+    try:
+        context = ssl.create_default_context(cafile=ca)
+        if cert:
+            context.load_cert_chain(cert)
+    except OSError as error:
+        raise CertificateError(f"cannot load ca={ca!r} or cert={cert!r}: {error}") from None
+    return context
+
+
+def encode(value: object) -> bytes:
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
+
+
+def _decode(text: bytes) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError:
+        # Python refuses integers of over 4,300 digits, and one event must not fail a receive.
+        return json.loads(text, parse_int=lambda it: int(it) if len(it) < 640 else Decimal(it))
+
+
+@dataclass(frozen=True)
+class Response:
+    body: Any
+    request_id: str | None
+    retry_after: float
+    error: Error | None
+
+    def checked(self) -> Any:
+        if self.error:
+            raise self.error
+        return self.body
+
+    def field(self, name: str) -> Any:
+        """A member that every successful response of this route has."""
+        if not isinstance(self.checked(), dict) or name not in self.body:
+            raise BadAddress("the response is not that of a Millrace broker; check the URL")
+        return self.body[name]
+
+
+class Line:
+    """A pool of connections. Requests on different lines never wait for each other."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        limits = httpx.Limits(max_keepalive_connections=None, keepalive_expiry=IDLE_SECONDS)
+        self.pool = httpx.AsyncHTTPTransport(verify=tls, limits=limits)
+        self._streams: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._is_hung_up = False
+
+    async def trace(self, event: str, info: Mapping[str, Any]) -> None:
+        if event.endswith(("connect_tcp.complete", "start_tls.complete")):
+            self._streams.add(info["return_value"])
+        elif self._is_hung_up and event.endswith("receive_response_headers.started"):
+            self._half_close()
+
+    def hang_up(self) -> None:
+        """Ends a long poll. Unlike a close, this lets a response on its way arrive."""
+        self._is_hung_up = True
+        self._half_close()
+
+    def _half_close(self) -> None:
+        for stream in self._streams:
+            with suppress(OSError):
+                stream.get_extra_info("socket").shutdown(socket.SHUT_WR)
+
+
+class Transport:
+    """Lives on the I/O thread."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.line = Line(settings.tls)
+        self._turns = asyncio.Semaphore(CONCURRENT_REQUESTS)
+        self._node = random.randrange(len(settings.urls))
+        self._dropped: dict[str, float] = {}
+
+    def supports(self, feature: str) -> bool:
+        return self._dropped.get(feature, 0) <= time.monotonic()
+
+    def drop_if_unsupported(self, feature: str, error: Error) -> bool:
+        """Stops using a feature for a while if the error is that of an older broker."""
+        if error.code not in ("unknown_field", "unknown_parameter", "not_found", "upgrade_first"):
+            return False
+        self._dropped[feature] = time.monotonic() + FEATURE_RETRY_SECONDS
+        return True
+
+    async def attempt(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        timeout: float | None = None,
+        wait: float = 0,
+        line: Line | None = None,
+    ) -> Response:
+        """Sends a request to the current node. Raises if there is no response from a broker.
+
+        `wait` is the time that the broker may take on purpose.
+        """
+        limit = timeout or self.settings.request_timeout
+        timeouts = {"connect": limit, "write": limit, "read": limit + wait}
+        fields = httpx.Headers({"content-type": "application/json"} if body else {})
+        if self.settings.account:
+            fields["millrace-account"] = self.settings.account
+        fields.update(headers)
+        async with nullcontext() if line or wait else self._turns:
+            token = await self._token(limit)
+            response = await self._send(method, path, body, fields, token, timeouts, line)
+            # The token may have been rotated while the request was on its way.
+            is_refused = response.error and response.error.status == 401
+            if is_refused and (newer := await self._token(limit)) != token:
+                response = await self._send(method, path, body, fields, newer, timeouts, line)
+        return response
+
+    async def _token(self, timeout: float) -> str | None:
+        token = self.settings.token
+        if callable(token):
+            try:
+                call = asyncio.get_running_loop().run_in_executor(None, token)
+                token = await asyncio.wait_for(call, timeout)
+            except Exception as cause:  # noqa: BLE001 - its text could contain the token
+                error = AuthError(f"getting the token failed with {type(cause).__name__}")
+                error._transient = True
+                raise error from None
+        if token is not None and not (isinstance(token, str) and re.match(r"\s*[!-~]+\s*$", token)):
+            raise AuthError("a token must be a string of visible ASCII characters")
+        return token and token.strip()
+
+    async def _send(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: httpx.Headers,
+        token: str | None,
+        timeouts: Mapping[str, float],
+        line: Line | None,
+    ) -> Response:
+        urls, misconfigured = self.settings.urls, 0
+        if token:
+            headers["authorization"] = f"Bearer {token}"
+        extensions = {"timeout": timeouts} | ({"trace": line.trace} if line else {})
+        while True:
+            node = self._node
+            url = urls[node] + path
+            request = httpx.Request(
+                method, url, content=body, headers=headers, extensions=extensions
+            )
+            try:
+                answer = await (line or self.line).pool.handle_async_request(request)
+                try:
+                    await answer.aread()
+                finally:
+                    await answer.aclose()
+            except (httpx.RequestError, OSError) as cause:
+                error = _connection_error(urls[node], cause)
+            else:
+                response = _read(urls[node], answer)
+                if answer.status_code >= 500 or isinstance(response.error, BadAddress):
+                    self._move_on(node)
+                return response
+            self._move_on(node)
+            # One node with a bad certificate is no reason to give up on the others.
+            misconfigured += 1
+            if error._transient or misconfigured >= len(urls):
+                raise error
+
+    def _move_on(self, failed: int) -> None:
+        if self._node == failed:
+            self._node = (failed + 1) % len(self.settings.urls)
+
+
+def _read(url: str, answer: httpx.Response) -> Response:
+    status, request_id = answer.status_code, answer.headers.get("x-request-id")
+    after = answer.headers.get("retry-after", "")
+    retry_after = float(after) if after.isdecimal() else 0.0
+    body: Any = answer.content or None
+    if body and "json" in answer.headers.get("content-type", ""):
+        with suppress(ValueError):
+            body = _decode(body)
+    error = None
+    if status >= 400 and isinstance(body, dict) and isinstance(body.get("code"), str):
+        error = errors.from_problem(body | {"status": status}, request_id, retry_after)
+    elif status >= 500 or status in (401, 403, 408, 413, 429):
+        problem = {"code": f"http_{status}", "status": status, "detail": f"a proxy at {url} failed"}
+        error = errors.from_problem(problem, request_id, retry_after)
+        # Only the broker's own 503 promises that nothing has happened.
+        error._in_doubt = status >= 500
+    elif status >= 300 and status != 304:
+        detail = f"{url} answers {status}, and not as a Millrace broker; check the URL"
+        error = BadAddress(detail, status=status)
+    return Response(body, request_id, retry_after, error)
+
+
+def _connection_error(url: str, failure: BaseException) -> Error:
+    cause, reason = failure, str(failure)
+    while not isinstance(cause, ssl.SSLError) and (inner := cause.__cause__ or cause.__context__):
+        cause = inner
+        reason = str(cause) if isinstance(cause, OSError) and cause.errno else reason
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        return CertificateError(f"the certificate of {url} is not trusted: {reason}; check `ca`")
+    is_tls = isinstance(cause, ssl.SSLError)
+    if is_tls and re.search("ALERT.*(CERT|_CA|DECRYPT)", reason):
+        return CertificateError(f"{url} refused the client's certificate: {reason}; check `cert`")
+    is_unsent = isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout)
+    if is_tls and is_unsent and re.search("WRONG_VERSION|RECORD_LAYER_FAILURE", reason):
+        return BadAddress(f"{url} does not speak TLS; check the scheme and the port")
+    if isinstance(failure, httpx.RemoteProtocolError) and re.match(r"illegal \w+ line", reason):
+        return BadAddress(f"{url} does not speak HTTP; check the port, or use https")
+    if isinstance(failure, httpx.TimeoutException):
+        reason = "timed out"
+    if is_unsent:
+        return Unavailable(f"cannot connect to {url}: {reason}")
+    error = Unavailable(f"no response from {url}: {reason or 'the connection broke'}")
+    error._in_doubt = True
+    return error
+
+
+def backoff(failures: int) -> float:
+    """The pause after so many failures in a row: from 50 ms up to 2 s, with jitter."""
+    return min(0.025 * 2.0 ** min(failures, 7), 2) * random.uniform(0.5, 1)
+
+
+class Retries:
+    """The attempts of one request. None starts after the deadline."""
+
+    def __init__(self, seconds: float, *, has_effect: bool = True) -> None:
+        self._deadline = time.monotonic() + seconds
+        self._has_effect = has_effect
+        self._failures = 0
+        self.in_doubt = False
+
+    async def after(self, error: Error) -> None:
+        """Waits until the next attempt is due, or raises the final error."""
+        self.in_doubt |= error._in_doubt and self._has_effect
+        self._failures += 1
+        # A 503 speaks for one node, and the next attempt goes to another.
+        pause = max(backoff(self._failures), 0 if error.status == 503 else error.retry_after)
+        if error._transient and time.monotonic() + pause < self._deadline:
+            await asyncio.sleep(pause)
+            # A suspended process may wake up after the broker has forgotten the request.
+            if time.monotonic() < self._deadline:
+                return
+        raise errors.unknown(error) if self.in_doubt else error

@@ -1,0 +1,345 @@
+"""What only the Python library has. `tests/clients/run python` runs this against a broker."""
+
+import asyncio
+import contextvars
+import gc
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import textwrap
+import threading
+import time
+import unittest
+import uuid
+from pathlib import Path
+
+import millrace
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+PATIENCE = 120
+
+
+class WithQueue:
+    def setUp(self):
+        self.client = millrace.Client()
+        self.addCleanup(self.client.close)
+        self.queue = self.client.queue(f"python-{uuid.uuid4()}")
+        self.path = f"/v1/queues/{self.queue.name}"
+        self.client.request("PUT", self.path, {}).result()
+
+    def stored(self):
+        page = self.client.request("GET", f"{self.path}/messages", query={"limit": 1000})
+        return page.result()["items"]
+
+    def data(self):
+        return [it["event"]["data"] for it in self.stored()]
+
+    def silent_url(self):
+        """A server that accepts connections and never answers."""
+        server = socket.create_server(("127.0.0.1", 0))
+        self.addCleanup(server.close)
+        return f"http://127.0.0.1:{server.getsockname()[1]}"
+
+    def start(self, program):
+        """Runs a program that has `client` and `queue`."""
+        head = "import millrace, os, sys, time\nclient = millrace.Client()\n"
+        head += f"queue = client.queue({self.queue.name!r})\n"
+        # With a host name, since resolving it needs a thread, which Python refuses at exit.
+        server = os.environ["MILLRACE_SERVER"].replace("127.0.0.1", "localhost")
+        process = subprocess.Popen(
+            [sys.executable, "-c", head + textwrap.dedent(program)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=os.environ | {"MILLRACE_SERVER": server},
+            text=True,
+        )
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        return process
+
+
+class Asyncio(WithQueue, unittest.IsolatedAsyncioTestCase):
+    async def test_handlers_run_on_the_callers_loop_with_its_context(self):
+        variable, seen = contextvars.ContextVar("variable"), []
+        variable.set("mine")
+
+        async def handle(message):
+            await asyncio.sleep(0)
+            seen.append((message.data, asyncio.get_running_loop(), variable.get()))
+            worker.stop()
+
+        for handler in (handle, lambda message: handle(message)):
+            await self.queue.send("one")
+            worker = self.queue.work(handler)
+            await asyncio.wait_for(worker.arun(), PATIENCE)
+        self.assertEqual(seen, [("one", asyncio.get_running_loop(), "mine")] * 2)
+        self.assertEqual(self.stored(), [])
+
+    async def test_a_full_buffer_does_not_block_the_loop(self):
+        async with millrace.Client(buffer_bytes=1) as client:
+            queue = client.queue(self.queue.name)
+            await asyncio.gather(*(queue.send(n, key="k") for n in range(50)))
+        self.assertEqual(self.data(), list(range(50)))
+
+    async def test_a_loop_that_never_awaits_cannot_fill_the_memory(self):
+        program = f"""
+            import asyncio
+            async def main():
+                queue = millrace.Client({self.silent_url()!r}, timeout=600).queue("q")
+                try:
+                    for _ in range(400):
+                        queue.send("x" * (1 << 20))
+                except millrace.BufferFull:
+                    os._exit(7)
+                os._exit(1)
+            asyncio.run(main())"""
+        self.assertEqual(await asyncio.to_thread(self.start(program).wait, PATIENCE), 7)
+
+    async def test_a_cancelled_wait_does_not_withdraw_its_event(self):
+        futures = [self.queue.send(n, key="k") for n in range(3)]
+        self.assertFalse(futures[1].cancel())
+        asyncio.ensure_future(futures[1]).cancel()
+        await self.client.aflush()
+        self.assertEqual([it.result(0).sequence for it in futures], [1, 2, 3])
+
+    async def test_cancelling_a_receive_closes_its_connection(self):
+        arrived = asyncio.Queue()
+        server = await asyncio.start_server(lambda *it: arrived.put_nowait(it), "127.0.0.1", 0)
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with server, millrace.Client(url, timeout=3000, request_timeout=1000) as client:
+            receive = asyncio.ensure_future(client.queue("q").receive(wait=30))
+            reader, writer = await arrived.get()
+            await reader.readuntil(b"}")
+            receive.cancel()
+            self.assertEqual(await asyncio.wait_for(reader.read(), PATIENCE), b"")
+            writer.close()
+
+    async def test_cancelling_the_worker_cancels_handlers_and_releases_their_messages(self):
+        started, ended = asyncio.Event(), []
+
+        async def handle(message):
+            started.set()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                ended.append(message.cancelled.is_set())
+
+        await self.queue.send("one")
+        task = asyncio.create_task(self.queue.work(handle).arun())
+        await asyncio.wait_for(started.wait(), PATIENCE)
+        task.cancel()
+        with self.assertRaises(asyncio.CancelledError):
+            await task
+        self.assertEqual(ended, [True])
+        self.assertEqual([it.receive_count for it in await self.queue.receive()], [1])
+
+    async def test_a_handler_that_blocks_the_loop_keeps_its_lease(self):
+        async def handle(message):
+            time.sleep(13)  # noqa: ASYNC251 - the subject of the test
+            worker.stop()
+
+        await self.queue.send("one")
+        worker = self.queue.work(handle, lease=12)
+        await asyncio.wait_for(worker.arun(), PATIENCE)
+        self.assertEqual(self.stored(), [])
+
+    async def test_base_exceptions_of_handlers_are_nacks(self):
+        errors = [SystemExit(1), asyncio.CancelledError(), BaseException("\ud800")]
+
+        def handle(message):
+            if message.receive_count <= len(errors):
+                raise errors[message.receive_count - 1]
+            counts.append(message.receive_count)
+            worker.stop()
+
+        async def handle_async(message):
+            handle(message)
+
+        counts = []
+        for handler in (handle, handle_async):
+            await self.queue.send("one")
+            worker = self.queue.work(handler)
+            with self.assertNoLogs("asyncio"):
+                await asyncio.wait_for(worker.arun(), PATIENCE)
+        self.assertEqual(counts, [4, 4])
+
+
+class Threads(WithQueue, unittest.TestCase):
+    def test_a_callback_can_publish_into_a_full_buffer_but_neither_wait_nor_exit(self):
+        gate, refused = threading.Event(), []
+
+        def then(_):
+            futures = [queue.send(n) for n in (2, 3)]
+            try:
+                futures[0].result()
+            except RuntimeError as error:
+                refused.append(error)
+            sys.exit(1)
+
+        def token():
+            gate.wait()
+            return "any"
+
+        with self.assertLogs("concurrent.futures"):  # noqa: SIM117 - close before the check
+            with millrace.Client(buffer_bytes=1, token=token) as client:
+                queue = client.queue(self.queue.name)
+                queue.send(1).add_done_callback(then)
+                gate.set()
+        self.assertEqual((self.data(), len(refused)), ([1, 2, 3], 1))
+
+    def test_threads_share_a_client_and_keep_their_order(self):
+        def produce(key):
+            for n in range(100):
+                queue.send([key, n], key=key)
+
+        with millrace.Client(buffer_bytes=100_000) as client:
+            queue = client.queue(self.queue.name)
+            threads = [threading.Thread(target=produce, args=(key,)) for key in "abcd"]
+            for thread in threads:
+                thread.start()
+            for thread in threads:
+                thread.join()
+        data = self.data()
+        for key in "abcd":
+            self.assertEqual([n for k, n in data if k == key], list(range(100)))
+
+    def test_a_closed_or_forgotten_client_ends_its_thread(self):
+        for end in (millrace.Client.close, lambda _: None):
+            before, client = set(threading.enumerate()), millrace.Client()
+            client.queue(self.queue.name).send(1).result()
+            threads = set(threading.enumerate()) - before
+            self.assertTrue(threads)
+            end(client)
+            del client
+            gc.collect()
+            for thread in threads:
+                thread.join(PATIENCE)
+                self.assertFalse(thread.is_alive())
+        self.client.close()
+        self.assertRaises(millrace.Closed, self.queue.send, 1)
+
+    def test_bad_arguments_fail_at_once(self):
+        self.assertRaises(TypeError, self.queue.send, object())
+        self.assertRaises(TypeError, self.queue.send, 1, priority=3)
+        self.assertRaises(ValueError, self.queue.send, float("nan"))
+        self.assertRaises(ValueError, self.queue.send, "\ud800")
+        self.assertRaises(ValueError, self.queue.send, 1, extensions={"data": "other"})
+        self.assertRaises(ValueError, self.queue.work, print, concurrency=0)
+        self.assertRaises(ValueError, millrace.Retry, seconds=-1)
+        self.assertRaises(ValueError, self.client.request, "GET", "v1/queues")
+
+    def test_a_number_that_python_cannot_parse_does_not_fail_the_receive(self):
+        self.client.request("POST", f"{self.path}/messages", b"9" * 5000).result()
+        self.assertEqual([str(it.data) for it in self.queue.receive().result()], ["9" * 5000])
+
+    def test_the_error_of_a_token_function_is_not_quoted(self):
+        def token():
+            raise KeyError("s3cret")
+
+        client = millrace.Client(token=token, timeout=1)
+        with client, self.assertRaises(millrace.AuthError) as caught:
+            client.request("GET", self.path).result()
+        self.assertNotIn("s3cret", str(caught.exception))
+
+    def test_a_stop_collects_a_response_that_is_on_its_way(self):
+        """The worker half-closes its long poll, so this needs no `attempt`."""
+        self.queue.send("one").result()
+        leased = self.client.request("POST", f"{self.path}/receive", {}).result()
+        server, handled = socket.create_server(("127.0.0.1", 0)), []
+        self.addCleanup(server.close)
+        urls = [f"http://127.0.0.1:{server.getsockname()[1]}"]
+        with millrace.Client(urls, timeout=600, request_timeout=200) as client:
+            worker = client.queue("q").work(handled.append, lease=1200)
+            threading.Thread(target=worker.run, daemon=True).start()
+            server.settimeout(PATIENCE)
+            for answer in (leased, {"released": 1, "failed": []}):
+                connection, request = server.accept()[0], b""
+                with connection:
+                    while not request.endswith(b"}"):
+                        request += connection.recv(4096)
+                    if answer is leased:
+                        worker.stop()
+                        self.assertEqual(connection.recv(1), b"")
+                    head = "HTTP/1.0 200 OK\r\ncontent-type: application/json\r\n\r\n"
+                    connection.sendall((head + json.dumps(answer)).encode())
+        self.assertIn(b"/release ", request)
+        self.assertIn(leased["messages"][0]["receipt"].encode(), request)
+        self.assertEqual(handled, [])
+
+
+class Processes(WithQueue, unittest.TestCase):
+    def test_an_exit_without_flush_sends_the_buffer(self):
+        self.assertEqual(self.start("for n in range(3): queue.send(n)").wait(PATIENCE), 0)
+        self.assertEqual(self.data(), [0, 1, 2])
+
+    def test_a_child_has_its_own_connections_and_does_not_repeat_the_buffer(self):
+        program = """
+            queue.send("before").result()
+            queue.send("buffered")
+            if child := os.fork():
+                assert os.waitpid(child, 0)[1] == 0
+            queue.send("parent" if child else "child").result()"""
+        self.assertEqual(self.start(program).wait(PATIENCE), 0)
+        self.assertEqual(sorted(self.data()), ["before", "buffered", "child", "parent"])
+
+    def test_signals_let_running_handlers_finish(self):
+        program = """
+            def handle(message):
+                os.kill(os.getpid(), message.data)
+                time.sleep(0.5)
+            queue.work(handle, grace=600).run()"""
+        for number in (signal.SIGINT, signal.SIGTERM):
+            self.queue.send(int(number)).result()
+            self.assertEqual(self.start(program).wait(PATIENCE), 0)
+            self.assertEqual(self.stored(), [])
+
+    def test_handlers_that_ignore_their_cancellation_do_not_block_the_exit(self):
+        program = """
+            import asyncio
+            def blocking(message):
+                worker.stop(0)
+                time.sleep(3600)
+            async def stubborn(message):
+                worker.stop(0)
+                while True:
+                    try:
+                        await asyncio.sleep(3600)
+                    except asyncio.CancelledError:
+                        pass
+            sys.stderr = None
+            worker = queue.work(%s)
+            worker.run()"""
+        self.queue.send("one").result()
+        for handler in ("blocking", "stubborn"):
+            self.assertEqual(self.start(program % handler).wait(PATIENCE), 0)
+        self.assertEqual([it.receive_count for it in self.queue.receive().result()], [1])
+
+    def test_the_package_is_installed_with_its_types(self):
+        self.assertIn("site-packages", millrace.__file__)
+        self.assertTrue(Path(millrace.__file__).with_name("py.typed").is_file())
+
+
+class Tracing(WithQueue, unittest.TestCase):
+    def test_the_handler_runs_in_a_child_of_the_producer_span(self):
+        exporter, provider, current = InMemorySpanExporter(), TracerProvider(), []
+        provider.add_span_processor(SimpleSpanProcessor(exporter))
+        trace.set_tracer_provider(provider)
+
+        def handle(message):
+            current.append(trace.get_current_span().get_span_context().span_id)
+            worker.stop()
+
+        with trace.get_tracer("test").start_as_current_span("outer"):
+            self.queue.send("one").result()
+        worker = self.queue.work(handle)
+        worker.run()
+        spans = {it.kind.name: it for it in exporter.get_finished_spans()}
+        self.assertEqual(spans["PRODUCER"].parent.span_id, spans["INTERNAL"].context.span_id)
+        self.assertEqual(spans["CONSUMER"].parent.span_id, spans["PRODUCER"].context.span_id)
+        self.assertEqual(current, [spans["CONSUMER"].context.span_id])
