@@ -1,0 +1,146 @@
+package millrace
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// response is the outcome of an attempt. Its status is zero if no node answered.
+type response struct {
+	status     int
+	body       []byte
+	requestID  string
+	retryAfter time.Duration
+	err        *Error
+}
+
+// decode reads a successful response. The broker always sends the list, which is part of target.
+func decode[T any](r *response, target any, list *[]T) *Error {
+	if r.err == nil && (json.Unmarshal(r.body, target) != nil || *list == nil) {
+		return failure(ErrBadAddress, "the response is not from a Millrace broker; check the URL")
+	}
+	return r.err
+}
+
+// exchange makes one HTTP request, and gives up when the node has been silent for too long.
+func exchange(caller context.Context, conns *http.Transport, node string, r request) *response {
+	ctx, cancel := context.WithCancel(caller)
+	defer cancel()
+	silence := time.AfterFunc(r.timeout, cancel)
+	defer silence.Stop()
+	var connected atomic.Bool
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		// net/http takes a second connection only if the first cannot have had an effect.
+		GetConn: func(string) { connected.Store(false) },
+		GotConn: func(got httptrace.GotConnInfo) {
+			connected.Store(true)
+			silence.Reset(r.timeout)
+			if r.poll != nil {
+				go r.poll.watch(ctx, got.Conn)
+			}
+		},
+		WroteRequest: func(httptrace.WroteRequestInfo) { silence.Reset(r.timeout + r.wait) },
+	})
+	sent, err := http.NewRequestWithContext(traced, r.method, node+r.path, bytes.NewReader(r.body))
+	if err != nil {
+		return &response{err: failure(ErrInvalidArgument, "the method or the path is malformed")}
+	}
+	sent.Header = r.header
+	answer, err := conns.RoundTrip(sent)
+	if err == nil {
+		defer answer.Body.Close()
+		var body bytes.Buffer
+		for err == nil {
+			silence.Reset(r.timeout)
+			_, err = io.CopyN(&body, answer.Body, 32<<10)
+		}
+		if err == io.EOF {
+			return interpret(node, answer, body.Bytes())
+		}
+	}
+	if caller.Err() != nil {
+		stopped := interrupted(caller)
+		stopped.inDoubt = connected.Load()
+		return &response{err: stopped}
+	}
+	// A timeout of the dialer would pass for the end of the caller's context.
+	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+		err = errors.New("timed out")
+	}
+	return &response{err: connectionError(node, err, connected.Load())}
+}
+
+// watch ends a long poll with a half-close. Unlike a close, that lets a response on its way arrive.
+func (l *pollLine) watch(ctx context.Context, conn net.Conn) {
+	select {
+	case <-ctx.Done():
+	case <-l.hangUp:
+		if secure, ok := conn.(*tls.Conn); ok {
+			conn = secure.NetConn()
+		}
+		if tcp, ok := conn.(*net.TCPConn); ok {
+			_ = tcp.CloseWrite() // If it fails, the connection has already ended.
+		}
+	}
+}
+
+func interpret(node string, answer *http.Response, body []byte) *response {
+	status := answer.StatusCode
+	r := &response{status: status, body: body, requestID: answer.Header.Get("X-Request-Id")}
+	// This gives 0 for a date, and its maximum for a number that is too large.
+	seconds, _ := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 32)
+	r.retryAfter = time.Duration(seconds) * time.Second
+	var document problem
+	switch {
+	case status < 300 || status == 304:
+	case status >= 400 && json.Unmarshal(body, &document) == nil && document.Code != "":
+		document.Status = status
+		r.err = document.toError(r)
+	case status >= 500, status == 401, status == 403, status == 408, status == 413, status == 429:
+		detail := "a proxy at " + node + " failed"
+		r.err = problem{fmt.Sprint("http_", status), detail, status}.toError(r)
+		// Only the broker's own 503 promises that nothing has happened.
+		r.err.inDoubt = status >= 500
+	default:
+		const format = "%s answers %d, and not as a Millrace broker; check the URL"
+		r.err = failure(ErrBadAddress, format, node, status)
+		r.err.Status = status
+	}
+	return r
+}
+
+var certificateAlert = regexp.MustCompile(`remote error: tls: .*(certificate|decrypting)`)
+
+// connectionError goes by texts, since Go 1.19 has no types for most of these causes.
+func connectionError(node string, cause error, connected bool) *Error {
+	switch {
+	case !connected && strings.Contains(cause.Error(), "x509: "):
+		const format = "the certificate of %s is not trusted: %w; check CAFile"
+		return failure(ErrCertificate, format, node, cause)
+	case certificateAlert.MatchString(cause.Error()):
+		const format = "%s refused the client's certificate: %w; check CertFile"
+		return failure(ErrCertificate, format, node, cause)
+	case !connected && errors.As(cause, new(tls.RecordHeaderError)):
+		return failure(ErrBadAddress, "%s does not speak TLS; check the scheme and the port", node)
+	case strings.Contains(cause.Error(), "malformed HTTP"):
+		return failure(ErrBadAddress, "%s does not speak HTTP; check the port, or use https", node)
+	case !connected:
+		return failure(ErrUnavailable, "cannot connect to %s: %w", node, cause)
+	}
+	err := failure(ErrUnavailable, "no response from %s: %w", node, cause)
+	err.inDoubt = true
+	return err
+}

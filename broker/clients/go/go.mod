@@ -1,0 +1,3 @@
+module millrace.invalid/client
+
+go 1.19

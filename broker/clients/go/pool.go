@@ -1,0 +1,284 @@
+package millrace
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// How long the message of a cancelled handler stays leased, so that the handler can return first.
+const windDown = 5 * time.Second
+
+// job is a message. It occupies a slot until its lease is over and its handler has returned.
+type job struct {
+	message      *Message
+	receipt, key string    // Copies, since the handler may change its message.
+	renewed      time.Time // When the request that set the lease was sent. It began no earlier.
+	since        time.Time // When it arrived, and then when its handler started.
+
+	started, running, cancelled bool
+	leased, settling            bool
+	cancel                      context.CancelFunc
+	// How to settle it when its cancelled handler returns, and when to stop waiting for that.
+	parting   verdict
+	partingAt time.Time
+}
+
+// pool is a running worker. One goroutine owns its state. Requests and handlers run in others,
+// and send it a function that applies their result. After each change, review starts what is due.
+type pool struct {
+	*Worker
+	leases     leases
+	polls      *pollLine
+	requestCtx context.Context
+	handlerCtx context.Context
+	results    chan func()
+	requests   sync.WaitGroup
+
+	now, next time.Time // Of this review and the next.
+	stopping  bool
+	graceOver bool
+	giveUpAt  time.Time
+	err       *Error
+
+	jobs      []*job
+	acks      []*job // Those that wait for a request.
+	acking    bool
+	receiver  receiver
+	extension activity
+}
+
+// activity is a kind of request of which one is in flight at a time.
+type activity struct {
+	busy      bool
+	failures  int
+	notBefore time.Time
+}
+
+func runPool(ctx context.Context, w *Worker) *Error {
+	client, t := w.queue.client, w.queue.client.transport
+	requestCtx, endRequests := context.WithCancel(client.ctx)
+	handlerCtx, endHandlers := context.WithCancel(valuesOf{ctx})
+	p := &pool{
+		Worker: w, requestCtx: requestCtx, handlerCtx: handlerCtx, results: make(chan func()),
+		// A frozen node must leave time to try the others before a lease ends.
+		leases: leases{t, w.queue.path, least(t.config.RequestTimeout, w.options.Lease/6)},
+		polls:  &pollLine{t.newConns(), w.stopped},
+	}
+	defer func() {
+		endHandlers()
+		endRequests()
+		p.requests.Wait()
+		p.polls.conns.CloseIdleConnections()
+	}()
+	ended, closing := ctx.Done(), client.closing
+	for requestCtx.Err() == nil {
+		if isClosed(ended) || isClosed(closing) {
+			w.Stop(w.options.Grace)
+			ended, closing = nil, nil
+		}
+		if p.review(); p.isFinished() {
+			return p.err
+		}
+		timer := time.NewTimer(time.Until(p.next))
+		select {
+		case apply := <-p.results:
+			apply()
+			p.applyReady()
+		case <-timer.C:
+		case <-w.wake:
+		case <-ended:
+		case <-closing:
+		case <-requestCtx.Done():
+		}
+		timer.Stop()
+	}
+	return closedError()
+}
+
+// applyReady lets results that arrive together share a review, and their acks a request.
+func (p *pool) applyReady() {
+	for {
+		select {
+		case apply := <-p.results:
+			apply()
+		default:
+			return
+		}
+	}
+}
+
+// spawn runs a request in the background, and what that returns on the pool's goroutine.
+func (p *pool) spawn(request func(context.Context) (apply func())) {
+	p.requests.Add(1)
+	go func() {
+		defer p.requests.Done()
+		p.report(request(p.requestCtx))
+	}()
+}
+
+func (p *pool) report(apply func()) {
+	if p.requestCtx.Err() != nil {
+		return
+	}
+	select {
+	case p.results <- apply:
+	case <-p.requestCtx.Done():
+	}
+}
+
+// reached reports whether a time has come. If not, the next review will be no later.
+func (p *pool) reached(at time.Time) bool {
+	if at.After(p.now) && at.Before(p.next) {
+		p.next = at
+	}
+	return !at.After(p.now)
+}
+
+func (p *pool) fail(err *Error) {
+	setDefault(&p.err, err)
+	p.Stop(p.options.Grace)
+}
+
+func (p *pool) warn(subject string, detail any) {
+	p.leases.transport.warn(subject+" "+p.queue.path, detail)
+}
+
+func (p *pool) review() {
+	graceEnds, stopping := p.stopState()
+	p.now = time.Now()
+	p.next = p.now.Add(time.Minute)
+	p.stopping, p.graceOver = stopping, stopping && p.reached(graceEnds)
+	for _, j := range p.jobs {
+		p.reviewJob(j)
+	}
+	p.jobs = filter(p.jobs, func(j *job) bool { return j.leased || j.running })
+	p.startHandlers()
+	p.receiveIfDue()
+	p.ackIfDue()
+	p.extendIfDue()
+	if !p.stopping && p.isStuck() {
+		p.fail(failure(ErrHandlersStuck, "the handlers of %s ignore their context", p.queue.path))
+	}
+}
+
+func (p *pool) reviewJob(j *job) {
+	if !j.leased || j.settling {
+		return
+	}
+	timedOut := p.reached(j.since.Add(p.options.HandlerTimeout))
+	switch {
+	case p.reached(j.renewed.Add(p.options.Lease)):
+		p.lose(j, "it could not be extended in time")
+	case !j.started:
+		if p.stopping || timedOut {
+			p.settle(j, verdict{verb: "release"})
+		}
+	case j.cancelled:
+		if p.reached(j.partingAt) {
+			p.settle(j, j.parting)
+		}
+	case timedOut:
+		reason := fmt.Sprint("the handler timed out after ", p.options.HandlerTimeout)
+		p.warn("cancelling a handler of", reason)
+		p.dismiss(j, verdict{verb: "nack", Reason: reason})
+	case p.graceOver:
+		p.dismiss(j, verdict{verb: "release"})
+	}
+}
+
+func (p *pool) dismiss(j *job, parting verdict) {
+	j.cancelled, j.parting, j.partingAt = true, parting, p.now.Add(windDown)
+	j.cancel()
+	p.reached(j.partingAt)
+}
+
+func (p *pool) lose(j *job, why string) {
+	j.leased = false
+	p.warn("lost a lease of", why)
+	if j.running {
+		j.cancelled = true
+		j.cancel()
+	}
+}
+
+func (p *pool) startHandlers() {
+	// The broker frees a key when its lease ends, although a cancelled handler may still run.
+	// Messages that a subscription delivered without a key are ordered too, under its name.
+	busy := map[string]bool{}
+	for _, j := range p.jobs {
+		if p.options.Ordered && j.running && (j.key != "" || j.cancelled) {
+			busy[j.key] = true
+		}
+	}
+	for _, j := range p.jobs {
+		if !j.started && !j.settling && !busy[j.key] {
+			busy[j.key] = p.options.Ordered && j.key != ""
+			p.start(j)
+		}
+	}
+}
+
+func (p *pool) start(j *job) {
+	ctx, cancel := context.WithCancel(WithTrace(p.handlerCtx, j.message.Trace))
+	j.started, j.running, j.since, j.cancel = true, true, p.now, cancel
+	p.reached(j.since.Add(p.options.HandlerTimeout))
+	go p.call(ctx, j.message, func(outcome verdict) {
+		cancel()
+		p.report(func() {
+			j.running = false
+			if j.cancelled {
+				outcome = j.parting // Returning does not mean that it has done its work.
+			}
+			if j.leased && !j.settling {
+				p.settle(j, outcome)
+			}
+		})
+	})
+}
+
+// freeSlots does not count a message whose ack can go with the receive.
+func (p *pool) freeSlots() int { return p.options.Concurrency - len(p.jobs) + len(p.acks) }
+
+func (p *pool) isStuck() bool {
+	var latest time.Time
+	for _, j := range p.jobs {
+		if j.settling {
+			return false
+		}
+		if j.running && j.since.After(latest) {
+			latest = j.since
+		}
+	}
+	return !latest.IsZero() && p.freeSlots() <= 0 &&
+		p.reached(latest.Add(p.options.HandlerTimeout).Add(greatest(p.options.Grace, windDown)))
+}
+
+func (p *pool) isFinished() bool {
+	if !p.stopping {
+		return false
+	}
+	leased := filter(p.jobs, func(j *job) bool { return j.leased })
+	if len(leased) == 0 && !p.receiver.busy {
+		return true
+	}
+	if p.giveUpAt.IsZero() && len(filter(leased, func(j *job) bool { return !j.settling })) == 0 {
+		// With the broker away, a stop waits no longer than a lease lasts.
+		p.giveUpAt = p.now.Add(least(p.options.Lease, p.leases.transport.config.Timeout))
+	}
+	if p.giveUpAt.IsZero() || !p.reached(p.giveUpAt) {
+		return false
+	}
+	p.warn("stopped working on", fmt.Sprint(len(leased), " messages are not settled"))
+	return true
+}
+
+func filter(jobs []*job, keep func(*job) bool) (kept []*job) {
+	for _, j := range jobs {
+		if keep(j) {
+			kept = append(kept, j)
+		}
+	}
+	return kept
+}

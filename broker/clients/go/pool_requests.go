@@ -1,0 +1,237 @@
+package millrace
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	pollSecondsMax = 20
+	// Between the starts of two long polls that return nothing.
+	pollInterval = 500 * time.Millisecond
+)
+
+type receiver struct {
+	activity
+	polling bool // The request in flight may wait.
+	// The name of an ordered receive. A response uses it up: after a release, it would repeat a
+	// receipt.
+	attempt       string
+	mayHoldLeases bool // An attempt under this name may have leased messages.
+	recoveries    int
+}
+
+func (p *pool) receiveIfDue() {
+	r := &p.receiver
+	switch {
+	case r.busy:
+	case !p.stopping:
+		if p.freeSlots() > 0 && p.reached(r.notBefore) {
+			p.receive()
+		}
+	case r.attempt != "" && r.mayHoldLeases && r.recoveries < len(p.leases.transport.config.URLs):
+		// Asks what a receive without a response has leased, in order to release it.
+		r.recoveries++
+		p.receive()
+	}
+}
+
+func (p *pool) receive() {
+	r, acks := &p.receiver, p.acks
+	body := receiveBody{
+		Max: greatest(p.freeSlots(), 1), Lease: seconds(p.options.Lease), Ack: receiptsOf(acks),
+	}
+	if p.options.Ordered {
+		setDefault(&r.attempt, newUUID())
+		body.Attempt = r.attempt
+		if p.leases.transport.supports("max_per_key") {
+			body.MaxPerKey = 1
+		} else {
+			body.Max = 1
+		}
+	}
+	how := request{urgent: true}
+	// Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
+	if len(acks) == 0 && !p.stopping {
+		body.Wait, how.poll = least(body.Lease/3, pollSecondsMax), p.polls
+	}
+	p.acks, r.busy, r.polling = nil, true, body.Wait > 0
+	p.spawn(func(ctx context.Context) func() {
+		sent := time.Now()
+		messages, failed, err := p.leases.receive(ctx, body, how)
+		return func() {
+			if err != nil {
+				p.send(acks, verdict{verb: "ack"}, true)
+				p.receiveFailed(body, err)
+				return
+			}
+			p.confirm(acks, failed)
+			*r = receiver{}
+			if body.Wait > 0 && len(messages) == 0 {
+				r.notBefore = sent.Add(pollInterval)
+			}
+			for _, m := range messages {
+				p.jobs = append(p.jobs, &job{
+					message: m, receipt: m.Receipt, key: m.Key,
+					renewed: sent, since: time.Now(), leased: true,
+				})
+			}
+		}
+	})
+}
+
+func (p *pool) receiveFailed(body receiveBody, err *Error) {
+	r := &p.receiver
+	r.busy = false
+	switch {
+	case body.MaxPerKey > 0 && p.leases.transport.dropIfUnsupported("max_per_key", err):
+		// The next attempt goes without it, under the same name.
+	case r.recoveries > 0:
+		// The leases, if there are any, end by themselves.
+	case err.transient:
+		if !isClosed(p.stopped) {
+			p.warn("retrying requests to", err)
+		}
+		r.failures++
+		r.mayHoldLeases = r.mayHoldLeases || err.inDoubt || err.Status == 503
+		pause := greatest(backoff(r.failures), least(err.askedPause(), 30*time.Second))
+		r.notBefore = time.Now().Add(pause)
+	default:
+		if body.MaxPerKey > 0 && err.Code == "conflicting_settings" {
+			err.Detail = "Ordered needs a FIFO queue: " + err.Detail
+		}
+		r.mayHoldLeases = false
+		p.fail(err)
+	}
+}
+
+// confirm applies the results of the acks that a receive carried.
+func (p *pool) confirm(acks []*job, failed []failedReceipt) {
+	codes := codesOf(failed)
+	var again []*job
+	for _, j := range acks {
+		switch code := codes[j.receipt]; {
+		case code == "":
+			j.leased, j.settling = false, false
+		case isLost(code):
+			j.settling = false
+			p.lose(j, "it ended before the ack")
+		default:
+			again = append(again, j)
+		}
+	}
+	p.send(again, verdict{verb: "ack"}, true)
+}
+
+func (p *pool) settle(j *job, outcome verdict) {
+	j.settling = true
+	if outcome.verb == "ack" {
+		p.acks = append(p.acks, j)
+	} else {
+		p.send([]*job{j}, outcome, false)
+	}
+}
+
+// ackIfDue gives acks a request of their own, unless a receive is about to leave.
+func (p *pool) ackIfDue() {
+	receiveFollows := p.receiver.busy && !p.receiver.polling && !p.stopping
+	if len(p.acks) == 0 || p.acking || receiveFollows {
+		return
+	}
+	acks := p.acks
+	p.acks, p.acking = nil, true
+	p.spawn(func(ctx context.Context) func() {
+		apply := p.sendNow(ctx, acks, verdict{verb: "ack"}, false)
+		return func() {
+			p.acking = false
+			apply()
+		}
+	})
+}
+
+func (p *pool) send(jobs []*job, outcome verdict, inDoubt bool) {
+	if len(jobs) > 0 {
+		p.spawn(func(ctx context.Context) func() { return p.sendNow(ctx, jobs, outcome, inDoubt) })
+	}
+}
+
+// sendNow runs in the background, and settles the jobs however long the broker is away.
+func (p *pool) sendNow(ctx context.Context, jobs []*job, outcome verdict, inDoubt bool) func() {
+	tries := &retries{inDoubt: inDoubt}
+	lost, err := p.leases.settle(ctx, outcome, receiptsOf(jobs), tries)
+	return func() {
+		for _, j := range jobs {
+			j.leased, j.settling = false, false
+		}
+		switch {
+		case err != nil && err.last != nil:
+			p.fail(err.last) // The cause says more than that the outcome is unknown.
+		case err != nil:
+			p.fail(err)
+		case len(lost) > 0 && (outcome.verb == "ack" || !tries.inDoubt):
+			p.warn("lost a lease of", "it ended before the "+outcome.verb)
+		}
+	}
+}
+
+// extendIfDue extends all leases as soon as a third of one has passed.
+func (p *pool) extendIfDue() {
+	e, lease := &p.extension, p.options.Lease
+	isDue := func(j *job) bool { return j.leased && p.reached(j.renewed.Add(lease/3)) }
+	if e.busy || len(filter(p.jobs, isDue)) == 0 || !p.reached(e.notBefore) {
+		return
+	}
+	e.busy = true
+	jobs := filter(p.jobs, func(j *job) bool { return j.leased })
+	body := verdict{verb: "extend", Receipts: receiptsOf(jobs), Lease: ref(seconds(lease))}
+	p.spawn(func(ctx context.Context) func() {
+		sent := time.Now()
+		failed, err := p.leases.apply(ctx, body, request{urgent: true})
+		return func() {
+			if err == nil && p.renew(jobs, codesOf(failed), sent) {
+				*e = activity{}
+				return
+			}
+			e.busy = false
+			e.failures++
+			e.notBefore = time.Now().Add(least(backoff(e.failures), lease/12))
+			if err != nil && err.transient {
+				p.warn("retrying requests to", err)
+			} else if err != nil {
+				p.fail(err)
+			}
+		}
+	})
+}
+
+// renew applies the results of an extension, and reports whether all were final.
+func (p *pool) renew(jobs []*job, codes map[string]string, sent time.Time) bool {
+	complete := true
+	for _, j := range jobs {
+		switch code := codes[j.receipt]; {
+		// If it is being settled, that request reports the loss or has caused it.
+		case code == "", isLost(code) && j.settling:
+			j.renewed = sent
+		case !isLost(code):
+			complete = false
+		case j.leased:
+			p.lose(j, code)
+		}
+	}
+	return complete
+}
+
+func receiptsOf(jobs []*job) (receipts []string) {
+	for _, j := range jobs {
+		receipts = append(receipts, j.receipt)
+	}
+	return receipts
+}
+
+func codesOf(failed []failedReceipt) map[string]string {
+	codes := map[string]string{}
+	for _, it := range failed {
+		codes[it.Receipt] = it.Code
+	}
+	return codes
+}

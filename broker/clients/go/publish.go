@@ -1,0 +1,81 @@
+package millrace
+
+import (
+	"context"
+	"net/url"
+)
+
+// Topic is a topic of the broker.
+type Topic struct {
+	client *Client
+	path   string
+}
+
+// Topic returns the topic with this name. It sends no request.
+func (c *Client) Topic(name string) *Topic {
+	return &Topic{c, "/v1/topics/" + url.PathEscape(name)}
+}
+
+// Publish stores an event, and waits for the result. Concurrent calls share a request.
+func (t *Topic) Publish(ctx context.Context, event Event) (Accepted, error) {
+	return t.client.publish(ctx, t.path, event)
+}
+
+// PublishAsync puts an event into the buffer. It waits only while that is full, and ctx bounds
+// only this wait. The event's data may be changed once it returns.
+func (t *Topic) PublishAsync(ctx context.Context, event Event) (*Pending, error) {
+	return t.client.submit(ctx, t.path, event)
+}
+
+// Send is like [Topic.Publish].
+func (q *Queue) Send(ctx context.Context, event Event) (Accepted, error) {
+	return q.client.publish(ctx, q.path, event)
+}
+
+// SendAsync is like [Topic.PublishAsync].
+func (q *Queue) SendAsync(ctx context.Context, event Event) (*Pending, error) {
+	return q.client.submit(ctx, q.path, event)
+}
+
+// Pending is an event in the buffer. It cannot be withdrawn, which would leave a gap in its key.
+type Pending struct {
+	done     chan struct{}
+	accepted Accepted
+	err      *Error
+}
+
+// Done is closed when the event has its result.
+func (p *Pending) Done() <-chan struct{} { return p.done }
+
+// Wait returns the result. If ctx ends first, the error is [ErrOutcomeUnknown], since the event
+// is still on its way. Wait can be called again.
+func (p *Pending) Wait(ctx context.Context) (Accepted, error) {
+	select {
+	case <-p.done:
+	case <-ctx.Done():
+		if !isClosed(p.done) {
+			return Accepted{}, unknown(interrupted(ctx))
+		}
+	}
+	return p.accepted, p.err.orNil()
+}
+
+func (c *Client) publish(ctx context.Context, path string, event Event) (Accepted, error) {
+	pending, err := c.submit(ctx, path, event)
+	if err != nil {
+		return Accepted{}, err
+	}
+	return pending.Wait(ctx)
+}
+
+func (c *Client) submit(ctx context.Context, path string, event Event) (*Pending, error) {
+	if event.Trace.Parent == "" && event.Extensions["traceparent"] == nil {
+		event.Trace = c.transport.config.Trace(ctx)
+	}
+	body, key, err := event.encode()
+	if err != nil {
+		return nil, err
+	}
+	pending, err := c.producer.add(ctx, path+"/messages", key, body)
+	return pending, err.orNil()
+}

@@ -1,0 +1,98 @@
+package millrace
+
+import (
+	"context"
+	"net/url"
+	"time"
+)
+
+// Queue is a queue of the broker. The methods that settle messages fail with [ErrLeaseLost] if
+// leases have ended. Durations are rounded up to seconds, and reasons are cut to 256 bytes.
+type Queue struct {
+	client *Client
+	path   string
+}
+
+// Queue returns the queue with this name. It sends no request.
+func (c *Client) Queue(name string) *Queue {
+	return &Queue{c, "/v1/queues/" + url.PathEscape(name)}
+}
+
+// ReceiveOptions are the options of [Queue.Receive].
+type ReceiveOptions struct {
+	Max   int           // The most messages to return, by default 1.
+	Wait  time.Duration // How long to wait for the first.
+	Lease time.Duration // By default the queue's visibility_seconds.
+}
+
+// Receive leases messages. Nothing extends these leases: a [Worker] does.
+func (q *Queue) Receive(ctx context.Context, options ReceiveOptions) ([]*Message, error) {
+	setDefault(&options.Max, 1)
+	body := receiveBody{
+		Max: options.Max, Wait: seconds(options.Wait), Lease: seconds(options.Lease),
+	}
+	tries := q.client.retries(options.Wait)
+	tries.readOnly = true
+	for {
+		messages, _, err := q.leases().receive(ctx, body, request{})
+		if err == nil {
+			return messages, nil
+		}
+		if err := tries.after(ctx, err); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// Ack deletes messages.
+func (q *Queue) Ack(ctx context.Context, receipts ...string) error {
+	return q.settle(ctx, verdict{verb: "ack"}, receipts)
+}
+
+// Nack returns messages after the queue's retry_seconds. The reason may be empty.
+func (q *Queue) Nack(ctx context.Context, reason string, receipts ...string) error {
+	return q.settle(ctx, verdict{verb: "nack", Reason: reason}, receipts)
+}
+
+// NackAfter returns messages after a delay. The reason may be empty.
+func (q *Queue) NackAfter(
+	ctx context.Context, delay time.Duration, reason string, receipts ...string,
+) error {
+	nack := verdict{verb: "nack", Delay: ref(seconds(delay)), Reason: reason}
+	return q.settle(ctx, nack, receipts)
+}
+
+// Reject dead-letters messages, or deletes them if there is no dead-letter queue.
+func (q *Queue) Reject(ctx context.Context, reason string, receipts ...string) error {
+	return q.settle(ctx, verdict{verb: "reject", Reason: reason}, receipts)
+}
+
+// Extend makes leases end this long from now.
+func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...string) error {
+	return q.settle(ctx, verdict{verb: "extend", Lease: ref(seconds(lease))}, receipts)
+}
+
+// Release returns messages that were not tried, so that their receive does not count.
+func (q *Queue) Release(ctx context.Context, receipts ...string) error {
+	return q.settle(ctx, verdict{verb: "release"}, receipts)
+}
+
+func (q *Queue) leases() leases { return leases{transport: q.client.transport, path: q.path} }
+
+func (q *Queue) settle(ctx context.Context, v verdict, receipts []string) error {
+	tries := q.client.retries(0)
+	lost, err := q.leases().settle(ctx, v, receipts, tries)
+	if err != nil || len(lost) == 0 {
+		return err.orNil()
+	}
+	err = failure(ErrLeaseLost, "%d of %d receipts have no lease", len(lost), len(receipts))
+	err.Code = lost[0].Code
+	for _, it := range lost {
+		err.Receipts = append(err.Receipts, it.Receipt)
+	}
+	// An attempt without a response may be what ended the leases.
+	if tries.inDoubt && v.verb != "ack" && v.verb != "extend" {
+		return unknown(err)
+	}
+	return err
+}

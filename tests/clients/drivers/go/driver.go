@@ -1,0 +1,301 @@
+// Drives the Go library for the conformance suite. ../../README.md has the protocol.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	millrace "millrace.invalid/client"
+)
+
+type object = map[string]any
+
+type command struct {
+	Ref, Concurrency, Max                           int
+	Call                                            int64
+	Op, Topic, Queue, Outcome, Reason, Method, Path string
+	Token, CA, Cert                                 string
+	URLs, Receipts                                  []string
+	Ordered, Idempotent                             bool
+	Timeout, Lease, Wait                            seconds
+	Grace, Delay                                    *seconds
+	TokenFile                                       string  `json:"token_file"`
+	RequestTimeout                                  seconds `json:"request_timeout"`
+	HandlerTimeout                                  seconds `json:"handler_timeout"`
+	BufferBytes                                     int     `json:"buffer_bytes"`
+	Body                                            json.RawMessage
+	Event                                           struct {
+		ID, Type, Source, Subject, Key, Traceparent, Tracestate string
+
+		ContentType string `json:"content_type"`
+		Delay       seconds
+		Extensions  object
+		JSON, Text  *string
+		Base64      []byte
+	}
+}
+
+type seconds int64
+
+func (s seconds) duration() time.Duration { return time.Duration(s) * time.Second }
+
+// ErrRefused is last, since other kinds match it too.
+var kinds = []struct {
+	name string
+	err  error
+}{
+	{"InvalidArgument", millrace.ErrInvalidArgument}, {"BadAddress", millrace.ErrBadAddress},
+	{"CertificateError", millrace.ErrCertificate}, {"AuthError", millrace.ErrAuth},
+	{"Unavailable", millrace.ErrUnavailable}, {"OutcomeUnknown", millrace.ErrOutcomeUnknown},
+	{"NotFound", millrace.ErrNotFound}, {"TooLarge", millrace.ErrTooLarge},
+	{"QueueFull", millrace.ErrQueueFull}, {"RateLimited", millrace.ErrRateLimited},
+	{"LeaseLost", millrace.ErrLeaseLost}, {"EarlierEventFailed", millrace.ErrEarlierEventFailed},
+	{"HandlersStuck", millrace.ErrHandlersStuck}, {"Closed", millrace.ErrClosed},
+	{"Refused", millrace.ErrRefused},
+}
+
+var (
+	ctx        = context.Background()
+	output     sync.Mutex
+	numbers    atomic.Int64
+	calls      sync.Map // From the number of a call to the channel for its `finish`.
+	client     *millrace.Client
+	worker     *millrace.Worker
+	stopWorker context.CancelFunc
+)
+
+func main() {
+	input := json.NewDecoder(os.Stdin)
+	input.UseNumber()
+	for {
+		var c command
+		if err := input.Decode(&c); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		obey(c)
+	}
+}
+
+func emit(line object) {
+	output.Lock()
+	defer output.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (c command) reply(result any, err error) {
+	if err == nil {
+		emit(object{"ref": c.Ref, "ok": result})
+		return
+	}
+	shown := object{"text": err.Error()}
+	if details := new(millrace.Error); errors.As(err, &details) {
+		shown["code"], shown["status"] = details.Code, optional(details.Status)
+		shown["request_id"] = optional(details.RequestID)
+	}
+	for _, kind := range kinds {
+		if errors.Is(err, kind.err) {
+			shown["kind"] = kind.name
+			break
+		}
+	}
+	emit(object{"ref": c.Ref, "error": shown})
+}
+
+func optional[T comparable](value T) any {
+	if value == *new(T) {
+		return nil
+	}
+	return value
+}
+
+func obey(c command) {
+	switch c.Op {
+	case "connect":
+		c.reply(nil, connect(c))
+	case "ping":
+		c.reply(nil, nil)
+	case "publish":
+		publish(c)
+	case "work":
+		work(c)
+	case "stop":
+		if c.Grace == nil {
+			stopWorker()
+		} else {
+			worker.Stop(c.Grace.duration())
+		}
+		c.reply(nil, nil)
+	case "finish":
+		order, _ := calls.LoadAndDelete(c.Call)
+		order.(chan command) <- c
+		c.reply(nil, nil)
+	default:
+		go func(client *millrace.Client) { c.reply(block(client, c)) }(client)
+	}
+}
+
+func connect(c command) (err error) {
+	config := millrace.Config{
+		URLs: c.URLs, Token: c.Token, CAFile: c.CA, CertFile: c.Cert, BufferBytes: c.BufferBytes,
+		Timeout: c.Timeout.duration(), RequestTimeout: c.RequestTimeout.duration(),
+	}
+	if c.TokenFile != "" {
+		config.TokenFunc = func(context.Context) (string, error) {
+			text, err := os.ReadFile(c.TokenFile)
+			return string(text), err
+		}
+	}
+	client, err = millrace.NewClient(config)
+	return err
+}
+
+func publish(c command) {
+	e := c.Event
+	event := millrace.Event{
+		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Subject, Key: e.Key,
+		ContentType: e.ContentType, Delay: e.Delay.duration(), Extensions: e.Extensions,
+		Trace: millrace.Trace{Parent: e.Traceparent, State: e.Tracestate},
+	}
+	switch {
+	case e.JSON != nil:
+		event.Data = json.RawMessage(*e.JSON)
+	case e.Text != nil:
+		event.Data = *e.Text
+	case e.Base64 != nil:
+		event.Data = e.Base64
+	}
+	submit := client.Queue(c.Queue).SendAsync
+	if c.Topic != "" {
+		submit = client.Topic(c.Topic).PublishAsync
+	}
+	pending, err := submit(ctx, event)
+	if err != nil {
+		c.reply(nil, err)
+		return
+	}
+	go func() {
+		it, err := pending.Wait(ctx)
+		result := object{"id": it.ID, "sequence": it.Sequence, "duplicate": it.Duplicate}
+		if c.Topic != "" {
+			result["deliveries"] = it.Deliveries
+		}
+		c.reply(result, err)
+	}()
+}
+
+func work(c command) {
+	options := millrace.WorkerOptions{
+		Concurrency: c.Concurrency, Ordered: c.Ordered,
+		Lease: c.Lease.duration(), HandlerTimeout: c.HandlerTimeout.duration(),
+	}
+	if c.Grace != nil {
+		if options.Grace = c.Grace.duration(); options.Grace == 0 {
+			options.Grace = -1
+		}
+	}
+	running, stop := context.WithCancel(ctx)
+	worker, stopWorker = client.Queue(c.Queue).Worker(handle, options), stop
+	go func(worker *millrace.Worker) { c.reply(nil, worker.Run(running)) }(worker)
+}
+
+// block makes the calls that wait for their result.
+func block(client *millrace.Client, c command) (any, error) {
+	queue := client.Queue(c.Queue)
+	switch c.Op {
+	case "flush":
+		return nil, client.Flush(ctx)
+	case "close":
+		return nil, client.Close(ctx)
+	case "receive":
+		messages, err := queue.Receive(ctx, millrace.ReceiveOptions{
+			Max: c.Max, Wait: c.Wait.duration(), Lease: c.Lease.duration(),
+		})
+		shown := []object{}
+		for _, message := range messages {
+			shown = append(shown, show(message))
+		}
+		return shown, err
+	case "ack":
+		return nil, queue.Ack(ctx, c.Receipts...)
+	case "nack":
+		if c.Delay != nil {
+			return nil, queue.NackAfter(ctx, c.Delay.duration(), c.Reason, c.Receipts...)
+		}
+		return nil, queue.Nack(ctx, c.Reason, c.Receipts...)
+	case "reject":
+		return nil, queue.Reject(ctx, c.Reason, c.Receipts...)
+	case "extend":
+		return nil, queue.Extend(ctx, c.Lease.duration(), c.Receipts...)
+	case "release":
+		return nil, queue.Release(ctx, c.Receipts...)
+	case "request":
+		request := millrace.Request{Method: c.Method, Path: c.Path, Idempotent: c.Idempotent}
+		if c.Body != nil {
+			request.Body = c.Body
+		}
+		var result json.RawMessage
+		err := client.Do(ctx, request, &result)
+		return result, err
+	}
+	return nil, errors.New("unknown op " + c.Op)
+}
+
+func handle(ctx context.Context, message *millrace.Message) error {
+	number, order := numbers.Add(1), make(chan command, 1)
+	calls.Store(number, order)
+	emit(object{"call": number, "message": show(message)})
+	var c command
+	select {
+	case c = <-order:
+	case <-ctx.Done():
+		emit(object{"cancelled": number})
+		c = <-order
+	}
+	switch reason := errors.New(c.Reason); {
+	case c.Outcome == "ack":
+		return nil
+	case c.Outcome == "reject":
+		return millrace.Reject(reason)
+	case c.Outcome == "retry" && c.Delay != nil:
+		return millrace.RetryAfter(c.Delay.duration(), reason)
+	default:
+		return reason
+	}
+}
+
+func show(m *millrace.Message) object {
+	attributes := object{}
+	for name, value := range m.Event {
+		if name != "data" {
+			attributes[name] = value
+		}
+	}
+	shown := object{
+		"id": m.ID, "type": m.Type, "source": m.Source, "subject": optional(m.Subject),
+		"key": optional(m.Key), "content_type": optional(m.ContentType), "attributes": attributes,
+		"traceparent": optional(m.Trace.Parent), "tracestate": optional(m.Trace.State),
+		"receipt": m.Receipt, "sequence": m.Sequence, "receive_count": m.ReceiveCount,
+	}
+	switch {
+	case m.Data == nil:
+	case m.Event["data_base64"] != nil:
+		shown["base64"] = m.Data
+	case m.ContentType == "" || strings.Contains(m.ContentType, "json"):
+		shown["json"] = string(m.Data)
+	default:
+		shown["text"] = string(m.Data)
+	}
+	return shown
+}
