@@ -1,0 +1,163 @@
+// Events as producers write them and consumers read them.
+
+import { randomUUID } from 'node:crypto'
+import { isAnyArrayBuffer } from 'node:util/types'
+import { members, stringify } from './json.js'
+
+export interface EventOptions {
+  /** By default a random UUID. */
+  id?: string
+  /** By default `millrace.message`. */
+  type?: string
+  /** By default `/millrace/client`. */
+  source?: string
+  subject?: string
+  /** The `partitionkey`. Events with one key are stored in the order of the calls. */
+  key?: string
+  /** Until the event is delivered, by this machine's clock. */
+  delaySeconds?: number
+  /** By default text for a string, `application/octet-stream` for bytes, and otherwise JSON. */
+  contentType?: string
+  /** By default that of OpenTelemetry's current trace, if there is one. */
+  traceparent?: string
+  tracestate?: string
+  /** Further attributes, such as `priority` or `deduplicationid`. */
+  extensions?: Readonly<Record<string, string | number | boolean>>
+}
+
+/** The broker has stored the event. */
+export interface Accepted {
+  id: string
+  /** The event's number in its topic or queue. */
+  sequence: number
+  /** The number of messages that a topic made of it. Undefined for a queue. */
+  deliveries?: number
+  /** Whether deduplication recognized it. The numbers are then those of the original. */
+  duplicate: boolean
+}
+
+/** An event in its JSON form. */
+export interface CloudEvent {
+  id: string
+  type: string
+  source: string
+  subject?: string
+  datacontenttype?: string
+  partitionkey?: string | number | boolean
+  traceparent?: string
+  tracestate?: string
+  data_base64?: string
+  [attribute: string]: unknown
+}
+
+/** The origin of a dead letter. */
+export interface DeadLetter {
+  queue: string
+  reason: string
+  detail?: string
+}
+
+const RESERVED = /^(specversion|id|type|source|subject|datacontenttype|data|data_base64)$/
+
+export function bytesOf(data: unknown): Buffer | undefined {
+  if (ArrayBuffer.isView(data)) return Buffer.from(data.buffer, data.byteOffset, data.byteLength)
+  return isAnyArrayBuffer(data) ? Buffer.from(data) : undefined
+}
+
+/** The attributes of a new event. The broker checks their values. */
+export function newEvent(options: EventOptions): CloudEvent {
+  const { id, type, source, subject, key, contentType, traceparent, tracestate, ...rest } = options
+  const { delaySeconds, extensions, ...unknown } = rest
+  const [stray] = Object.keys(unknown)
+  if (stray) throw new TypeError(`${stray} is not an option of an event; use \`extensions\``)
+  const reserved = Object.keys(extensions ?? {}).find((it) => RESERVED.test(it))
+  if (reserved) throw new TypeError(`${reserved} cannot be an extension`)
+  const event: CloudEvent = {
+    specversion: '1.0',
+    id: id ?? randomUUID(),
+    type: type ?? 'millrace.message',
+    source: source ?? '/millrace/client',
+    time: new Date().toISOString(),
+    ...extensions,
+  }
+  const more = { subject, partitionkey: key, datacontenttype: contentType, traceparent, tracestate }
+  for (const [name, value] of Object.entries(more)) if (value != null) event[name] = value
+  if (delaySeconds) event.deliverat = new Date(Date.now() + delaySeconds * 1000).toISOString()
+  return event
+}
+
+export function encodeEvent(event: CloudEvent, data: unknown): string {
+  if (data == null) return stringify(event)
+  const bytes = bytesOf(data)
+  const type = typeof data === 'string' ? 'text/plain; charset=utf-8' : 'application/json'
+  const head = stringify({ datacontenttype: bytes ? 'application/octet-stream' : type, ...event })
+  const tail = bytes ? `"data_base64":"${bytes.toString('base64')}"` : `"data":${stringify(data)}`
+  return `${head.slice(0, -1)},${tail}}`
+}
+
+export interface Received {
+  event: CloudEvent
+  receipt: string
+  sequence: number
+  receive_count: number
+  dead_letter?: DeadLetter
+}
+
+/** A leased message. Nothing checks that its data is a `T`. */
+export class Message<T = unknown> {
+  /** The whole CloudEvent, with all extensions. */
+  readonly event: Readonly<CloudEvent>
+  /** Parsed JSON, a string, a `Buffer` or undefined. See `rawData` for integers beyond 2^53. */
+  readonly data: T
+  readonly id: string
+  readonly type: string
+  readonly source: string
+  readonly subject?: string
+  readonly key?: string
+  readonly contentType?: string
+  readonly traceparent?: string
+  readonly tracestate?: string
+  readonly receipt: string
+  readonly sequence: number
+  /** The number of this attempt, from 1. */
+  readonly receiveCount: number
+  readonly deadLetter?: DeadLetter
+  readonly #text: () => string
+
+  /** @internal */
+  constructor({ event, ...received }: Received, text: () => string) {
+    const { data, data_base64: base64 } = event
+    this.event = event
+    this.data = (base64 === undefined ? data : Buffer.from(base64, 'base64')) as T
+    this.id = event.id
+    this.type = event.type
+    this.source = event.source
+    this.subject = event.subject
+    this.key = event.partitionkey?.toString()
+    this.contentType = event.datacontenttype
+    this.traceparent = event.traceparent
+    this.tracestate = event.tracestate
+    this.receipt = received.receipt
+    this.sequence = received.sequence
+    this.receiveCount = received.receive_count
+    this.deadLetter = received.dead_letter
+    this.#text = text
+  }
+
+  /** The JSON text of the event, as the broker sent it. */
+  get rawEvent(): string {
+    return members(this.#text()).get('event')!
+  }
+
+  /** The JSON text of the data. Undefined for bytes, and without data. */
+  get rawData(): string | undefined {
+    return members(this.rawEvent).get('data')
+  }
+}
+
+/** The messages of a response. Its text is split only if the application asks for a part. */
+export function readMessages<T>(items: Received[], response: string): Message<T>[] {
+  let texts: Map<string | number, string> | undefined
+  const textOf = (at: number) => (texts ??= members(members(response).get('messages')!)).get(at)!
+  return items.map((it, at) => new Message<T>(it, () => textOf(at)))
+}

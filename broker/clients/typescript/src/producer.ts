@@ -1,0 +1,271 @@
+// Buffers and batches events, retries them, and keeps the order of each key.
+
+import { AsyncResource } from 'node:async_hooks'
+import { randomUUID } from 'node:crypto'
+import { setImmediate } from 'node:timers/promises'
+import { assertOurs, BufferFullError, EarlierEventFailedError, fromProblem } from './errors.js'
+import { MillraceError, outcomeUnknown, type Problem } from './errors.js'
+import type { Accepted } from './events.js'
+import type { Response } from './http.js'
+import { backoff, Bell, now, Retries } from './time.js'
+import type { Transport } from './transport.js'
+
+const BATCH_EVENTS = 1000
+const BATCH_BYTES = 512 << 10
+// What an event's promises and bookkeeping take, roughly.
+const EVENT_OVERHEAD = 2048
+// A call cannot block, so this bounds the memory of an application that never waits.
+const OVERDRAFT_BYTES = 256 << 20
+
+type Result = Accepted | MillraceError
+type Outcomes = Map<Pending, Result>
+
+interface Pending {
+  readonly path: string
+  readonly body: string
+  readonly bytes: number
+  readonly key?: string
+  readonly finish: (result: Result) => void
+  /** When it entered the buffer. */
+  since: number
+  refusals: number
+  notBefore: number
+}
+
+const isError = (it: Result) => it instanceof MillraceError
+const cost = (event: Pending) => event.bytes + EVENT_OVERHEAD
+
+/** The buffer of a client. */
+export class Producer {
+  readonly #destinations = new Map<string, Destination>()
+  readonly #admitted = new Bell()
+  // A batch must not run in the trace or asynchronous context of its first event.
+  readonly #scope = new AsyncResource('millrace.producer')
+  /** The events that wait for room, in the order of the calls. */
+  #outside: Pending[] = []
+  #outsideBytes = 0
+  #bytes = 0
+
+  constructor(readonly transport: Transport) {}
+
+  add(path: string, body: string, key?: string): Promise<Accepted> {
+    return new Promise((resolve, reject) => {
+      if (this.#outsideBytes > OVERDRAFT_BYTES) {
+        throw new BufferFullError('too many events are waiting; await results or `client.ready()`')
+      }
+      const finish = (result: Result) => (isError(result) ? reject(result) : resolve(result))
+      const bytes = Buffer.byteLength(body)
+      const event = { path, body, bytes, key, finish, since: 0, refusals: 0, notBefore: 0 }
+      this.#outside.push(event)
+      this.#outsideBytes += cost(event)
+      this.#admit()
+    })
+  }
+
+  async ready(): Promise<void> {
+    while (this.#outside.length) await this.#admitted.wait()
+  }
+
+  /** Reports the outcomes, and fails the events that wait behind a failed one. */
+  conclude(destination: Destination, outcomes: Outcomes): void {
+    const failed = new Map<string | undefined, MillraceError>()
+    for (const [event, result] of outcomes) {
+      this.#bytes -= cost(event)
+      event.finish(result)
+      if (isError(result)) failed.set(event.key, result)
+    }
+    const [first] = failed.values()
+    if (first) this.transport.settings.warn(`events for ${destination.path} failed`, first)
+    failed.delete(undefined)
+    const survives = (event: Pending, isInside: boolean) => {
+      const cause = event.path === destination.path && failed.get(event.key)
+      if (!cause) return true
+      if (isInside) this.#bytes -= cost(event)
+      else this.#outsideBytes -= cost(event)
+      const detail = `an earlier event with this key failed with ${cause.message}`
+      event.finish(new EarlierEventFailedError(detail, { cause }))
+      return false
+    }
+    if (failed.size) {
+      destination.waiting = destination.waiting.filter((it) => survives(it, true))
+      this.#outside = this.#outside.filter((it) => survives(it, false))
+    }
+    this.#admit()
+  }
+
+  #admit(): void {
+    let count = 0
+    for (const event of this.#outside) {
+      if (this.#bytes && this.#bytes + cost(event) > this.transport.settings.bufferBytes) break
+      count++
+      this.#bytes += cost(event)
+      this.#outsideBytes -= cost(event)
+      event.since = now()
+      const destination = this.#destinations.get(event.path) ?? this.#open(event.path)
+      destination.waiting.push(event)
+      destination.arrived.ring()
+    }
+    if (count) this.#outside.splice(0, count)
+    if (!this.#outside.length) this.#admitted.ring()
+  }
+
+  #open(path: string): Destination {
+    const destination = new Destination(this, path)
+    this.#destinations.set(path, destination)
+    void this.#scope.runInAsyncScope(() => destination.run(() => this.#destinations.delete(path)))
+    return destination
+  }
+}
+
+/** A topic or queue, for as long as it has events. One request is in flight at a time. */
+class Destination {
+  waiting: Pending[] = []
+  readonly arrived = new Bell()
+  readonly #transport: Transport
+  #lastAccepted = 0
+  #wasRefused = false
+
+  constructor(
+    private readonly producer: Producer,
+    readonly path: string,
+  ) {
+    this.#transport = producer.transport
+  }
+
+  async run(onIdle: () => void): Promise<void> {
+    for (;;) {
+      // Lets the calls of this turn of the event loop share the request.
+      await setImmediate()
+      if (!this.waiting.length) return onIdle()
+      const { batch, due } = this.#take()
+      if (!batch.length) {
+        await this.arrived.wait(due)
+        continue
+      }
+      const outcomes = await this.#deliver(batch).catch((cause: unknown) => {
+        const error = new MillraceError(`the response is not understood: ${String(cause)}`)
+        return this.#fail(batch, outcomeUnknown(error))
+      })
+      this.producer.conclude(this, outcomes)
+    }
+  }
+
+  /** Waiting behind events that the broker accepts uses up no time. */
+  #start(event: Pending): number {
+    return event.refusals ? event.since : Math.max(event.since, this.#lastAccepted)
+  }
+
+  #deadline(event: Pending): number {
+    return this.#start(event) + this.#transport.settings.timeout
+  }
+
+  /** The next batch, and when the first resting event is due. */
+  #take(): { batch: Pending[]; due: number } {
+    // An ordered batch stops at its first refusal, so a full queue would take a request per key.
+    const onePerKey = this.#wasRefused || !this.#transport.supports('ordered')
+    const batch: Pending[] = []
+    const passed: Pending[] = []
+    const blocked = new Set<string | undefined>()
+    const time = now()
+    let [bytes, due] = [1, Infinity]
+    for (const event of this.waiting) {
+      if (event.notBefore > time) due = Math.min(due, event.notBefore)
+      const mustWait = event.notBefore > time || blocked.has(event.key)
+      if (event.key !== undefined && (mustWait || onePerKey)) blocked.add(event.key)
+      if (!mustWait) bytes += event.bytes + 1
+      if (batch.length === BATCH_EVENTS || (bytes > BATCH_BYTES && batch.length)) break
+      if (mustWait) passed.push(event)
+      else batch.push(event)
+    }
+    this.waiting = passed.concat(this.waiting.slice(batch.length + passed.length))
+    return { batch, due }
+  }
+
+  /** Sends a batch. Returns the final outcomes, and puts the other events back. */
+  async #deliver(batch: Pending[]): Promise<Outcomes> {
+    const body = Buffer.from(`[${batch.map((it) => it.body).join()}]`)
+    const headers = {
+      'content-type': 'application/cloudevents-batch+json',
+      'idempotency-key': randomUUID(),
+    }
+    const keys = batch.flatMap((it) => it.key ?? [])
+    let query = new Set(keys).size < keys.length ? '?ordered=true' : ''
+    const retries = new Retries(Math.max(...batch.map((it) => this.#deadline(it))))
+    for (;;) {
+      try {
+        const path = this.path + query
+        const response = await this.#transport.attempt({ method: 'POST', path, body, headers })
+        return this.#judge(batch, readResults(response, retries.inDoubt), retries.inDoubt)
+      } catch (error) {
+        assertOurs(error)
+        if (query && this.#transport.dropIfUnsupported('ordered', error)) {
+          // Only the same bytes and key can reveal what an earlier attempt did.
+          query = ''
+          if (retries.inDoubt) continue
+          this.waiting = batch.concat(this.waiting)
+          return new Map()
+        }
+        try {
+          await retries.after(error)
+        } catch (final) {
+          const outcomes = this.#fail(batch, final as MillraceError)
+          // Others may have waited for an absent broker for their whole time.
+          const expired = this.waiting.filter((it) => this.#deadline(it) <= now())
+          if (error.transient) for (const event of expired) outcomes.set(event, error)
+          this.waiting = this.waiting.filter((it) => !outcomes.has(it))
+          return outcomes
+        }
+      }
+    }
+  }
+
+  #fail(batch: Pending[], error: MillraceError): Outcomes {
+    return new Map(batch.map((it) => [it, error]))
+  }
+
+  #judge(batch: Pending[], results: Result[], inDoubt: boolean): Outcomes {
+    if (results.length !== batch.length) throw new Error('it has a wrong number of results')
+    const time = now()
+    const lastAccepted = new Map<string | undefined, number>()
+    batch.forEach((event, at) => isError(results[at]) || lastAccepted.set(event.key, at))
+    if (lastAccepted.size) this.#lastAccepted = time
+    // One pause for all, so that they share their next request.
+    const pause = backoff(1 + Math.max(...batch.map((it) => it.refusals)))
+    const outcomes: Outcomes = new Map()
+    this.#wasRefused = false
+    for (const [at, event] of batch.entries()) {
+      const result = results[at]
+      // Without `ordered`, a later event may have been accepted. This one cannot follow it.
+      const isOvertaken = event.key !== undefined && (lastAccepted.get(event.key) ?? 0) > at
+      if (!isError(result) || isOvertaken) {
+        outcomes.set(event, result)
+        continue
+      }
+      if (result.code === 'not_attempted' || (result.code === 'plans_too_large' && at > 0)) continue
+      const notBefore = time + Math.max(pause, result.retryAfterSeconds)
+      if (result.transient && notBefore < this.#deadline(event)) {
+        Object.assign(event, { since: this.#start(event), notBefore, refusals: event.refusals + 1 })
+        this.#wasRefused = true
+      } else {
+        outcomes.set(event, inDoubt && !lastAccepted.size ? outcomeUnknown(result) : result)
+      }
+    }
+    this.waiting = batch.filter((it) => !outcomes.has(it)).concat(this.waiting)
+    return outcomes
+  }
+}
+
+/** The result of each event. Throws if the request as a whole has failed. */
+function readResults(response: Response, inDoubt: boolean): Result[] {
+  type Item = Omit<Accepted, 'duplicate'> & { duplicate?: boolean; error?: Problem }
+  const items = response.member<Item[]>('messages') ?? response.list<Item>('messages')
+  return items.map(({ id, sequence, deliveries, duplicate = false, error: problem }) => {
+    if (!problem) return { id, sequence, deliveries, duplicate }
+    const error = fromProblem(problem, response.origin)
+    // The broker forgets a key under which it accepted nothing. An earlier attempt may still
+    // arrive, and under a new key the events would then be stored twice.
+    const keepsKey = error.inDoubt || (inDoubt && response.error && error.transient)
+    if (keepsKey && error.code !== 'not_attempted') throw error
+    return error
+  })
+}

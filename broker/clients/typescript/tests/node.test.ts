@@ -1,0 +1,131 @@
+// What only this library has. The conformance suite runs these against the installed package.
+
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { test } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
+import { inspect, promisify } from 'node:util'
+import { context, trace } from '@opentelemetry/api'
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
+import * as sdk from '@opentelemetry/sdk-trace-base'
+import { Client, RawJson, type MillraceError } from 'millrace'
+
+const logger = { warn() {} }
+const client = new Client({ logger })
+
+async function newQueue(config = {}) {
+  const name = `ts-${randomUUID()}`
+  await client.request('PUT', `/v1/queues/${name}`, { body: config })
+  return client.queue(name)
+}
+
+/** Runs a CommonJS program that must end by itself, before idle connections are closed. */
+function node(program: string) {
+  const source = `const { Client } = require('millrace'); ${program}`
+  return promisify(execFile)(process.execPath, ['-e', source], { timeout: 45_000 })
+}
+
+test('a pending publish keeps the process alive, and an idle client does not', async () => {
+  const queue = await newQueue()
+  await node(`new Client().queue('${queue.name}').send('last words')`)
+  assert.equal((await queue.receive())[0].data, 'last words')
+})
+
+test('a stopped worker and handled failures let the process end normally', async () => {
+  const queue = await newQueue()
+  await queue.send()
+  const { stdout } = await node(`
+    const client = new Client(), report = (error) => console.log(error.code)
+    const worker = client.queue('${queue.name}').work(() => {
+      worker.stop()
+      throw Object.create(null)
+    }, { concurrency: 2, leaseSeconds: 600 })
+    worker.run()
+    client.queue('missing').work(() => {}).run().catch(report)
+    client.queue('missing').send().catch(report)
+    client.flush()`)
+  assert.equal(stdout, 'queue_not_found\n'.repeat(2))
+})
+
+test('raw JSON keeps large integers, whatever its strings contain', async () => {
+  const queue = await newQueue()
+  const texts = ['{"a":"\\\\","data":["\\"},:[",{}],"n":18446744073709551615}', '9007199254740993']
+  await Promise.all(texts.map((it) => queue.send(new RawJson(it))))
+  const messages = await queue.receive({ max: 2 })
+  assert.deepEqual(messages.map((it) => it.rawData), texts)
+  assert.deepEqual(JSON.parse(messages[0].rawEvent), messages[0].event)
+})
+
+test('data that cannot be sent fails only its own call', async () => {
+  const queue = await newQueue()
+  const good = queue.send(new Uint8Array([1, 2, 3]).subarray(1))
+  for (const data of [1n, () => {}, '😀'.slice(0, 1)]) {
+    await assert.rejects(queue.send(data), TypeError)
+  }
+  assert.throws(() => new RawJson('1},{'), SyntaxError)
+  await good
+  assert.deepEqual((await queue.receive())[0].data, Buffer.from([2, 3]))
+  await assert.rejects(queue.send('x'.repeat(5 << 20)), { name: 'TooLargeError' })
+})
+
+test('an event that waits for room does not overtake a failed one', async () => {
+  const { name } = await newQueue({ max_message_bytes: 2048 })
+  const queue = new Client({ bufferBytes: 1, logger }).queue(name)
+  const sent = ['x'.repeat(4096), 'small'].map((it) => queue.send(it, { key: 'a' }))
+  const codes = await Promise.all(sent.map((it) => it.catch((error: MillraceError) => error.code)))
+  assert.deepEqual(codes, ['message_too_large', 'earlier_event_failed'])
+})
+
+test('a signal ends a receive and stops a worker', async () => {
+  const queue = await newQueue()
+  const signal = AbortSignal.timeout(200)
+  const ended = queue.work(() => {}).run({ signal })
+  await assert.rejects(queue.receive({ waitSeconds: 20, signal }), { name: 'TimeoutError' })
+  await ended
+})
+
+test('a handler that blocks the event loop loses its lease', async () => {
+  const queue = await newQueue()
+  await queue.send()
+  const worker = queue.work(
+    (message) => {
+      if (message.receiveCount > 1) worker.stop()
+      else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3100)
+    },
+    { leaseSeconds: 3 },
+  )
+  const signal = AbortSignal.timeout(60_000)
+  await worker.run({ signal })
+  assert.ok(!signal.aborted, 'the message did not come back')
+})
+
+test('neither a client nor the error of a token function shows the token', async () => {
+  const secret = randomUUID()
+  const token = () => Promise.reject(new Error(secret))
+  const failing = new Client({ token, timeoutSeconds: 0.2 })
+  const error = await failing.request('GET', '/v1/queues').catch((it: unknown) => it)
+  const shown = inspect([error, new Client({ token: secret }).queue('any')], { depth: null })
+  assert.ok(shown.includes('bad_token') && !shown.includes(secret), shown)
+})
+
+test('a handler runs in a child of the span of its event', async () => {
+  const exporter = new sdk.InMemorySpanExporter()
+  const spanProcessors = [new sdk.SimpleSpanProcessor(exporter)]
+  trace.setGlobalTracerProvider(new sdk.BasicTracerProvider({ spanProcessors }))
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
+  const queue = await newQueue()
+  const root = trace.getTracer('test').startSpan('root')
+  await context.with(trace.setSpan(context.active(), root), () => queue.send())
+  let active: string | undefined
+  const worker = queue.work(async () => {
+    await setTimeout(1)
+    active = trace.getActiveSpan()?.spanContext().spanId
+    worker.stop()
+  })
+  await worker.run()
+  const [sent, handled] = exporter.getFinishedSpans()
+  assert.equal(sent.parentSpanContext?.spanId, root.spanContext().spanId)
+  assert.equal(handled.parentSpanContext?.spanId, sent.spanContext().spanId)
+  assert.equal(handled.spanContext().spanId, active)
+})
