@@ -1,0 +1,232 @@
+package millrace;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import javax.net.ssl.SSLContext;
+import millrace.MillraceException.Closed;
+import millrace.MillraceException.OutcomeUnknown;
+import millrace.Transport.Token;
+
+/** A connection to a broker, for any number of threads. */
+public final class Client implements AutoCloseable {
+    final Transport transport;
+    final Calls calls = new Calls();
+    final Producer producer;
+    final Tracing tracing;
+    private final Set<Worker> workers = new HashSet<>();
+    private boolean isClosing;
+
+    private Client(Transport.Settings settings, Tracing tracing, long bufferBytes) {
+        this.tracing = tracing;
+        transport = new Transport(settings);
+        producer = new Producer(transport, calls, tracing, bufferBytes);
+    }
+
+    /** A client with the defaults, which come from the variables of the CLI. */
+    public static Client create() {
+        return builder().build();
+    }
+
+    /** Begins a client. */
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    /** Names a topic, without a request. */
+    public Topic topic(String name) {
+        return new Topic(producer, name);
+    }
+
+    /** Names a queue, without a request. */
+    public MessageQueue queue(String name) {
+        return new MessageQueue(this, name);
+    }
+
+    /**
+     * Calls any route. An error response fails the future. All attempts of a POST have the same
+     * {@code Idempotency-Key}. Only a read can be cancelled.
+     */
+    public CompletableFuture<Response> request(Request request) {
+        var headers = new HashMap<>(request.headers);
+        if (request.method.equals("POST")) {
+            headers.putIfAbsent("idempotency-key", UUID.randomUUID().toString());
+        }
+        var keyed = new Request(
+            request.method, request.path, headers, request.body, request.isIdempotent);
+        var retries = new Retries(deadline(), !request.isRead());
+        Callable<Response> call = () -> {
+            while (true) {
+                try {
+                    return transport.attempt(keyed, transport.settings.requestTimeout(), 0)
+                        .checked();
+                } catch (MillraceException error) {
+                    if (error.inDoubt && !request.isIdempotent) {
+                        throw new OutcomeUnknown(error);
+                    }
+                    retries.after(error);
+                }
+            }
+        };
+        return request.isRead() ? calls.read(call, false) : calls.change(call);
+    }
+
+    /** Waits until the events and changes submitted so far have their results. */
+    public void flush() throws InterruptedException {
+        calls.flush();
+    }
+
+    /** Stops the workers, waits for them and for all events and changes, and ends the reads. */
+    @Override
+    public void close() {
+        List<Worker> running;
+        synchronized (workers) {
+            isClosing = true;
+            running = List.copyOf(workers);
+        }
+        running.forEach(Worker::stop);
+        running.forEach(Worker::close);
+        calls.close();
+        transport.close();
+    }
+
+    /** When a call that begins now stops retrying. */
+    double deadline() {
+        return Time.now() + transport.settings.timeout();
+    }
+
+    void start(Worker worker, Runnable work) {
+        synchronized (workers) {
+            if (isClosing) {
+                throw new Closed();
+            }
+            calls.threads.execute(() -> {
+                work.run();
+                synchronized (workers) {
+                    workers.remove(worker);
+                }
+            });
+            workers.add(worker);
+        }
+    }
+
+    /** The options of a client. */
+    public static final class Builder {
+        private List<String> urls =
+            List.of(variable("SERVER").orElse("http://127.0.0.1:7440").split(","));
+        private Token token = variable("TOKEN_FILE")
+            .map(file -> new Token(null, () -> Files.readString(Path.of(file))))
+            .orElse(new Token(variable("TOKEN").orElse(null), null));
+        private Path ca = variable("CA").map(Path::of).orElse(null);
+        private Path cert = variable("CERT").map(Path::of).orElse(null);
+        private String account = variable("ACCOUNT").orElse(null);
+        private SSLContext tls;
+        private double timeout = 60;
+        private double requestTimeout = 10;
+        private long bufferBytes = 32 << 20;
+        private Tracing tracing = new Tracing() { };
+
+        private Builder() { }
+
+        /** The nodes. By default {@code $MILLRACE_SERVER}, or the local broker. */
+        public Builder urls(String... nodes) {
+            return urls(List.of(nodes));
+        }
+
+        /** Like {@link #urls(String...)}. */
+        public Builder urls(List<String> nodes) {
+            urls = List.copyOf(nodes);
+            return this;
+        }
+
+        /** By default the content of {@code $MILLRACE_TOKEN_FILE}, or {@code $MILLRACE_TOKEN}. */
+        public Builder token(String value) {
+            token = new Token(Objects.requireNonNull(value), null);
+            return this;
+        }
+
+        /** A function that is called for each request, possibly on several threads at once. */
+        public Builder token(Callable<String> source) {
+            token = new Token(null, Objects.requireNonNull(source));
+            return this;
+        }
+
+        /** A PEM file with the authority to trust. By default {@code $MILLRACE_CA}. */
+        public Builder ca(Path file) {
+            ca = file;
+            return this;
+        }
+
+        /** A PEM file with a certificate and its PKCS #8 key. By default {@code $MILLRACE_CERT}. */
+        public Builder cert(Path file) {
+            cert = file;
+            return this;
+        }
+
+        /** Replaces {@link #ca} and {@link #cert}, for example to use a key store. */
+        public Builder sslContext(SSLContext context) {
+            tls = context;
+            return this;
+        }
+
+        /** The account to work in. By default {@code $MILLRACE_ACCOUNT}. */
+        public Builder account(String name) {
+            account = name;
+            return this;
+        }
+
+        /** How long a call is retried: 60 s. Keep it well below {@code deduplication_seconds}. */
+        public Builder timeout(Duration value) {
+            timeout = Time.positive(value, "timeout");
+            return this;
+        }
+
+        /** How long an attempt may take: 10 s, and at most a third of {@link #timeout}. */
+        public Builder requestTimeout(Duration value) {
+            requestTimeout = Time.positive(value, "requestTimeout");
+            return this;
+        }
+
+        /** Bounds the events that have no result yet, counting 2 KiB more for each: 32 MiB. */
+        public Builder bufferBytes(long value) {
+            if (value <= 0) {
+                throw new IllegalArgumentException("bufferBytes must be positive");
+            }
+            bufferBytes = value;
+            return this;
+        }
+
+        /** Creates the spans of events and handlers. */
+        public Builder tracing(Tracing hook) {
+            tracing = Objects.requireNonNull(hook);
+            return this;
+        }
+
+        /** Checks the URLs and loads the certificates. Sends no request. */
+        public Client build() {
+            List<String> nodes = Transport.checkUrls(urls);
+            if (account != null && !Transport.VISIBLE_ASCII.matcher(account).matches()) {
+                throw new IllegalArgumentException("an account has only visible ASCII characters");
+            }
+            SSLContext context = tls != null ? tls
+                : nodes.get(0).startsWith("https:") ? Tls.context(ca, cert) : Tls.unused();
+            double limit = Math.min(requestTimeout, timeout / 3);
+            var settings = new Transport.Settings(nodes, token, account, context, timeout, limit);
+            return new Client(settings, tracing, bufferBytes);
+        }
+
+        private static Optional<String> variable(String name) {
+            return Optional.ofNullable(System.getenv("MILLRACE_" + name))
+                .filter(value -> !value.isEmpty());
+        }
+    }
+}

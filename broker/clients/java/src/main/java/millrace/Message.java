@@ -1,0 +1,129 @@
+package millrace;
+
+import com.google.gson.JsonArray;
+import com.google.gson.JsonElement;
+import com.google.gson.JsonNull;
+import com.google.gson.JsonObject;
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
+import java.util.Base64;
+import java.util.List;
+import java.util.Optional;
+
+/** A leased message. */
+public final class Message {
+    volatile boolean isCancelled;
+    private final JsonObject received;
+    private final JsonObject event;
+    private final String receipt;
+    private final Optional<String> key;
+
+    private Message(JsonObject received) {
+        this.received = received;
+        event = received.getAsJsonObject("event");
+        receipt = received.get("receipt").getAsString();
+        key = attribute("partitionkey");
+    }
+
+    static List<Message> listOf(JsonArray items) {
+        var messages = new ArrayList<Message>();
+        items.forEach(item -> messages.add(new Message(item.getAsJsonObject())));
+        return List.copyOf(messages);
+    }
+
+    /** The event's id. */
+    public String id() {
+        return Json.text(event, "id");
+    }
+
+    /** The event's type. */
+    public String type() {
+        return Json.text(event, "type");
+    }
+
+    /** The event's source. */
+    public String source() {
+        return Json.text(event, "source");
+    }
+
+    /** The event's subject. */
+    public Optional<String> subject() {
+        return attribute("subject");
+    }
+
+    /** The event's {@code partitionkey}. */
+    public Optional<String> key() {
+        return key;
+    }
+
+    /** The media type of the data. */
+    public Optional<String> contentType() {
+        return attribute("datacontenttype");
+    }
+
+    /** Any attribute as text, such as {@code traceparent}, {@code tracestate} or an extension. */
+    public Optional<String> attribute(String name) {
+        return Optional.ofNullable(Json.text(event, name));
+    }
+
+    /** The whole CloudEvent in its JSON form. */
+    public JsonObject event() {
+        return event;
+    }
+
+    /** JSON data or text. {@link JsonNull} if the event has bytes or no data. */
+    public JsonElement data() {
+        return event.has("data") ? event.get("data") : JsonNull.INSTANCE;
+    }
+
+    /** JSON data, read by Gson into a class such as a record. */
+    public <T> T data(Class<T> type) {
+        return Json.GSON.fromJson(data(), type);
+    }
+
+    /** The data as text: JSON text for JSON, bytes read as UTF-8, and empty if there is none. */
+    public String text() {
+        if (!event.has("data")) {
+            return new String(bytes(), StandardCharsets.UTF_8);
+        }
+        boolean isText = data().isJsonPrimitive() && !contentType().orElse("json").contains("json");
+        return isText ? data().getAsString() : data().toString();
+    }
+
+    /** The data as bytes: text and JSON in UTF-8, and empty if there is none. */
+    public byte[] bytes() {
+        return event.has("data") ? text().getBytes(StandardCharsets.UTF_8)
+            : Base64.getDecoder().decode(attribute("data_base64").orElse(""));
+    }
+
+    /** Names the lease in the calls that settle it. */
+    public String receipt() {
+        return receipt;
+    }
+
+    /** The message's number in its queue. */
+    public long sequence() {
+        return received.get("sequence").getAsLong();
+    }
+
+    /** The number of this attempt, from 1. */
+    public int receiveCount() {
+        return received.get("receive_count").getAsInt();
+    }
+
+    /** The origin of a dead letter, with {@code queue}, {@code reason} and {@code detail}. */
+    public Optional<JsonObject> deadLetter() {
+        return received.get("dead_letter") instanceof JsonObject origin
+            ? Optional.of(origin) : Optional.empty();
+    }
+
+    /** Whether the handler should stop. Its thread is interrupted too, and its outcome ignored. */
+    public boolean isCancelled() {
+        return isCancelled;
+    }
+
+    @Override
+    public String toString() {
+        return "Message[id=" + id() + ", type=" + type() + ", sequence=" + sequence() + "]";
+    }
+}

@@ -1,0 +1,116 @@
+package millrace;
+
+import com.google.gson.JsonObject;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import millrace.MillraceException.LeaseLost;
+import millrace.MillraceException.OutcomeUnknown;
+
+/**
+ * A queue, from {@link Client#queue}. The methods that take receipts fail with {@link LeaseLost} if
+ * leases have ended. Durations are rounded up to whole seconds.
+ */
+public final class MessageQueue {
+    private final Client client;
+    private final String name;
+    private final Leases leases;
+
+    MessageQueue(Client client, String name) {
+        this.client = client;
+        this.name = name;
+        leases = new Leases(client.transport, "/v1/queues/" + Request.escape(name),
+            client.transport.settings.requestTimeout());
+    }
+
+    /** The queue's name. */
+    public String name() {
+        return name;
+    }
+
+    /** Like {@link Topic#publish}. */
+    public CompletableFuture<Accepted> send(Event event) {
+        return client.producer.publish(name, leases.path(), event);
+    }
+
+    /** Begins a worker that calls the handler for the messages of this queue. */
+    public Worker.Builder worker(Handler handler) {
+        return new Worker.Builder(client, name, leases.path(), handler);
+    }
+
+    /** Like {@link #receive(int, Duration, Duration)}, with the queue's own lease time. */
+    public CompletableFuture<List<Message>> receive(int max, Duration wait) {
+        return receive(max, wait, null);
+    }
+
+    /**
+     * Leases up to {@code max} messages, waiting up to {@code wait} for the first. Nothing extends
+     * these leases. Cancelling the future ends the wait.
+     */
+    public CompletableFuture<List<Message>> receive(int max, Duration wait, Duration lease) {
+        long seconds = Time.whole(wait, "wait");
+        var fields = new JsonObject();
+        fields.addProperty("max", max);
+        fields.addProperty("visibility_seconds", Time.whole(lease, "lease"));
+        var retries = new Retries(client.deadline() + seconds, false);
+        return client.calls.read(() -> {
+            while (true) {
+                try {
+                    return Message.listOf(leases.receive(fields, seconds).list("messages"));
+                } catch (MillraceException error) {
+                    retries.after(error);
+                }
+            }
+        }, seconds > 0);
+    }
+
+    /** Deletes the messages. */
+    public CompletableFuture<Void> ack(Collection<String> receipts) {
+        return settle(Settlement.ACK, receipts);
+    }
+
+    /** Returns the messages after the queue's {@code retry_seconds}. */
+    public CompletableFuture<Void> nack(Collection<String> receipts) {
+        return nack(receipts, null, null);
+    }
+
+    /** Returns the messages after a delay. The delay and the reason may be null. */
+    public CompletableFuture<Void> nack(
+            Collection<String> receipts, Duration delay, String reason) {
+        return settle(Settlement.nack(Time.whole(delay, "delay"), reason), receipts);
+    }
+
+    /** Dead-letters the messages, or deletes them if the queue cannot. The reason may be null. */
+    public CompletableFuture<Void> reject(Collection<String> receipts, String reason) {
+        return settle(Settlement.reject(reason), receipts);
+    }
+
+    /** Makes the leases end this long from now. */
+    public CompletableFuture<Void> extend(Collection<String> receipts, Duration lease) {
+        return settle(Settlement.extend(Time.whole(lease, "lease")), receipts);
+    }
+
+    /** Returns messages that were not tried, so that their receive does not count. */
+    public CompletableFuture<Void> release(Collection<String> receipts) {
+        return settle(Settlement.RELEASE, receipts);
+    }
+
+    private CompletableFuture<Void> settle(Settlement how, Collection<String> receipts) {
+        List<String> copy = List.copyOf(receipts);
+        var retries = new Retries(client.deadline(), true);
+        return client.calls.change(() -> {
+            Map<String, String> lost = leases.settle(how, copy, retries);
+            if (lost.isEmpty()) {
+                return null;
+            }
+            var error = new LeaseLost(
+                lost.values().iterator().next(), lost.keySet().toArray(String[]::new));
+            // An attempt without a response may be what ended the leases.
+            boolean isUnknown = retries.inDoubt && !Set.of("ack", "extend").contains(how.verb());
+            throw isUnknown ? new OutcomeUnknown(error) : error;
+        });
+    }
+}

@@ -1,0 +1,392 @@
+package millrace;
+
+import java.lang.System.Logger.Level;
+import java.math.BigDecimal;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.TimeUnit;
+import millrace.MillraceException.HandlersStuck;
+import millrace.MillraceException.OutcomeUnknown;
+
+/**
+ * The messages of a running worker: it starts and cancels their handlers, and extends and settles
+ * their leases. Its monitor guards all state, and is never held during a request or a handler.
+ * {@link #review} makes all decisions that depend on time, and runs after every change.
+ */
+final class Pool {
+    /** How long the message of a cancelled handler stays leased, so that it can return first. */
+    private static final double WIND_DOWN_SECONDS = 5;
+
+    record Options(
+        int concurrency, boolean isOrdered, long lease, double handlerTimeout, double grace) { }
+
+    private interface Task {
+        void run() throws InterruptedException;
+    }
+
+    final Options options;
+    private final Leases leases;
+    private final Handler handler;
+    private final Receiver receiver;
+    private final ExecutorService tasks = Threads.growing("worker", true);
+    // Daemons, since a handler that hangs must not block the exit.
+    private final ExecutorService handlers = Threads.growing("handler", true);
+    private final List<Job> jobs = new ArrayList<>();
+    private final List<Job> acks = new ArrayList<>();
+    private boolean isAcking;
+    private boolean isExtending;
+    private boolean isStopping;
+    private double graceEnds = Time.NEVER;
+    private Throwable failure;
+
+    Pool(Leases leases, Options options, Handler handler) {
+        this.leases = leases;
+        this.options = options;
+        this.handler = handler;
+        receiver = new Receiver(this, leases);
+    }
+
+    /** Works until a stop is complete. Returns the error that caused it, or null. */
+    synchronized Throwable run() {
+        // With the broker away, a stop waits no longer than a lease lasts.
+        double patience = Math.min(options.lease, leases.transport().settings.timeout());
+        double giveUp = Time.NEVER;
+        try {
+            spawn(receiver::run);
+            while (true) {
+                double due = review(Time.now());
+                if (isStopping) {
+                    List<Job> leased = leased();
+                    if (leased.isEmpty() && receiver.hasEnded()) {
+                        break;
+                    }
+                    if (leased.stream().allMatch(job -> job.isSettling)) {
+                        giveUp = Math.min(giveUp, Time.now() + patience);
+                    }
+                    if (Time.now() >= giveUp) {
+                        Log.warn("stopped " + leases.path(), leased.size() + " are unsettled");
+                        break;
+                    }
+                    due = Math.min(Math.min(due, giveUp), receiver.endPoll());
+                }
+                await(due);
+            }
+        } catch (InterruptedException | RuntimeException | Error e) {
+            fail(e);
+        }
+        jobs.forEach(Job::cancel);
+        tasks.shutdownNow();
+        handlers.shutdown();
+        return failure;
+    }
+
+    synchronized void stop(double grace) {
+        isStopping = true;
+        graceEnds = Math.min(graceEnds, Time.now() + grace);
+        notifyAll();
+    }
+
+    synchronized boolean isStopping() {
+        return isStopping;
+    }
+
+    boolean hasEnded() {
+        return tasks.isShutdown();
+    }
+
+    /** Waits for a change, or until the time. */
+    synchronized void await(double until) throws InterruptedException {
+        TimeUnit.NANOSECONDS.timedWait(this, Time.nanosUntil(Math.min(until, Time.now() + 60)));
+    }
+
+    /** A message whose ack can go with the receive no longer counts. */
+    synchronized int freeSlots() {
+        int taken = (int) jobs.stream().filter(Job::holdsSlot).count();
+        return options.concurrency - taken + acks.size();
+    }
+
+    synchronized List<Job> takeAcks() {
+        List<Job> taken = List.copyOf(acks);
+        acks.clear();
+        return taken;
+    }
+
+    /** Takes the response to a receive that was sent at this time, with these acks. */
+    synchronized void received(
+            List<Message> messages, double sent, List<Job> carried, Map<String, String> failed) {
+        var again = new ArrayList<Job>();
+        for (Job job : carried) {
+            String code = failed.get(job.message.receipt());
+            if (code == null) {
+                job.endLease();
+            } else if (Leases.isLost(code)) {
+                lose(job, "it ended before the ack");
+            } else {
+                again.add(job);
+            }
+        }
+        repeatAcks(again);
+        messages.forEach(message -> jobs.add(new Job(message, sent)));
+        notifyAll();
+    }
+
+    synchronized void repeatAcks(List<Job> unconfirmed) {
+        if (!unconfirmed.isEmpty()) {
+            spawn(() -> send(unconfirmed, Settlement.ACK, true));
+        }
+    }
+
+    private void spawn(Task task) {
+        if (hasEnded()) {
+            return;
+        }
+        tasks.execute(() -> {
+            try {
+                task.run();
+            } catch (InterruptedException | RuntimeException | Error e) {
+                fail(e);
+            }
+        });
+    }
+
+    /** Stops the worker because of a permanent error. */
+    synchronized void fail(Throwable error) {
+        if (failure == null && !hasEnded()) {
+            // The cause says more than that the outcome is unknown.
+            failure = error instanceof OutcomeUnknown ? error.getCause() : error;
+            Log.LOGGER.log(Level.ERROR, "the worker of " + leases.path() + " stops: " + failure);
+        }
+        stop(options.grace);
+    }
+
+    private List<Job> leased() {
+        return jobs.stream().filter(job -> job.isLeased).toList();
+    }
+
+    /** Starts whatever is due. Returns when to look again. */
+    private double review(double now) {
+        startHandlers(now);
+        double due = Time.NEVER;
+        for (Job job : jobs) {
+            due = Math.min(due, review(job, now));
+        }
+        if (jobs.removeIf(job -> !job.holdsSlot())) {
+            notifyAll();
+        }
+        if (!acks.isEmpty() && !receiver.takesAcks() && !isAcking) {
+            List<Job> batch = takeAcks();
+            isAcking = true;
+            spawn(() -> sendAcks(batch));
+        }
+        if (!isExtending) {
+            isExtending = now >= extensionDue();
+            if (isExtending) {
+                spawn(this::extend);
+            } else {
+                due = Math.min(due, extensionDue());
+            }
+        }
+        if (now >= stuckAt()) {
+            fail(new HandlersStuck(leases.path()));
+            return now;
+        }
+        return Math.min(due, stuckAt());
+    }
+
+    private double review(Job job, double now) {
+        if (!job.isLeased || job.isSettling) {
+            return Time.NEVER;
+        }
+        double leaseEnds = job.renewed + options.lease;
+        double timeEnds = job.since + options.handlerTimeout;
+        if (now >= leaseEnds) {
+            lose(job, "it could not be extended in time");
+            return Time.NEVER;
+        }
+        if (job.isStarted && job.parting == null && now >= Math.min(timeEnds, graceEnds)) {
+            job.parting = now >= timeEnds ? timedOut() : Settlement.RELEASE;
+            job.partingDue = now + WIND_DOWN_SECONDS;
+            job.cancel();
+        }
+        double due = job.parting != null ? job.partingDue
+            : isStopping && !job.isStarted ? now : Math.min(timeEnds, graceEnds);
+        if (now >= due) {
+            settle(job, job.parting != null ? job.parting : Settlement.RELEASE);
+            return Time.NEVER;
+        }
+        return Math.min(due, leaseEnds);
+    }
+
+    private Settlement timedOut() {
+        BigDecimal seconds = BigDecimal.valueOf(options.handlerTimeout).stripTrailingZeros();
+        String reason = "the handler timed out after " + seconds.toPlainString() + " s";
+        Log.warn("cancelling a handler of " + leases.path(), reason);
+        return Settlement.nack(null, reason);
+    }
+
+    private double extensionDue() {
+        return jobs.stream().filter(job -> job.isLeased).mapToDouble(job -> job.renewed)
+            .min().orElse(Time.NEVER) + options.lease / 3.0;
+    }
+
+    /** When to give up on handlers that keep every slot from other messages. */
+    private double stuckAt() {
+        if (isStopping || freeSlots() > 0 || jobs.stream().anyMatch(job -> job.isSettling)) {
+            return Time.NEVER;
+        }
+        return jobs.stream().filter(job -> job.isRunning).mapToDouble(job -> job.since)
+            .max().orElse(Time.NEVER)
+            + options.handlerTimeout + Math.max(options.grace, WIND_DOWN_SECONDS);
+    }
+
+    private void startHandlers(double now) {
+        // The broker frees a key when its lease ends, although a cancelled handler may still run.
+        // Messages that a subscription delivered without a key are ordered too, under its name.
+        var busy = new HashSet<Optional<String>>();
+        for (Job job : jobs) {
+            if (job.isRunning && (job.message.key().isPresent() || job.message.isCancelled)) {
+                busy.add(job.message.key());
+            }
+        }
+        for (Job job : jobs) {
+            Optional<String> key = job.message.key();
+            boolean isFresh = job.isLeased && now < job.renewed + options.lease;
+            if (isStopping || job.isStarted || job.isSettling || !isFresh
+                    || options.isOrdered && busy.contains(key)) {
+                continue;
+            }
+            job.isStarted = true;
+            job.isRunning = true;
+            job.since = now;
+            if (key.isPresent()) {
+                busy.add(key);
+            }
+            handlers.execute(() -> handle(job));
+        }
+    }
+
+    private void handle(Job job) {
+        synchronized (this) {
+            job.thread = Thread.currentThread();
+            if (job.message.isCancelled) {
+                job.thread.interrupt();
+            }
+        }
+        // Stays if even describing the failure fails.
+        Settlement outcome = Settlement.nack(null, null);
+        try {
+            handler.handle(job.message);
+            outcome = Settlement.ACK;
+        } catch (RejectException e) {
+            outcome = Settlement.reject(e.getMessage());
+        } catch (RetryException e) {
+            outcome = Settlement.nack(e.seconds, e.getMessage());
+        } catch (Throwable e) {
+            outcome = Settlement.nack(null, e.toString());
+            if (!job.message.isCancelled) {
+                Log.warn("the handler of " + leases.path() + " threw " + e.getClass().getName(),
+                    job.message.toString(), e);
+            }
+        } finally {
+            finish(job, outcome);
+        }
+    }
+
+    private synchronized void finish(Job job, Settlement outcome) {
+        job.isRunning = false;
+        job.thread = null;
+        if (job.isLeased && !job.isSettling) {
+            // A cancelled handler that returns has not necessarily done its work.
+            settle(job, job.parting != null ? job.parting : outcome);
+        }
+        notifyAll();
+    }
+
+    private void lose(Job job, String why) {
+        Log.warn("lost a lease of " + leases.path(), why);
+        job.endLease();
+        job.cancel();
+        notifyAll();
+    }
+
+    private void settle(Job job, Settlement how) {
+        job.isSettling = true;
+        if (how.equals(Settlement.ACK)) {
+            acks.add(job);
+        } else {
+            spawn(() -> send(List.of(job), how, false));
+        }
+    }
+
+    private void sendAcks(List<Job> batch) {
+        send(batch, Settlement.ACK, false);
+        synchronized (this) {
+            isAcking = false;
+            notifyAll();
+        }
+    }
+
+    private void send(List<Job> batch, Settlement how, boolean inDoubt) {
+        var retries = new Retries(Time.NEVER, true);
+        retries.inDoubt = inDoubt;
+        try {
+            Map<String, String> lost = leases.settle(how, Job.receipts(batch), retries);
+            if (!lost.isEmpty() && (how.equals(Settlement.ACK) || !retries.inDoubt)) {
+                Log.warn("lost a lease of " + leases.path(), "it ended before the " + how.verb());
+            }
+        } catch (InterruptedException | RuntimeException | Error e) {
+            // Before the leases end, which could complete a stop without the error.
+            fail(e);
+        }
+        synchronized (this) {
+            batch.forEach(Job::endLease);
+            notifyAll();
+        }
+    }
+
+    /** Extends all leases. Each attempt takes those that are held then. */
+    private void extend() throws InterruptedException {
+        for (int failures = 1; ; failures++) {
+            double sent = Time.now();
+            List<Job> held;
+            synchronized (this) {
+                held = leased();
+            }
+            try {
+                if (!held.isEmpty()) {
+                    var how = Settlement.extend(options.lease);
+                    renew(held, leases.attempt(how, Job.receipts(held), false), sent);
+                }
+            } catch (MillraceException error) {
+                if (!error.isTransient) {
+                    fail(error);
+                }
+                leases.warnOfRetry(error);
+            }
+            synchronized (this) {
+                if (Time.now() < extensionDue()) {
+                    isExtending = false;
+                    notifyAll();
+                    return;
+                }
+            }
+            Thread.sleep((long) (1000 * Math.min(Time.backoff(failures), options.lease / 12.0)));
+        }
+    }
+
+    private synchronized void renew(List<Job> held, Map<String, String> failed, double sent) {
+        for (Job job : held) {
+            String code = failed.get(job.message.receipt());
+            // If it is being settled, that request reports the loss or has caused it.
+            if (code == null || Leases.isLost(code) && job.isSettling) {
+                job.renewed = sent;
+            } else if (Leases.isLost(code) && job.isLeased) {
+                lose(job, code);
+            }
+        }
+    }
+}

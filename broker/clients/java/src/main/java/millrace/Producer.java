@@ -1,0 +1,81 @@
+package millrace;
+
+import com.google.gson.JsonObject;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
+import millrace.MillraceException.BufferFull;
+
+/** The buffer of a client. {@code lock} guards it and the waiting events of all lanes. */
+final class Producer {
+    /** What an event's futures and bookkeeping take, at most. */
+    private static final int EVENT_OVERHEAD = 2048;
+    private static final int CONCURRENT_BATCHES = 32;
+
+    final Lock lock = new ReentrantLock();
+    final Map<String, Lane> lanes = new HashMap<>();
+    final Semaphore turns = new Semaphore(CONCURRENT_BATCHES, true);
+    final Transport transport;
+    private final Condition room = lock.newCondition();
+    private final Calls calls;
+    private final Tracing tracing;
+    private final long capacity;
+    private long used;
+
+    Producer(Transport transport, Calls calls, Tracing tracing, long capacity) {
+        this.transport = transport;
+        this.calls = calls;
+        this.tracing = tracing;
+        this.capacity = capacity;
+    }
+
+    CompletableFuture<Accepted> publish(String name, String path, Event event) {
+        JsonObject json = event.stamp();
+        Consumer<Throwable> endSpan = json.has("traceparent") ? failure -> { }
+            : tracing.send(name, Json.text(json, "id"), json::addProperty);
+        try {
+            var future = add(path, Json.encode(json), Json.text(json, "partitionkey"));
+            future.whenComplete((accepted, failure) -> endSpan.accept(failure));
+            return future;
+        } catch (RuntimeException e) {
+            endSpan.accept(e);
+            throw e;
+        }
+    }
+
+    /** Frees the room of an event. The caller holds the lock. */
+    void remove(byte[] body) {
+        used -= body.length + EVENT_OVERHEAD;
+        room.signalAll();
+    }
+
+    private CompletableFuture<Accepted> add(String path, byte[] body, String key) {
+        long size = body.length + EVENT_OVERHEAD;
+        lock.lock();
+        try {
+            while (used > 0 && used + size > capacity) {
+                room.await();
+            }
+            Calls.Result<Accepted> result = calls.begin();
+            used += size;
+            lanes.computeIfAbsent(path, this::startLane).add(body, key, result);
+            return result.future;
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            throw new BufferFull();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private Lane startLane(String path) {
+        var lane = new Lane(this, path);
+        calls.threads.execute(lane);
+        return lane;
+    }
+}

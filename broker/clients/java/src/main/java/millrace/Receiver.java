@@ -1,0 +1,210 @@
+package millrace;
+
+import com.google.gson.JsonObject;
+import java.lang.System.Logger.Level;
+import java.util.List;
+import java.util.UUID;
+import millrace.MillraceException.Unavailable;
+
+/** Receives messages for the free slots of a pool, whose monitor also guards this state. */
+final class Receiver {
+    private static final long POLL_SECONDS_MAX = 20;
+    /** Between the starts of two long polls that return nothing. */
+    private static final double POLL_INTERVAL = 0.5;
+    private static final long RETRY_AFTER_MAX = 30;
+    /**
+     * The HTTP client cannot half-close, and a close loses a response that is on its way. A queue
+     * with messages answers a poll at once, so a stop gives the poll this long.
+     */
+    private static final double POLL_AGE_MIN = 1;
+
+    private final Pool pool;
+    private final Leases leases;
+    private final Pool.Options options;
+    private boolean takesAcks;
+    private boolean hasEnded;
+    /** The thread that waits in a long poll, and since when. */
+    private Thread polling;
+    private double pollSent;
+    /** Names a receive until its response arrives, so that a repetition gets the same messages. */
+    private String attempt;
+
+    Receiver(Pool pool, Leases leases) {
+        this.pool = pool;
+        this.leases = leases;
+        options = pool.options;
+    }
+
+    /** Whether a receive leaves soon, so that acks need no request of their own. */
+    boolean takesAcks() {
+        return takesAcks;
+    }
+
+    boolean hasEnded() {
+        return hasEnded;
+    }
+
+    /** Closes the connection of a long poll. Returns when to call again. */
+    double endPoll() {
+        if (polling != null) {
+            if (Time.now() < pollSent + POLL_AGE_MIN) {
+                return pollSent + POLL_AGE_MIN;
+            }
+            polling.interrupt();
+            polling = null;
+        }
+        return Time.NEVER;
+    }
+
+    void run() {
+        try {
+            if (receiveUntilStopped() && attempt != null) {
+                recover();
+            }
+        } catch (InterruptedException | RuntimeException | Error e) {
+            pool.fail(e);
+        }
+        synchronized (pool) {
+            hasEnded = true;
+            leaveAcks();
+        }
+    }
+
+    /** Returns whether a receive without a response may have leased messages. */
+    private boolean receiveUntilStopped() throws InterruptedException {
+        boolean mayHoldLeases = false;
+        int failures = 0;
+        while (awaitSlot()) {
+            double next;
+            try {
+                next = receive();
+                mayHoldLeases = false;
+                failures = 0;
+            } catch (MillraceException error) {
+                if (!error.isTransient) {
+                    throw error;
+                }
+                if (!pool.isStopping()) {
+                    leases.warnOfRetry(error);
+                }
+                mayHoldLeases |= error.inDoubt || error.status == 503;
+                long asked = error.status == 503 ? 0 : Math.min(error.retryAfter, RETRY_AFTER_MAX);
+                next = Time.now() + Math.max(Time.backoff(++failures), asked);
+            }
+            pauseUntil(next);
+        }
+        return mayHoldLeases;
+    }
+
+    /** Returns false at a stop. */
+    private boolean awaitSlot() throws InterruptedException {
+        synchronized (pool) {
+            takesAcks = true;
+            while (!pool.isStopping() && pool.freeSlots() <= 0) {
+                pool.await(Time.NEVER);
+            }
+            if (pool.isStopping()) {
+                leaveAcks();
+            }
+            return !pool.isStopping();
+        }
+    }
+
+    private void pauseUntil(double time) throws InterruptedException {
+        synchronized (pool) {
+            if (Time.now() < time) {
+                leaveAcks();
+            }
+            while (!pool.isStopping() && Time.now() < time) {
+                pool.await(time);
+            }
+        }
+    }
+
+    private void leaveAcks() {
+        takesAcks = false;
+        pool.notifyAll();
+    }
+
+    /** At a stop, asks what a receive without a response has leased, in order to release it. */
+    private void recover() throws InterruptedException {
+        int nodes = leases.transport().settings.urls().size();
+        for (int tried = 0; tried < nodes && attempt != null && !pool.hasEnded(); tried++) {
+            try {
+                receive();
+            } catch (MillraceException error) {
+                Log.LOGGER.log(Level.DEBUG, "cannot repeat the last receive", error);
+            }
+        }
+    }
+
+    /** Makes one attempt. Returns the earliest time for the next. */
+    private double receive() throws InterruptedException {
+        var fields = new JsonObject();
+        double sent = Time.now();
+        List<Job> acks;
+        long wait;
+        synchronized (pool) {
+            fields.addProperty("max", Math.max(pool.freeSlots(), 1));
+            acks = pool.takeAcks();
+            // Acks are confirmed at once. A poll is short, since leases count from its start.
+            wait = !acks.isEmpty() || pool.isStopping()
+                ? 0 : Math.min(options.lease() / 3, POLL_SECONDS_MAX);
+            if (wait > 0) {
+                polling = Thread.currentThread();
+                pollSent = sent;
+                leaveAcks();
+            }
+        }
+        fields.addProperty("visibility_seconds", options.lease());
+        if (!acks.isEmpty()) {
+            fields.add("ack", Json.GSON.toJsonTree(Job.receipts(acks).toArray(String[]::new)));
+        }
+        if (options.isOrdered()) {
+            attempt = attempt != null ? attempt : UUID.randomUUID().toString();
+            fields.addProperty("attempt", attempt);
+            boolean isSupported = leases.transport().supports("max_per_key");
+            fields.addProperty(isSupported ? "max_per_key" : "max", 1);
+        }
+        try {
+            Response response = post(fields, wait);
+            List<Message> messages = Message.listOf(response.list("messages"));
+            // After a release, the same name would repeat a receipt.
+            attempt = null;
+            synchronized (pool) {
+                takesAcks = !pool.isStopping();
+                pool.received(messages, sent, acks, Leases.codes(response.optionalList("failed")));
+            }
+            return wait > 0 && messages.isEmpty() ? sent + POLL_INTERVAL : 0;
+        } catch (MillraceException error) {
+            pool.repeatAcks(acks);
+            if (fields.has("max_per_key")) {
+                if (error.code().equals("conflicting_settings")) {
+                    error.detail = "an ordered worker needs a FIFO queue: " + error.detail;
+                }
+                // The caller repeats the request without the feature, and under the same name.
+                error.isTransient |= leases.transport().dropIfUnsupported("max_per_key", error);
+            }
+            throw error;
+        }
+    }
+
+    /** Absorbs the interrupt with which {@link #endPoll} ends the request. */
+    private Response post(JsonObject fields, long wait) throws InterruptedException {
+        try {
+            return leases.receive(fields, wait);
+        } catch (InterruptedException e) {
+            if (pool.hasEnded()) {
+                throw e;
+            }
+            var error = new Unavailable("unreachable", "the stop has ended the poll");
+            error.inDoubt = true;
+            throw error;
+        } finally {
+            synchronized (pool) {
+                polling = null;
+                Thread.interrupted();
+            }
+        }
+    }
+}

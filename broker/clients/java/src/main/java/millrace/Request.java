@@ -1,0 +1,103 @@
+package millrace;
+
+import java.net.URI;
+import java.net.URLEncoder;
+import java.net.http.HttpRequest;
+import java.nio.charset.StandardCharsets;
+import java.util.HashMap;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Set;
+
+/** A call of any route, for {@link Client#request}. Immutable. */
+public final class Request {
+    private static final Set<String> READS = Set.of("GET", "HEAD", "OPTIONS");
+
+    final String method;
+    final String path;
+    final Map<String, String> headers;
+    final byte[] body;
+    final boolean isIdempotent;
+
+    Request(String method, String path, Map<String, String> headers, byte[] body,
+            boolean isIdempotent) {
+        this.method = method;
+        this.path = path;
+        this.headers = Map.copyOf(headers);
+        this.body = body;
+        this.isIdempotent = isIdempotent;
+    }
+
+    /** Begins a request. The path, such as {@code /v1/queues}, may have an encoded query. */
+    public static Builder builder(String method, String path) {
+        return new Builder(method.toUpperCase(Locale.ROOT), path);
+    }
+
+    static String escape(String text) {
+        return URLEncoder.encode(text, StandardCharsets.UTF_8)
+            .replace("+", "%20").replace("%3A", ":");
+    }
+
+    boolean isRead() {
+        return READS.contains(method);
+    }
+
+    /** The parts of a request. */
+    public static final class Builder {
+        private final String method;
+        private final Map<String, String> headers = new HashMap<>();
+        private String path;
+        private byte[] body = {};
+        private boolean isIdempotent;
+
+        private Builder(String method, String path) {
+            if (!path.startsWith("/")) {
+                throw new IllegalArgumentException("the path must start with /, as in /v1/queues");
+            }
+            this.method = method;
+            this.path = URI.create(path).toString();
+            isIdempotent = READS.contains(method) || Set.of("PUT", "DELETE").contains(method);
+        }
+
+        /** Adds a parameter to the query. */
+        public Builder query(String name, Object value) {
+            path += (path.contains("?") ? "&" : "?") + escape(name) + "=" + escape("" + value);
+            return this;
+        }
+
+        /** Sets a header. The content type is JSON by default. */
+        public Builder header(String name, String value) {
+            try {
+                HttpRequest.newBuilder().header(name, value);
+            } catch (IllegalArgumentException e) {
+                // Without the cause, which quotes a value that could be a secret.
+                throw new IllegalArgumentException("the header " + name + " cannot be sent");
+            }
+            headers.put(name.toLowerCase(Locale.ROOT), value);
+            return this;
+        }
+
+        /** Sets the body to a value that Gson can write. */
+        public Builder json(Object value) {
+            body = Json.encode(Json.GSON.toJsonTree(value));
+            return this;
+        }
+
+        /** Sets the body to these bytes. */
+        public Builder bytes(byte[] value) {
+            body = value.clone();
+            return this;
+        }
+
+        /** Whether to repeat it after an unknown outcome. By default reads, PUT and DELETE are. */
+        public Builder idempotent(boolean value) {
+            isIdempotent = value;
+            return this;
+        }
+
+        /** Makes the request. */
+        public Request build() {
+            return new Request(method, path, headers, body, isIdempotent);
+        }
+    }
+}

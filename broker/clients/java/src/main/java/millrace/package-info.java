@@ -1,0 +1,2 @@
+/** Producers and workers for the Millrace event broker. Start with {@link millrace.Client}. */
+package millrace;

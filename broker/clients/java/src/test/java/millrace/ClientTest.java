@@ -1,0 +1,212 @@
+package millrace;
+
+import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
+import static org.junit.Assert.assertThrows;
+import static org.junit.Assert.assertTrue;
+
+import com.google.gson.JsonObject;
+import com.google.gson.JsonPrimitive;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
+import java.util.function.BiConsumer;
+import java.util.function.Consumer;
+import org.junit.After;
+import org.junit.Before;
+import org.junit.Rule;
+import org.junit.Test;
+import org.junit.rules.Timeout;
+
+/** What the conformance suite cannot see: threads, interrupts, futures and the tracing hook. */
+public class ClientTest {
+    private static final String ACCEPTED = "{'messages':[{'id':'a','sequence':1}]}";
+    private static final Event EVENT = Event.text("x").build();
+
+    @Rule
+    public final Timeout patience = Timeout.seconds(120);
+    private final List<Socket> sockets = new ArrayList<>();
+    private ServerSocket server;
+
+    /** A request that the test has taken, on a connection of its own. */
+    private record Call(Socket socket, String body) {
+        void write(String text) throws IOException {
+            socket.getOutputStream().write(text.getBytes(StandardCharsets.UTF_8));
+        }
+
+        void answer(String json) throws IOException {
+            write("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-type: application/json\r\n"
+                + "content-length: " + json.length() + "\r\n\r\n" + json.replace('\'', '"'));
+        }
+
+        void awaitClose() throws IOException {
+            assertEquals(-1, socket.getInputStream().read());
+        }
+    }
+
+    @Before
+    public void listen() throws IOException {
+        server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
+    }
+
+    @After
+    public void closeSockets() throws IOException {
+        server.close();
+        for (Socket socket : sockets) {
+            socket.close();
+        }
+    }
+
+    private Client.Builder builder() {
+        return Client.builder().urls("http://127.0.0.1:" + server.getLocalPort()).token("test")
+            .timeout(Duration.ofMinutes(5)).requestTimeout(Duration.ofSeconds(100));
+    }
+
+    private Call take() throws IOException {
+        Socket socket = server.accept();
+        sockets.add(socket);
+        var reader = new BufferedReader(
+            new InputStreamReader(socket.getInputStream(), StandardCharsets.ISO_8859_1));
+        int length = 0;
+        for (String line = reader.readLine(); !line.isEmpty(); line = reader.readLine()) {
+            if (line.matches("(?i)content-length:.*")) {
+                length = Integer.parseInt(line.replaceAll("\\D", ""));
+            }
+        }
+        var body = new StringBuilder();
+        while (body.length() < length) {
+            body.append((char) reader.read());
+        }
+        return new Call(socket, body.toString());
+    }
+
+    @Test
+    public void cancellingAReceiveClosesItsConnection() throws Exception {
+        try (Client client = builder().build()) {
+            var received = client.queue("q").receive(1, Duration.ofMinutes(10));
+            Call poll = take();
+            assertTrue(received.cancel(false));
+            poll.awaitClose();
+        }
+    }
+
+    @Test
+    public void closingEndsAReceive() throws Exception {
+        Client client = builder().build();
+        var received = client.queue("q").receive(1, Duration.ofMinutes(10));
+        Call poll = take();
+        client.close();
+        poll.awaitClose();
+        var failure = assertThrows(CompletionException.class, received::join);
+        assertEquals(MillraceException.Closed.class, failure.getCause().getClass());
+    }
+
+    @Test
+    public void theTimeoutCoversTheBody() throws Exception {
+        try (Client client = builder().requestTimeout(Duration.ofSeconds(5)).build()) {
+            var published = client.topic("t").publish(EVENT);
+            Call stalled = take();
+            stalled.write("HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n{");
+            stalled.awaitClose();
+            Call repeated = take();
+            repeated.answer(ACCEPTED);
+            assertEquals(stalled.body(), repeated.body());
+            assertEquals(1, published.join().sequence());
+        }
+    }
+
+    @Test
+    public void aBlockedCallbackHoldsUpNoEvent() throws Exception {
+        try (Client client = builder().build()) {
+            var thread = new CompletableFuture<String>();
+            var gate = new Semaphore(0);
+            client.topic("t").publish(EVENT).thenRun(() -> {
+                thread.complete(Thread.currentThread().getName());
+                gate.acquireUninterruptibly();
+            });
+            take().answer(ACCEPTED);
+            assertEquals("millrace-callback", thread.join());
+            var second = client.topic("t").publish(EVENT);
+            assertFalse(second.cancel(true));
+            take().answer(ACCEPTED);
+            client.flush();
+            assertTrue(second.isDone());
+            gate.release();
+        }
+    }
+
+    @Test
+    public void anInterruptEndsTheWaitForRoom() throws Exception {
+        try (Client client = builder().bufferBytes(1).build()) {
+            Topic topic = client.topic("t");
+            topic.publish(EVENT);
+            Thread.currentThread().interrupt();
+            assertThrows(MillraceException.BufferFull.class, () -> topic.publish(EVENT));
+            assertTrue(Thread.interrupted());
+            take().answer(ACCEPTED);
+        }
+    }
+
+    @Test
+    public void whatIsNotJsonNeverEntersABatch() {
+        try (Client client = builder().build()) {
+            for (String text : List.of("", "{a: 1}", "1 2", "NaN")) {
+                assertThrows(IllegalArgumentException.class, () -> Event.rawJson(text));
+            }
+            var data = new JsonObject();
+            data.add("total", new JsonPrimitive(Double.NaN));
+            Topic topic = client.topic("t");
+            assertThrows(IllegalArgumentException.class,
+                () -> topic.publish(Event.json(data).build()));
+            assertThrows(IllegalArgumentException.class,
+                () -> topic.publish(Event.text("\ud800").build()));
+        }
+    }
+
+    @Test
+    public void theHookCarriesATraceToAHandlerWhoseErrorIsANack() throws Exception {
+        var seen = new LinkedBlockingQueue<String>();
+        Tracing tracing = new Tracing() {
+            @Override
+            public Consumer<Throwable> send(String to, String id, BiConsumer<String, String> set) {
+                set.accept("traceparent", "trace-of-" + to);
+                return failure -> seen.add("ended with " + failure);
+            }
+
+            @Override
+            public void process(String queue, Message message, Handler handler) throws Exception {
+                seen.add(message.attribute("traceparent").orElseThrow());
+                handler.handle(message);
+            }
+        };
+        try (Client client = builder().tracing(tracing).build()) {
+            client.topic("t").publish(EVENT);
+            Call publish = take();
+            publish.answer(ACCEPTED);
+            assertEquals("ended with null", seen.take());
+
+            Worker worker = client.queue("q").worker(message -> {
+                throw new StackOverflowError("deep");
+            }).lease(Duration.ofHours(1)).start();
+            String event = publish.body().substring(1, publish.body().length() - 1);
+            take().answer("{'messages':[{'receipt':'r','sequence':1,'event':" + event + "}]}");
+            assertEquals("trace-of-t", seen.take());
+            Call nack = take();
+            worker.stop();
+            nack.answer("{'failed':[]}");
+            worker.await();
+            assertTrue(nack.body(), nack.body().contains("StackOverflowError: deep"));
+        }
+    }
+}
