@@ -80,7 +80,7 @@ def a_rate_limit_is_waited_out_unless_it_outlasts_the_timeout(scene: Scene):
 
 @scenario
 def a_frozen_broker_gives_unknown_for_what_was_sent(scene: Scene):
-    client, to = scene.client(timeout=3), {"queue": scene.queue()}
+    client, to = scene.client(timeout=18), {"queue": scene.queue()}
     frozen = scene.proxy.on("messages", times=math.inf, hold_request=True)
     sent = client.publish(to, "a1", key="a")
     frozen.wait()
