@@ -1,0 +1,234 @@
+//! The client, and its topics and queues.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use reqwest::Method;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::batch::Accepted;
+use crate::error::{Error, ErrorKind, Result};
+use crate::event::Event;
+use crate::leases::{Leases, Verdict};
+use crate::message::Message;
+use crate::producer::{Pending, Producer};
+use crate::request::{Request, escape};
+use crate::retry::{FOREVER, Retries, seconds};
+use crate::transport::Transport;
+use crate::worker::{Worker, Workers};
+
+/// A connection to a broker. Clones are cheap, and share the buffer and the connections.
+///
+/// Its futures need a tokio runtime with time and I/O enabled.
+#[derive(Clone)]
+pub struct Client {
+    transport: Arc<Transport>,
+    producer: Arc<Producer>,
+    workers: Workers,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Client").field(&self.transport).finish()
+    }
+}
+
+impl Client {
+    pub(crate) fn new(transport: Transport, buffer_bytes: usize) -> Self {
+        let transport = Arc::new(transport);
+        let producer = Arc::new(Producer::new(transport.clone(), buffer_bytes));
+        Self {
+            transport,
+            producer,
+            workers: Workers::default(),
+        }
+    }
+
+    /// The topic with this name. This sends no request.
+    pub fn topic(&self, name: &str) -> Topic {
+        let path = format!("/v1/topics/{}", escape(name)).into();
+        Topic {
+            client: self.clone(),
+            name: name.into(),
+            path,
+        }
+    }
+
+    /// The queue with this name. This sends no request.
+    pub fn queue(&self, name: &str) -> Queue {
+        let leases = Leases {
+            transport: self.transport.clone(),
+            path: format!("/v1/queues/{}", escape(name)).into(),
+            limit: FOREVER,
+        };
+        Queue {
+            client: self.clone(),
+            name: name.into(),
+            leases,
+        }
+    }
+
+    /// Prepares a call of any route, such as `/v1/queues`.
+    pub fn request(&self, method: Method, path: &str) -> Request {
+        Request::new(
+            self.transport.clone(),
+            self.producer.ledger.clone(),
+            method,
+            path,
+        )
+    }
+
+    /// Waits until the events that are in the buffer now have their results.
+    pub async fn flush(&self) {
+        self.producer.ledger.flush().await;
+    }
+
+    /// Stops the workers and flushes. Later calls fail with [`ErrorKind::Closed`], on all clones.
+    pub async fn close(&self) {
+        // Handlers may still publish during their grace.
+        self.workers.close().await;
+        self.producer.ledger.close().await;
+    }
+}
+
+/// A topic.
+#[derive(Clone, Debug)]
+pub struct Topic {
+    client: Client,
+    name: Arc<str>,
+    path: Arc<str>,
+}
+
+impl Topic {
+    /// Publishes an event, and waits for its result. Concurrent calls share a request.
+    ///
+    /// Dropping the future does not withdraw an event that has entered the buffer.
+    pub async fn publish(&self, event: Event) -> Result<Accepted> {
+        self.enqueue(event).await?.await
+    }
+
+    /// Waits only until the event is in the buffer, so that one task can fill a batch in order.
+    pub async fn enqueue(&self, event: Event) -> Result<Pending> {
+        self.client
+            .producer
+            .add(&self.name, &self.path, event)
+            .await
+    }
+}
+
+/// A queue.
+///
+/// The methods that settle fail with [`ErrorKind::LeaseLost`] if leases have ended.
+#[derive(Clone, Debug)]
+pub struct Queue {
+    client: Client,
+    name: Arc<str>,
+    leases: Leases,
+}
+
+impl Queue {
+    /// Like [`Topic::publish`].
+    pub async fn send(&self, event: Event) -> Result<Accepted> {
+        self.enqueue(event).await?.await
+    }
+
+    /// Like [`Topic::enqueue`].
+    pub async fn enqueue(&self, event: Event) -> Result<Pending> {
+        self.client
+            .producer
+            .add(&self.name, &self.leases.path, event)
+            .await
+    }
+
+    /// A worker with the default options.
+    pub fn worker(&self) -> Worker {
+        Worker::new(
+            self.name.clone(),
+            self.leases.clone(),
+            self.client.workers.clone(),
+        )
+    }
+
+    /// Leases up to `max` messages, waiting up to `wait` for the first.
+    ///
+    /// Nothing extends these leases, which by default last the queue's `visibility_seconds`.
+    /// Dropping the future ends the wait.
+    pub async fn receive(
+        &self,
+        max: usize,
+        wait: Duration,
+        lease: Option<Duration>,
+    ) -> Result<Vec<Message>> {
+        self.client.producer.ledger.check_open()?;
+        let fields = json!({
+            "max": max,
+            "wait_seconds": seconds(wait),
+            "visibility_seconds": lease.map(seconds),
+        });
+        let deadline = Instant::now() + self.client.transport.timeout + wait.min(FOREVER);
+        let mut retries = Retries::until(deadline, false);
+        loop {
+            match self.leases.receive(fields.clone()).await {
+                Ok(it) => return Ok(it.messages.into_iter().map(Message::new).collect()),
+                Err(error) => retries.after(&error).await?,
+            }
+        }
+    }
+
+    /// Deletes the messages.
+    pub async fn ack(&self, receipts: &[impl AsRef<str>]) -> Result<()> {
+        self.settle(receipts, Verdict::Ack).await
+    }
+
+    /// Returns the messages after `delay`, by default the queue's `retry_seconds`.
+    pub async fn nack(
+        &self,
+        receipts: &[impl AsRef<str>],
+        delay: Option<Duration>,
+        reason: Option<&str>,
+    ) -> Result<()> {
+        self.settle(receipts, Verdict::Nack(delay, reason.map(Into::into)))
+            .await
+    }
+
+    /// Dead-letters the messages, or deletes them if there is no dead-letter queue.
+    pub async fn reject(&self, receipts: &[impl AsRef<str>], reason: Option<&str>) -> Result<()> {
+        self.settle(receipts, Verdict::Reject(reason.map(Into::into)))
+            .await
+    }
+
+    /// Makes the leases end `lease` from now.
+    pub async fn extend(&self, receipts: &[impl AsRef<str>], lease: Duration) -> Result<()> {
+        self.settle(receipts, Verdict::Extend(lease)).await
+    }
+
+    /// Returns messages that were not tried, so that their receive does not count.
+    pub async fn release(&self, receipts: &[impl AsRef<str>]) -> Result<()> {
+        self.settle(receipts, Verdict::Release).await
+    }
+
+    async fn settle(&self, receipts: &[impl AsRef<str>], verdict: Verdict) -> Result<()> {
+        self.client.producer.ledger.check_open()?;
+        let owned = receipts.iter().map(|it| it.as_ref().to_owned()).collect();
+        let mut retries = Retries::until(Instant::now() + self.client.transport.timeout, true);
+        let lost = self.leases.settle(&verdict, owned, &mut retries).await?;
+        let Some(first) = lost.first() else {
+            return Ok(());
+        };
+        let detail = format!(
+            "{} of {} receipts have no lease",
+            lost.len(),
+            receipts.len()
+        );
+        let error = Error {
+            code: first.code.as_str().into(),
+            receipts: lost.into_iter().map(|it| it.receipt).collect(),
+            ..Error::new(ErrorKind::LeaseLost, detail)
+        };
+        // An attempt without a response may be what ended the leases.
+        let is_repeatable = matches!(verdict, Verdict::Ack | Verdict::Extend(_));
+        Err(error.unknown_if(retries.in_doubt && !is_repeatable))
+    }
+}

@@ -1,0 +1,37 @@
+//! Producers and workers for the Millrace event broker, on tokio.
+//!
+//! A [`Client`] publishes an [`Event`] to a [`Topic`] or a [`Queue`], in batches and with retries.
+//! A [`Worker`] calls a handler for each [`Message`] of a queue, and keeps its lease meanwhile.
+//! The README has a complete program, and says what is guaranteed.
+
+mod batch;
+mod builder;
+mod client;
+mod error;
+mod event;
+mod handler;
+mod http;
+mod leases;
+mod ledger;
+mod message;
+mod pool;
+mod producer;
+mod request;
+mod retry;
+mod telemetry;
+mod transport;
+mod worker;
+
+pub use batch::Accepted;
+pub use builder::ClientBuilder;
+pub use client::{Client, Queue, Topic};
+pub use error::{Error, ErrorKind, Result};
+pub use event::{Data, Event};
+pub use handler::Failure;
+pub use http::Response;
+pub use message::{DeadLetter, Message};
+pub use producer::Pending;
+pub use request::Request;
+pub use reqwest::Method;
+pub use tokio_util::sync::CancellationToken;
+pub use worker::{StopHandle, Worker};

@@ -1,0 +1,295 @@
+//! A running worker: one task that owns all state, and starts handlers and requests.
+
+mod job;
+mod receiving;
+mod settling;
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::{self, JoinError, JoinSet};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use self::job::{Job, Lease, Need};
+use self::receiving::Receiver;
+use self::settling::Extender;
+use crate::error::{Error, ErrorKind, Result};
+use crate::handler::{Failure, Handler};
+use crate::leases::{Leases, Verdict};
+use crate::retry::FOREVER;
+
+/// How long the message of a cancelled handler stays leased, so that the handler can return first.
+const WIND_DOWN: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Options {
+    pub(crate) concurrency: usize,
+    pub(crate) ordered: bool,
+    pub(crate) lease: Duration,
+    pub(crate) handler_timeout: Duration,
+    pub(crate) grace: Duration,
+}
+
+/// Applies the result of a request to the pool.
+type Completion = Box<dyn FnOnce(&mut Pool) + Send>;
+type Returned = Result<(task::Id, Result<(), Failure>), JoinError>;
+
+pub(crate) struct Pool {
+    leases: Leases,
+    options: Options,
+    handler: Handler,
+    /// By the order of their arrival.
+    jobs: BTreeMap<u64, Job>,
+    arrivals: u64,
+    handlers: JoinSet<Result<(), Failure>>,
+    requests: JoinSet<Completion>,
+    receiver: Receiver,
+    extender: Extender,
+    is_acking: bool,
+    /// When `review` must run again, even if nothing happens.
+    due: Instant,
+    /// Set by a stop.
+    grace_ends: Option<Instant>,
+    error: Option<Error>,
+}
+
+impl Pool {
+    pub(crate) fn new(mut leases: Leases, options: Options, handler: Handler) -> Self {
+        // A frozen node must leave time to try the others before a lease ends.
+        leases.limit = options.lease / 6;
+        Self {
+            receiver: Receiver::new(leases.transport.nodes.len()),
+            extender: Extender::default(),
+            leases,
+            options,
+            handler,
+            jobs: BTreeMap::new(),
+            arrivals: 0,
+            handlers: JoinSet::new(),
+            requests: JoinSet::new(),
+            is_acking: false,
+            due: Instant::now(),
+            grace_ends: None,
+            error: None,
+        }
+    }
+
+    /// Works until a stop is complete. `stops` carries the grace of each.
+    pub(crate) async fn run(
+        mut self,
+        mut stops: UnboundedReceiver<Option<Duration>>,
+        closing: CancellationToken,
+    ) -> Result<()> {
+        // With the broker away, a stop waits no longer than a lease lasts.
+        let patience = self.options.lease.min(self.leases.transport.timeout);
+        let mut give_up = None;
+        loop {
+            tokio::select! {
+                biased;
+                Some(grace) = stops.recv() => self.stop(grace),
+                () = closing.cancelled(), if self.grace_ends.is_none() => self.stop(None),
+                Some(done) = self.requests.join_next() => self.complete(done),
+                Some(returned) = self.handlers.join_next_with_id() => self.finish(returned),
+                () = sleep_until(self.due) => {}
+            }
+            // All at once, so that their acks share a request.
+            while let Some(returned) = self.handlers.try_join_next_with_id() {
+                self.finish(returned);
+            }
+            while let Some(done) = self.requests.try_join_next() {
+                self.complete(done);
+            }
+            let now = Instant::now();
+            self.review(now);
+            if self.grace_ends.is_none() || self.count(|it| it.lease == Lease::Held) > 0 {
+                continue;
+            }
+            let unsettled = self.count(Job::is_leased);
+            if unsettled == 0 && self.receiver.is_done() {
+                break;
+            }
+            if self.is_due(*give_up.get_or_insert(now + patience), now) {
+                self.leases.warn(
+                    "stopped",
+                    format_args!("{unsettled} messages are unsettled"),
+                );
+                break;
+            }
+        }
+        // They are cancelled. To abort them could interrupt their cleanup.
+        self.handlers.detach_all();
+        self.error.map_or(Ok(()), Err)
+    }
+
+    fn stop(&mut self, grace: Option<Duration>) {
+        let now = Instant::now();
+        let ends = now + grace.unwrap_or(self.options.grace).min(FOREVER);
+        self.grace_ends = Some(self.grace_ends.map_or(ends, |it| it.min(ends)));
+        self.receiver.hang_up();
+        self.due = now;
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.error.get_or_insert(error);
+        self.stop(None);
+    }
+
+    /// Runs a request in a task, and then `apply` here.
+    fn spawn<T: Send + 'static>(
+        &mut self,
+        request: impl Future<Output = T> + Send + 'static,
+        apply: impl FnOnce(&mut Self, T) + Send + 'static,
+    ) {
+        self.requests.spawn(async {
+            let result = request.await;
+            Box::new(move |pool: &mut Self| apply(pool, result)) as Completion
+        });
+    }
+
+    fn complete(&mut self, done: Result<Completion, JoinError>) {
+        match done {
+            Ok(apply) => apply(self),
+            Err(error) => self.fail(interrupted(error)),
+        }
+    }
+
+    /// Whether that time has come. If not, `review` runs again then.
+    fn is_due(&mut self, at: Instant, now: Instant) -> bool {
+        if now < at {
+            self.due = self.due.min(at);
+        }
+        now >= at
+    }
+
+    fn count(&self, condition: impl Fn(&Job) -> bool) -> usize {
+        self.jobs.values().filter(|it| condition(it)).count()
+    }
+
+    /// A message whose ack can go with the receive no longer counts.
+    fn free_slots(&self) -> usize {
+        let taken = self.count(|it| it.lease != Lease::AckDue);
+        self.options.concurrency.saturating_sub(taken)
+    }
+
+    /// Starts whatever is due. It runs after every change, and makes all decisions about time.
+    fn review(&mut self, now: Instant) {
+        self.due = now + Duration::from_secs(60);
+        for number in self.jobs.keys().copied().collect::<Vec<_>>() {
+            self.review_job(number, now);
+        }
+        self.jobs
+            .retain(|_, it| it.is_leased() || it.task.is_some());
+        self.start_handlers(now);
+        self.receive_if_due(now);
+        self.ack_if_due();
+        self.extend_if_due(now);
+        self.fail_if_stuck(now);
+    }
+
+    fn review_job(&mut self, number: u64, now: Instant) {
+        let Some(job) = self.jobs.get_mut(&number) else {
+            return;
+        };
+        match job.need(now, &self.options, self.grace_ends) {
+            Need::Nothing(until) => self.due = until.map_or(self.due, |it| it.min(self.due)),
+            Need::Lose => self.lose(number, "it could not be extended in time"),
+            Need::Settle(verdict) => self.settle(number, verdict),
+            Need::Cancel { is_timed_out } => {
+                let mut verdict = Verdict::Release;
+                if is_timed_out {
+                    let reason = job::timed_out(self.options.handler_timeout);
+                    self.leases.warn("cancelling a handler", &reason);
+                    verdict = Verdict::Nack(None, Some(reason));
+                }
+                job.cancel(verdict, now);
+                self.due = now;
+            }
+        }
+    }
+
+    fn start_handlers(&mut self, now: Instant) {
+        // The broker frees a key when its lease ends, although a cancelled handler may still run.
+        // Messages that a subscription delivered without a key are ordered too, under its name.
+        let running = self
+            .jobs
+            .values()
+            .filter(|it| self.options.ordered && it.task.is_some());
+        let blocking = running.filter(|it| it.key.is_some() || it.cancellation.is_cancelled());
+        let mut busy: HashSet<_> = blocking.map(|it| it.key.clone()).collect();
+        for job in self.jobs.values_mut() {
+            let may_start = job.lease == Lease::Held && !busy.contains(&job.key);
+            let Some(message) = job.message.take_if(|_| may_start) else {
+                continue;
+            };
+            job.task = Some(self.handlers.spawn((self.handler)(message)).id());
+            job.since = now;
+            if self.options.ordered && job.key.is_some() {
+                busy.insert(job.key.clone());
+            }
+        }
+    }
+
+    fn finish(&mut self, returned: Returned) {
+        let (id, result) = returned.unwrap_or_else(|error| {
+            let id = error.id();
+            let failure = error
+                .try_into_panic()
+                .map_or_else(Failure::from, |it| Failure::panicked(&*it));
+            (id, Err(failure))
+        });
+        let Some((&number, job)) = self.jobs.iter_mut().find(|(_, it)| it.task == Some(id)) else {
+            return;
+        };
+        job.task = None;
+        if job.lease != Lease::Held {
+            return;
+        }
+        let verdict = match (job.parting.take(), result) {
+            // A cancelled handler that returns has not necessarily done its work.
+            (Some((verdict, _)), _) => verdict,
+            (None, Ok(())) => Verdict::Ack,
+            (None, Err(failure)) => {
+                if let Some(text) = failure.unexpected {
+                    self.leases.warn("a handler failed", text);
+                }
+                failure.verdict
+            }
+        };
+        self.settle(number, verdict);
+    }
+
+    fn lose(&mut self, number: u64, why: &str) {
+        if let Some(job) = self.jobs.get_mut(&number) {
+            job.lease = Lease::Over;
+            job.cancellation.cancel();
+            self.leases.warn("lost a lease", why);
+        }
+    }
+
+    fn fail_if_stuck(&mut self, now: Instant) {
+        if self.grace_ends.is_some() || self.free_slots() > 0 || self.count(Job::is_settling) > 0 {
+            return;
+        }
+        let running = self.jobs.values().filter(|it| it.task.is_some());
+        let allowed = self.options.handler_timeout + self.options.grace.max(WIND_DOWN);
+        if let Some(latest) = running.map(|it| it.since).max()
+            && self.is_due(latest + allowed, now)
+        {
+            let detail = format!(
+                "the handlers of {} ignore their cancellation",
+                self.leases.path
+            );
+            self.fail(Error::new(ErrorKind::HandlersStuck, detail));
+        }
+    }
+}
+
+/// The error for one of the library's tasks that has not finished.
+pub(crate) fn interrupted(error: JoinError) -> Error {
+    Error::new(
+        ErrorKind::Closed,
+        format!("the worker was interrupted: {error}"),
+    )
+}

@@ -1,0 +1,200 @@
+//! How a worker receives: one request at a time, for its free slots.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::Pool;
+use super::job::{Job, Lease};
+use crate::error::{Error, Result};
+use crate::leases::{Received, Verdict};
+use crate::message::Message;
+use crate::retry::backoff;
+use crate::transport::Feature;
+
+const POLL_SECONDS_MAX: u64 = 20;
+/// Between the starts of two long polls that return nothing.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    IdleUntil(Instant),
+    /// A receive without a wait is in flight.
+    Fetching,
+    Polling,
+    /// After a stop, the last receive is repeated in order to release what it has leased.
+    Recovering,
+    Done,
+}
+
+pub(super) struct Receiver {
+    state: State,
+    /// The `attempt` of an ordered worker. It is used up by its response, since after a release
+    /// it would repeat a receipt.
+    name: Uuid,
+    /// Whether a receive under that name may have leased messages.
+    may_hold_leases: bool,
+    failures: u32,
+    recoveries_left: usize,
+    hang_up: CancellationToken,
+}
+
+/// A receive that has left.
+struct Sent {
+    at: Instant,
+    acks: Vec<u64>,
+    has_max_per_key: bool,
+}
+
+impl Receiver {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            state: State::IdleUntil(Instant::now()),
+            name: Uuid::new_v4(),
+            may_hold_leases: false,
+            failures: 0,
+            recoveries_left: nodes,
+            hang_up: CancellationToken::new(),
+        }
+    }
+
+    pub(super) fn hang_up(&self) {
+        self.hang_up.cancel();
+    }
+
+    pub(super) fn returns_at_once(&self) -> bool {
+        self.state == State::Fetching
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.state == State::Done
+    }
+}
+
+impl Pool {
+    pub(super) fn receive_if_due(&mut self, now: Instant) {
+        let receiver = &mut self.receiver;
+        let State::IdleUntil(idle_until) = receiver.state else {
+            return;
+        };
+        if self.grace_ends.is_none() {
+            if self.is_due(idle_until, now) && self.free_slots() > 0 {
+                // Acks are confirmed at once.
+                let acks = self.due_acks();
+                let state = if acks.is_empty() {
+                    State::Polling
+                } else {
+                    State::Fetching
+                };
+                self.receive(state, acks, now);
+            }
+        } else if self.options.ordered && receiver.may_hold_leases && receiver.recoveries_left > 0 {
+            receiver.recoveries_left -= 1;
+            self.receive(State::Recovering, Vec::new(), now);
+        } else {
+            receiver.state = State::Done;
+        }
+    }
+
+    fn receive(&mut self, state: State, acks: Vec<u64>, at: Instant) {
+        let (ordered, lease) = (self.options.ordered, self.options.lease.as_secs());
+        let has_max_per_key = ordered && self.leases.transport.supports(Feature::MaxPerKey);
+        let is_poll = state == State::Polling;
+        let fields = json!({
+            "max": if ordered && !has_max_per_key { 1 } else { self.free_slots().max(1) },
+            "max_per_key": has_max_per_key.then_some(1),
+            "attempt": ordered.then(|| self.receiver.name.to_string()),
+            "ack": (!acks.is_empty()).then(|| self.receipts(&acks)),
+            // A lease counts from the start of its poll, so that is short.
+            "wait_seconds": if is_poll { (lease / 3).min(POLL_SECONDS_MAX) } else { 0 },
+            "visibility_seconds": lease,
+        });
+        self.mark(&acks, Lease::Settling);
+        self.receiver.state = state;
+        let (leases, hang_up) = (self.leases.clone(), self.receiver.hang_up.clone());
+        let request = async move {
+            let abandon = async {
+                hang_up.cancelled().await;
+                // Closing loses a response on its way, which is likely only for a new poll.
+                sleep_until(at + POLL_INTERVAL_MIN).await;
+            };
+            tokio::select! {
+                biased;
+                result = leases.receive(fields) => result,
+                () = abandon, if is_poll => Err(Error::unanswered("the worker is stopping")),
+            }
+        };
+        let sent = Sent {
+            at,
+            acks,
+            has_max_per_key,
+        };
+        self.spawn(request, |pool, result: Result<Received>| match result {
+            Ok(received) => pool.received(sent, received),
+            Err(error) => pool.receive_failed(sent, error),
+        });
+    }
+
+    fn received(&mut self, sent: Sent, received: Received) {
+        let receiver = &mut self.receiver;
+        let is_idle = receiver.state == State::Polling && received.messages.is_empty();
+        let pause = if is_idle {
+            POLL_INTERVAL_MIN
+        } else {
+            Duration::ZERO
+        };
+        receiver.state = State::IdleUntil(sent.at + pause);
+        (receiver.name, receiver.failures) = (Uuid::new_v4(), 0);
+        receiver.may_hold_leases = false;
+        let mut again = Vec::new();
+        for (number, failure) in self.failures(sent.acks, received.failed) {
+            match failure {
+                Some(it) if it.is_lost() => self.lose(number, "it ended before the ack"),
+                Some(_) => again.push(number),
+                None => self.mark(&[number], Lease::Over),
+            }
+        }
+        self.repeat_acks(again);
+        for leased in received.messages {
+            self.arrivals += 1;
+            self.jobs
+                .insert(self.arrivals, Job::new(Message::new(leased), sent.at));
+        }
+    }
+
+    fn receive_failed(&mut self, sent: Sent, mut error: Error) {
+        self.repeat_acks(sent.acks);
+        if sent.has_max_per_key {
+            if error.code() == "conflicting_settings" {
+                error
+                    .detail
+                    .insert_str(0, "an ordered worker needs a FIFO queue: ");
+            }
+            // The request is repeated without the feature, and under the same name.
+            let transport = &self.leases.transport;
+            error.is_transient |= transport.drop_if_unsupported(Feature::MaxPerKey, &error);
+        }
+        let receiver = &mut self.receiver;
+        if !error.is_transient && receiver.state != State::Recovering {
+            receiver.state = State::Done;
+            return self.fail(error);
+        }
+        receiver.failures = receiver.failures.saturating_add(1);
+        receiver.may_hold_leases |= error.in_doubt || error.status == Some(503);
+        let pause = backoff(receiver.failures).max(error.pause().min(PAUSE_MAX));
+        receiver.state = State::IdleUntil(Instant::now() + pause);
+        if self.grace_ends.is_none() {
+            self.leases.warn("retrying", error);
+        }
+    }
+
+    fn repeat_acks(&mut self, numbers: Vec<u64>) {
+        if !numbers.is_empty() {
+            self.send(numbers, Verdict::Ack, true, |_| {});
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Calls of any other route.
+
+use std::fmt::{self, Display};
+use std::sync::Arc;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::Method;
+use reqwest::header::{HeaderName, HeaderValue};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::error::{Error, Result};
+use crate::event::not_json;
+use crate::http::{Answer, Response};
+use crate::ledger::Ledger;
+use crate::retry::Retries;
+use crate::transport::{Call, Transport};
+
+/// Encodes a segment of a path, or a name or value of a query.
+pub(crate) fn escape(text: &str) -> impl Display {
+    const SET: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b':');
+    utf8_percent_encode(text, SET)
+}
+
+/// A call of any route. [`Client::request`](crate::Client::request) makes one.
+#[must_use = "a request does nothing until it is sent"]
+pub struct Request {
+    transport: Arc<Transport>,
+    ledger: Ledger,
+    call: Result<Call>,
+    is_idempotent: bool,
+}
+
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Request").finish_non_exhaustive()
+    }
+}
+
+impl Request {
+    pub(crate) fn new(
+        transport: Arc<Transport>,
+        ledger: Ledger,
+        method: Method,
+        path: &str,
+    ) -> Self {
+        let is_idempotent = method.is_idempotent();
+        let call = match Call::new(method, path.to_owned()) {
+            _ if !path.starts_with('/') => Err(Error::invalid("the path must start with /")),
+            call if call.method == Method::POST => Ok(call.with_new_key()),
+            call => Ok(call),
+        };
+        Self {
+            transport,
+            ledger,
+            call,
+            is_idempotent,
+        }
+    }
+
+    /// Adds a parameter to the query.
+    pub fn query(self, name: &str, value: impl Display) -> Self {
+        self.change(|mut call| {
+            let separator = if call.path.contains('?') { '&' } else { '?' };
+            call.path += &format!("{separator}{}={}", escape(name), escape(&value.to_string()));
+            Ok(call)
+        })
+    }
+
+    /// Sets a header.
+    pub fn header(self, name: &str, value: &str) -> Self {
+        self.change(|mut call| {
+            let header = HeaderName::try_from(name)
+                .ok()
+                .zip(HeaderValue::try_from(value).ok());
+            let (name, value) = header.ok_or_else(|| Error::invalid("a header is invalid"))?;
+            call.headers.insert(name, value);
+            Ok(call)
+        })
+    }
+
+    /// Sets the body to a JSON value.
+    pub fn json(self, body: &(impl Serialize + ?Sized)) -> Self {
+        match serde_json::to_vec(body) {
+            Ok(body) => self.body(body),
+            Err(error) => self.change(|_| Err(not_json(error))),
+        }
+    }
+
+    /// Sets the body. It is declared as JSON unless you set the header `content-type`.
+    pub fn body(self, body: impl Into<Vec<u8>>) -> Self {
+        self.change(|call| Ok(call.with_body("application/json", body.into())))
+    }
+
+    /// Sets whether an attempt whose outcome is unknown is repeated. By default a POST is not.
+    ///
+    /// All attempts of a POST have the same `Idempotency-Key`.
+    pub fn idempotent(mut self, is_idempotent: bool) -> Self {
+        self.is_idempotent = is_idempotent;
+        self
+    }
+
+    /// Sends the request, with retries. A status that is not a success is an error.
+    pub async fn send(self) -> Result<Response> {
+        self.ledger.check_open()?;
+        let call = self.call?;
+        let deadline = Instant::now() + self.transport.timeout;
+        let mut retries = Retries::until(deadline, !call.method.is_safe());
+        loop {
+            match self
+                .transport
+                .attempt(&call)
+                .await
+                .and_then(Answer::success)
+            {
+                Ok(response) => return Ok(response),
+                Err(error) if error.in_doubt && !self.is_idempotent => {
+                    return Err(error.unknown_if(true));
+                }
+                Err(error) => retries.after(&error).await?,
+            }
+        }
+    }
+
+    fn change(mut self, change: impl FnOnce(Call) -> Result<Call>) -> Self {
+        self.call = self.call.and_then(change);
+        self
+    }
+}

@@ -1,0 +1,242 @@
+//! Attempts at the nodes of a broker: tokens, failover and optional features.
+
+use std::collections::HashMap;
+use std::fmt::{self, Display};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use reqwest::Method;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::http::{Answer, exchange};
+
+const CONCURRENT_REQUESTS: usize = 32;
+const FEATURE_RETRY: Duration = Duration::from_secs(300);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// No lock is held while the application's code runs, so poison says nothing about the data.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Clone)]
+pub(crate) enum Token {
+    Fixed(String),
+    /// Gives `None` if it fails, since its error could contain the token.
+    Function(Arc<dyn Fn() -> BoxFuture<Option<String>> + Send + Sync>),
+}
+
+/// What an older broker may refuse.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Feature {
+    Ordered,
+    MaxPerKey,
+    Reason,
+    Release,
+}
+
+/// A request that can be sent any number of times.
+pub(crate) struct Call {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    /// How long a node may be silent, if that is less than usual.
+    pub(crate) limit: Duration,
+    /// The time that the broker may take on purpose.
+    pub(crate) wait: Duration,
+    /// Whether it must not queue behind other requests.
+    pub(crate) is_urgent: bool,
+}
+
+impl Call {
+    pub(crate) fn new(method: Method, path: String) -> Self {
+        Self {
+            method,
+            path,
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            limit: Duration::MAX,
+            wait: Duration::ZERO,
+            is_urgent: false,
+        }
+    }
+
+    pub(crate) fn with_body(mut self, media_type: &'static str, body: impl Into<Bytes>) -> Self {
+        let headers = self.headers.entry(CONTENT_TYPE);
+        headers.or_insert(HeaderValue::from_static(media_type));
+        self.body = body.into();
+        self
+    }
+
+    pub(crate) fn with_new_key(mut self) -> Self {
+        let key = HeaderValue::try_from(uuid::Uuid::new_v4().to_string());
+        if let Ok(key) = key {
+            self.headers.insert("idempotency-key", key);
+        }
+        self
+    }
+}
+
+pub(crate) struct Transport {
+    pub(crate) nodes: Vec<String>,
+    pub(crate) timeout: Duration,
+    limit: Duration,
+    http: reqwest::Client,
+    token: Option<Token>,
+    current: AtomicUsize,
+    turns: Semaphore,
+    dropped: Mutex<HashMap<Feature, Instant>>,
+    /// For each subject, when it may be logged again and how many reports were left out.
+    warned: Mutex<HashMap<String, (Instant, u64)>>,
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(&self.nodes).finish()
+    }
+}
+
+impl Transport {
+    pub(crate) fn new(
+        http: reqwest::Client,
+        nodes: Vec<String>,
+        token: Option<Token>,
+        timeout: Duration,
+        request_timeout: Duration,
+    ) -> Self {
+        Self {
+            current: fastrand::usize(..nodes.len()).into(),
+            nodes,
+            timeout,
+            limit: request_timeout.min(timeout / 3),
+            http,
+            token,
+            turns: Semaphore::new(CONCURRENT_REQUESTS),
+            dropped: Mutex::default(),
+            warned: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn supports(&self, feature: Feature) -> bool {
+        let until = lock(&self.dropped).get(&feature).copied();
+        until.is_none_or(|it| it <= Instant::now())
+    }
+
+    /// Stops using a feature for a while if the error is that of an older broker.
+    pub(crate) fn drop_if_unsupported(&self, feature: Feature, error: &Error) -> bool {
+        let codes = [
+            "unknown_field",
+            "unknown_parameter",
+            "not_found",
+            "upgrade_first",
+        ];
+        let is_unsupported = codes.contains(&error.code());
+        if is_unsupported {
+            lock(&self.dropped).insert(feature, Instant::now() + FEATURE_RETRY);
+        }
+        is_unsupported
+    }
+
+    /// Logs at most one line in ten seconds for each subject and path, and counts the others.
+    pub(crate) fn warn(&self, subject: &str, path: &str, cause: impl Display) {
+        let (now, mut warned) = (Instant::now(), lock(&self.warned));
+        if warned.len() > 1000 {
+            warned.clear();
+        }
+        let entry = warned
+            .entry(format!("{subject} {path}"))
+            .or_insert((now, 0));
+        if now < entry.0 {
+            entry.1 += 1;
+            return;
+        }
+        let (_, skipped) = std::mem::replace(entry, (now + WARNING_INTERVAL, 0));
+        drop(warned);
+        tracing::warn!(target: "millrace_client", path, skipped, "{subject}: {cause}");
+    }
+
+    /// Sends a request to the current node. Fails only if there is no response.
+    pub(crate) async fn attempt(&self, call: &Call) -> Result<Answer> {
+        let limit = self.limit.min(call.limit);
+        let _turn = if call.is_urgent {
+            None
+        } else {
+            self.turns.acquire().await.ok()
+        };
+        let token = self.token(limit).await?;
+        let answer = self.send(call, token.as_deref(), limit).await?;
+        if answer.response.status == 401 {
+            // The token may have been rotated while the request was on its way.
+            let newer = self.token(limit).await?;
+            if newer != token {
+                return self.send(call, newer.as_deref(), limit).await;
+            }
+        }
+        Ok(answer)
+    }
+
+    async fn token(&self, limit: Duration) -> Result<Option<String>> {
+        let token = match self.token.clone() {
+            None => return Ok(None),
+            Some(Token::Fixed(token)) => token,
+            Some(Token::Function(get)) => {
+                // In a task of its own, so that a panic is only a failure.
+                let task = AbortOnDropHandle::new(tokio::spawn(async move { get().await }));
+                let Ok(Ok(Some(token))) = timeout(limit, task).await else {
+                    let mut error = Error::new(ErrorKind::Auth, "getting the token failed");
+                    error.is_transient = true;
+                    return Err(error);
+                };
+                token
+            }
+        };
+        let token = token.trim();
+        if token.is_empty() || !token.bytes().all(|it| it.is_ascii_graphic()) {
+            let detail = "a token must consist of visible ASCII characters";
+            return Err(Error::new(ErrorKind::Auth, detail));
+        }
+        Ok(Some(token.to_owned()))
+    }
+
+    async fn send(&self, call: &Call, token: Option<&str>, limit: Duration) -> Result<Answer> {
+        let mut untried = self.nodes.len();
+        loop {
+            let index = self.current.load(Relaxed);
+            let node = &self.nodes[index];
+            let url = format!("{node}{}", call.path);
+            let mut request = self.http.request(call.method.clone(), url);
+            request = request.headers(call.headers.clone());
+            if let Some(token) = token {
+                request = request.bearer_auth(token);
+            }
+            let result = exchange(node, request, call.body.clone(), limit, call.wait).await;
+            let is_faulty = match &result {
+                Ok(Answer { response, error }) => {
+                    let kind = error.as_ref().map(Error::kind);
+                    response.status >= 500 || kind == Some(ErrorKind::BadAddress)
+                }
+                Err(_) => true,
+            };
+            if is_faulty {
+                // Fails if another request has moved on already.
+                let next = (index + 1) % self.nodes.len();
+                let _ = self.current.compare_exchange(index, next, Relaxed, Relaxed);
+            }
+            untried -= 1;
+            // One node with a bad certificate is no reason to give up on the others.
+            if untried == 0 || !result.as_ref().is_err_and(|it| !it.is_transient) {
+                return result;
+            }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! What the conformance suite cannot see: panics, dropped futures, runtimes and `Debug`.
+//!
+//! `MILLRACE_SERVER` must name a broker in which these tests may create queues.
+
+use std::future::Ready;
+use std::time::Duration;
+
+use millrace_client::{Client, ErrorKind, Event, Failure, Message, Method, Queue};
+use serde_json::{Value, json};
+use tokio::runtime::Builder;
+use tokio::sync::mpsc;
+
+type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn connect() -> Outcome<Client> {
+    let builder = Client::builder().urls([std::env::var("MILLRACE_SERVER")?]);
+    Ok(builder
+        .timeout(12 * PATIENCE)
+        .request_timeout(4 * PATIENCE)
+        .build()?)
+}
+
+async fn create(client: &Client, config: Value) -> Outcome<(Queue, String)> {
+    let name = format!("rust-{}", uuid::Uuid::new_v4());
+    let request = client.request(Method::PUT, &format!("/v1/queues/{name}"));
+    request.json(&config).send().await?;
+    Ok((client.queue(&name), name))
+}
+
+async fn next(queue: &Queue) -> Outcome<Message> {
+    let mut messages = queue.receive(1, PATIENCE, Some(30 * PATIENCE)).await?;
+    Ok(messages.pop().ok_or("no message")?)
+}
+
+#[tokio::test]
+async fn a_panic_is_a_nack_with_its_text() -> Outcome {
+    let client = connect()?;
+    let (dead, name) = create(&client, json!({})).await?;
+    let config = json!({"dead_letter": {"queue": name, "max_receives": 1}});
+    let (queue, _) = create(&client, config).await?;
+    queue.send(Event::default()).await?;
+    let handler = |_| -> Ready<Result<(), Failure>> { panic!("before the future") };
+    let worker = tokio::spawn(queue.worker().run(handler));
+    let detail = next(&dead).await?.dead_letter.and_then(|it| it.detail);
+    assert_eq!(
+        detail.as_deref(),
+        Some("the handler panicked: before the future")
+    );
+    client.close().await;
+    Ok(worker.await??)
+}
+
+#[tokio::test]
+async fn events_outlive_their_futures_and_their_client() -> Outcome {
+    let (queue, name) = create(&connect()?, json!({})).await?;
+    for number in 0..3 {
+        let client = connect()?;
+        drop(client.queue(&name).enqueue(Event::json(&number)?).await?);
+        drop(client);
+        assert_eq!(next(&queue).await?.json::<i32>()?, number);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn dropping_a_worker_cancels_its_handler_and_releases_the_message() -> Outcome {
+    let client = connect()?;
+    let (queue, _) = create(&client, json!({})).await?;
+    queue.send(Event::default()).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let worker = queue.worker().lease(30 * PATIENCE).grace(Duration::MAX);
+    let run = worker.handler_timeout(Duration::MAX).run(move |message| {
+        let started = started.clone();
+        async move {
+            started.send(())?;
+            message.cancellation.cancelled().await;
+            Ok(())
+        }
+    });
+    tokio::select! {
+        ended = run => panic!("the worker has ended: {ended:?}"),
+        _ = starts.recv() => {}
+    }
+    assert_eq!(next(&queue).await?.receive_count, 1);
+    Ok(())
+}
+
+#[test]
+fn a_client_outlives_a_runtime() -> Outcome {
+    let runtime = || Builder::new_current_thread().enable_all().build();
+    let client = connect()?;
+    let (queue, _) = runtime()?.block_on(create(&client, json!({})))?;
+    let orphan = runtime()?.block_on(queue.enqueue(Event::default()))?;
+    runtime()?.block_on(async {
+        assert_eq!(
+            orphan.await.map_err(|it| it.kind()),
+            Err(ErrorKind::OutcomeUnknown)
+        );
+        queue.send(Event::default()).await?;
+        client.close().await;
+        Ok(())
+    })
+}
+
+#[cfg(feature = "opentelemetry")]
+#[tokio::test]
+async fn a_handler_runs_in_the_trace_of_its_producer() -> Outcome {
+    use opentelemetry::Context;
+    use opentelemetry::trace::{FutureExt, SpanContext, TraceContextExt, TraceFlags};
+
+    let (queue, _) = create(&connect()?, json!({})).await?;
+    let span = SpanContext::new(
+        7.into(),
+        9.into(),
+        TraceFlags::SAMPLED,
+        true,
+        "a=b".parse()?,
+    );
+    let context = Context::new().with_remote_span_context(span.clone());
+    queue.send(Event::default()).with_context(context).await?;
+    let (seen, mut spans) = mpsc::unbounded_channel();
+    let handler = move |_| {
+        let sent = seen.send(Context::current().span().span_context().clone());
+        async { Ok(sent?) }
+    };
+    let mut got = None;
+    queue
+        .worker()
+        .run_until(handler, async { got = spans.recv().await })
+        .await?;
+    assert_eq!(got, Some(span));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_token_is_in_no_debug_output_or_error() -> Outcome {
+    // The port is reserved, and the token function fails before anything is sent.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let builder = Client::builder().urls([format!("http://{}", listener.local_addr()?)]);
+    let builder = builder.token("secret").timeout(Duration::from_millis(300));
+    let client = builder.clone().build()?;
+    let request = client
+        .request(Method::GET, "/")
+        .header("authorization", "secret");
+    let failing = builder
+        .clone()
+        .token_fn(|| async { Err("secret") })
+        .build()?;
+    let error = failing
+        .topic("any")
+        .publish(Event::default())
+        .await
+        .unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Auth);
+    let (topic, worker) = (client.topic("any"), client.queue("any").worker());
+    let shown = format!("{:?}", (builder, client, topic, worker, request, error));
+    assert!(!shown.contains("secret"), "{shown}");
+    Ok(())
+}

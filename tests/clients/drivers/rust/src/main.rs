@@ -1,0 +1,200 @@
+//! Drives the Rust library for the conformance suite. ../../../README.md has the protocol.
+
+mod json;
+
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use millrace_client::{Client, Error, Failure, Message, Queue, StopHandle};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::sync::oneshot;
+
+use crate::json::{Command, describe, event, show};
+
+/// A fault of the runner, or else an error of the library.
+type Fault = Box<dyn std::error::Error>;
+type Reply = Pin<Box<dyn Future<Output = Result<Value, Error>> + Send>>;
+
+/// The calls of the handler that wait for their `finish`.
+#[derive(Default)]
+struct Calls {
+    count: AtomicU64,
+    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<(), Failure>>>>,
+}
+
+impl Calls {
+    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<Result<(), Failure>>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn handle(self: Arc<Self>, message: Message) -> Result<(), Failure> {
+        let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
+        let (finish, mut outcome) = oneshot::channel();
+        self.waiting().insert(number, finish);
+        println!("{}", json!({"call": number, "message": show(&message)}));
+        tokio::select! {
+            outcome = &mut outcome => return outcome?,
+            () = message.cancellation.cancelled() => println!("{}", json!({"cancelled": number})),
+        }
+        outcome.await?
+    }
+
+    fn finish(&self, it: Command) -> Result<(), Fault> {
+        let reason = it.reason.unwrap_or_default();
+        let outcome = match it.outcome.as_str() {
+            "fail" => Err(std::io::Error::other(reason).into()),
+            "retry" => Err(Failure::retry(reason, it.delay.map(Duration::from_secs))),
+            "reject" => Err(Failure::reject(reason)),
+            _ => Ok(()),
+        };
+        let finish = self.waiting().remove(&it.call).ok_or("no such call")?;
+        Ok(finish.send(outcome).map_err(|_| "the handler is gone")?)
+    }
+}
+
+/// Applies an option if the command has it.
+fn set<B, T>(builder: B, value: Option<T>, setter: impl FnOnce(B, T) -> B) -> B {
+    match value {
+        Some(value) => setter(builder, value),
+        None => builder,
+    }
+}
+
+fn connect(it: Command) -> Result<Client, Error> {
+    let mut builder = set(Client::builder(), it.urls, |b, urls| b.urls(urls));
+    builder = set(builder, it.token, |b, token| b.token(token));
+    builder = set(builder, it.token_file, |b, file| b.token_file(file));
+    builder = set(builder, it.ca, |b, file| b.ca(file));
+    builder = set(builder, it.cert, |b, file| b.cert(file));
+    builder = set(builder, it.timeout, |b, s| {
+        b.timeout(Duration::from_secs(s))
+    });
+    builder = set(builder, it.request_timeout, |b, s| {
+        b.request_timeout(Duration::from_secs(s))
+    });
+    set(builder, it.buffer_bytes, |b, bytes| b.buffer_bytes(bytes)).build()
+}
+
+#[derive(Default)]
+struct Driver {
+    client: Option<Client>,
+    worker: Option<StopHandle>,
+    calls: Arc<Calls>,
+}
+
+impl Driver {
+    /// Does what must be done before the next command is read.
+    async fn begin(&mut self, it: Command) -> Result<Reply, Fault> {
+        let client = self.client.clone().ok_or("not connected");
+        match it.op.as_str() {
+            "connect" => self.client = Some(connect(it)?),
+            "ping" => {}
+            "finish" => self.calls.finish(it)?,
+            "stop" => match (self.worker.as_ref().ok_or("no worker")?, it.grace) {
+                (worker, Some(grace)) => worker.stop_with_grace(Duration::from_secs(grace)),
+                (worker, None) => worker.stop(),
+            },
+            "publish" => {
+                let pending = match &it.topic {
+                    Some(topic) => client?.topic(topic).enqueue(event(it.event)?).await?,
+                    None => client?.queue(&it.queue).enqueue(event(it.event)?).await?,
+                };
+                return Ok(Box::pin(async {
+                    let it = pending.await?;
+                    Ok(json!({
+                        "id": it.id,
+                        "sequence": it.sequence,
+                        "deliveries": it.deliveries,
+                        "duplicate": it.duplicate,
+                    }))
+                }));
+            }
+            "work" => return Ok(self.work(&client?.queue(&it.queue), &it)),
+            "request" => {
+                let mut request = client?.request(it.method.parse()?, &it.path);
+                request = set(request, it.body, |r, body| r.json(&body));
+                request = set(request, it.idempotent, |r, is| r.idempotent(is));
+                return Ok(Box::pin(async { request.send().await?.json() }));
+            }
+            _ => return Ok(Box::pin(plain_call(client?, it))),
+        }
+        Ok(Box::pin(async { Ok(Value::Null) }))
+    }
+
+    fn work(&mut self, queue: &Queue, it: &Command) -> Reply {
+        let mut worker = set(queue.worker(), it.concurrency, |w, count| {
+            w.concurrency(count)
+        });
+        worker = set(worker, it.ordered, |w, is| w.ordered(is));
+        worker = set(worker, it.lease, |w, s| w.lease(Duration::from_secs(s)));
+        worker = set(worker, it.handler_timeout, |w, s| {
+            w.handler_timeout(Duration::from_secs(s))
+        });
+        worker = set(worker, it.grace, |w, s| w.grace(Duration::from_secs(s)));
+        self.worker = Some(worker.stop_handle());
+        let calls = self.calls.clone();
+        let run = worker.run(move |message| calls.clone().handle(message));
+        Box::pin(async { run.await.map(|()| Value::Null) })
+    }
+}
+
+async fn plain_call(client: Client, it: Command) -> Result<Value, Error> {
+    let (queue, receipts, reason) = (client.queue(&it.queue), &it.receipts, it.reason.as_deref());
+    let (lease, delay) = (
+        it.lease.map(Duration::from_secs),
+        it.delay.map(Duration::from_secs),
+    );
+    match it.op.as_str() {
+        "flush" => client.flush().await,
+        "close" => client.close().await,
+        "receive" => {
+            let messages = queue
+                .receive(it.max, Duration::from_secs(it.wait), lease)
+                .await?;
+            return Ok(messages.iter().map(show).collect());
+        }
+        "ack" => queue.ack(receipts).await?,
+        "nack" => queue.nack(receipts, delay, reason).await?,
+        "reject" => queue.reject(receipts, reason).await?,
+        "extend" => queue.extend(receipts, lease.unwrap_or_default()).await?,
+        "release" => queue.release(receipts).await?,
+        op => panic!("unknown op {op}"),
+    }
+    Ok(Value::Null)
+}
+
+fn answer(reference: u64, result: Result<Value, Error>) {
+    match result {
+        Ok(value) => println!("{}", json!({"ref": reference, "ok": value})),
+        Err(error) => println!("{}", json!({"ref": reference, "error": describe(&error)})),
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Fault> {
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
+    let (mut driver, mut lines) = (
+        Driver::default(),
+        BufReader::new(tokio::io::stdin()).lines(),
+    );
+    while let Some(line) = lines.next_line().await? {
+        let command: Command = serde_json::from_str(&line)?;
+        let reference = command.r#ref;
+        match driver.begin(command).await {
+            // The first poll makes the call, so that calls are in the order of the commands.
+            Ok(mut reply) => match reply.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(result) => answer(reference, result),
+                Poll::Pending => drop(tokio::spawn(async move { answer(reference, reply.await) })),
+            },
+            Err(fault) => answer(reference, Err(*fault.downcast::<Error>()?)),
+        }
+    }
+    Ok(())
+}
