@@ -1,4 +1,5 @@
 // Publishes, sends and receives orders with the HTTP API, by libcurl and nlohmann's JSON.
+// Unlike the client libraries, it has no retries, idempotency keys or lease extension.
 
 #include <curl/curl.h>
 

@@ -1,5 +1,6 @@
 <?php
 // Publishes, sends and receives orders with the HTTP API. Nothing but PHP is needed.
+// Unlike the client libraries, it has no retries, idempotency keys or lease extension.
 
 declare(strict_types=1);
 
