@@ -1,4 +1,4 @@
-# The checks that need neither root nor other toolchains. nightly.yml runs all tests.
+# The linters, `cargo test` and the Python client library. nightly.yml runs all tests.
 name: CI
 
 on:
@@ -45,6 +45,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked --no-fail-fast
+      - run: tests/clients/run python
 
   deny:
     runs-on: ubuntu-24.04

@@ -41,11 +41,13 @@ jobs:
           # Earlier releases are built from the history.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
+      # The image lacks them, and the Rust client library's step lints it.
+      - run: rustup component add clippy rustfmt
       - uses: actions/setup-node@v4
         with:
           node-version: 20
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(matrix.share, 'terraform')
+        if: contains(matrix.share, 'terraform') || contains(matrix.share, 'jq-cases')
       - uses: Swatinem/rust-cache@v2
         with:
           shared-key: nightly
