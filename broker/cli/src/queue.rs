@@ -4,7 +4,7 @@ mod config;
 mod dead_letters;
 mod diagnosis;
 mod kind;
-pub(crate) mod pause;
+mod pause;
 pub(crate) mod push;
 mod redrive;
 mod transaction;
@@ -49,7 +49,7 @@ pub(crate) enum QueueVerb {
         /// Name of the queue
         name: String,
     },
-    /// Stop deliveries to consumers or the webhook; the queue still accepts events
+    /// Stop deliveries to consumers, or for a push queue its push; events are still accepted
     Pause {
         /// Name of the queue
         name: String,
@@ -135,11 +135,7 @@ impl Verbs for QueueVerb {
             Self::Show { name } => {
                 let json = queues.get(&name).await?;
                 let counters = decode::<Queue>(&json)?.counters.unwrap_or_default();
-                let state = if pause::is_paused(&json) {
-                    "; paused"
-                } else {
-                    ""
-                };
+                let state = pause::state(&json);
                 out.headed_object(&(counts(&name, &counters) + state), &json)
             }
             Self::Diagnose { name } => diagnosis::run(client, out, &name).await,

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output, Verbatim};
-use crate::queue::pause::is_paused;
 use crate::resource::Fields;
 use crate::response::decode;
 use crate::{ClientArgs, failure, settle};
@@ -103,7 +102,7 @@ async fn why_empty(client: &mut Client, name: &str) -> String {
     let queue = client.get(Endpoint::of(["v1", "queues", name])).await;
     let queue = queue.unwrap_or_default();
     let has_ready = queue["counters"]["ready"].as_u64() > Some(0);
-    if is_paused(&queue) {
+    if queue["paused"] == true {
         let resume = client.hints.command("queue resume", &[name]);
         format!("{name} is paused; `{resume}` resumes it")
     } else if has_ready

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, eventually};
+use millrace_tests::{Answer, Broker, Client, Cluster, Endpoint, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
@@ -257,6 +257,21 @@ fn no_event_of_an_ordered_batch_overtakes_one_whose_other_queue_is_full() {
 }
 
 #[test]
+fn events_that_were_not_attempted_do_not_count_against_a_rate() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(
+        &client,
+        "jobs",
+        &json!({"max_entries": 1, "max_sent_per_second": 5}),
+    );
+    let path = "/v1/queues/jobs/messages?ordered=true";
+    post_batch(&client, path, None, &vec![event("a1"); 1_000]).expect(200);
+    consume(&client, "jobs");
+    send(&client, "jobs", "a2");
+}
+
+#[test]
 fn a_retry_to_a_partitioned_queue_is_not_judged_by_a_lowered_limit() {
     let broker = Broker::start();
     let client = broker.client();
@@ -305,7 +320,8 @@ fn an_ordered_batch_file_stops_and_says_how_to_resume() {
 
 #[test]
 fn only_a_file_that_names_the_pause_ends_it() {
-    let broker = Broker::start();
+    let endpoint = Endpoint::answering(200);
+    let broker = Broker::start_with(|it| it.set("MILLRACE_PUSH_ALLOW", "127.0.0.0/8"));
     let client = broker.client();
     queue_with(&client, "jobs", &json!({"paused": true}));
     let mut file = broker.cli("config export").run().json();
@@ -320,6 +336,17 @@ fn only_a_file_that_names_the_pause_ends_it() {
             .ok();
         assert_eq!(get(&client, "queues/jobs")["paused"], paused);
     }
+    broker.cli("queue pause jobs").ok();
+    file["queues"]["jobs"] = json!({"push": {"url": endpoint.url()}});
+    broker
+        .cli("config apply /dev/stdin")
+        .input(file.to_string().as_bytes())
+        .ok();
+    assert_eq!(get(&client, "queues/jobs")["push"]["paused"], true);
+    assert_eq!(
+        broker.cli("queue resume jobs").ok().trim(),
+        "push of queue jobs resumed"
+    );
 }
 
 #[test]

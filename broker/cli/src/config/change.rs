@@ -156,11 +156,16 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
 /// An operator pauses a queue in an incident. A restart with `--apply` must not resume it, so only
 /// a file that names `paused` changes that.
 fn with_pause(kind: &str, wanted: &Value, present: Option<&Value>) -> Value {
+    let place = if wanted["push"].is_object() {
+        "/push"
+    } else {
+        ""
+    };
     let mut wanted = wanted.clone();
     if kind == "queues"
         && present.is_some_and(|it| it["paused"] == true)
-        && wanted["push"].is_null()
-        && let Some(fields) = wanted.as_object_mut()
+        && wanted.get("paused").is_none()
+        && let Some(fields) = wanted.pointer_mut(place).and_then(Value::as_object_mut)
     {
         fields.entry("paused").or_insert(true.into());
     }

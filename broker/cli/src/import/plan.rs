@@ -138,7 +138,7 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             gap(
                 "queues",
                 "push is paused in the target and has no secrets or headers: stop the push in the \
-                 source, set them, then resume it with `millrace queue update`",
+                 source, set them, then resume it with `millrace queue resume`",
             );
         }
         "links" => {

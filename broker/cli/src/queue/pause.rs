@@ -5,9 +5,15 @@ use serde_json::Value;
 
 use crate::resource::{Collection, Fields};
 
-/// Whether a queue, as the API shows it, is paused.
-pub(crate) fn is_paused(queue: &Value) -> bool {
-    queue["paused"] == true || queue["push"]["paused"] == true
+/// The end of the headline of a queue, as the API shows it.
+pub(super) fn state(queue: &Value) -> &'static str {
+    if queue["paused"] == true {
+        "; paused"
+    } else if queue["push"]["paused"] == true {
+        "; push paused"
+    } else {
+        ""
+    }
 }
 
 /// A push queue has its own setting for the pause.
@@ -23,5 +29,10 @@ pub(super) async fn set(queues: &mut Collection, name: &str, is_paused: bool) ->
     };
     let queue = queues.change(name, changes, &[]).await?;
     let state = if is_paused { "paused" } else { "resumed" };
-    queues.out.done(&format!("queue {name} {state}"), &queue)
+    let sentence = if queue["push"].is_object() {
+        format!("push of queue {name} {state}")
+    } else {
+        format!("queue {name} {state}")
+    };
+    queues.out.done(&sentence, &queue)
 }

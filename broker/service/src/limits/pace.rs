@@ -70,6 +70,12 @@ impl Pace {
             self.next = self.next.max(earliest) + interval * count;
         }
     }
+
+    /// Undoes `spend` for so many that did not go after all.
+    pub(crate) fn refund(&mut self, count: u32) {
+        let unused = self.interval.unwrap_or_default() * count;
+        self.next = self.next.checked_sub(unused).unwrap_or(self.next);
+    }
 }
 
 #[cfg(test)]

@@ -68,6 +68,17 @@ impl Rates {
         Ok(())
     }
 
+    /// Takes back events that [`Self::take`] has counted, but that were not attempted.
+    pub(crate) fn refund(&self, limited: Limited, events: usize) {
+        if events == 0 {
+            return;
+        }
+        let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, pace)) = paces.get_mut(&limited) {
+            pace.refund(u32::try_from(events).unwrap_or(u32::MAX));
+        }
+    }
+
     /// Reserves up to `max` messages of a queue for a receive. Waits for the first one, but not
     /// past `until`.
     pub(crate) async fn reserve(&self, queue: &Queue, max: u32, until: Instant) -> Reservation {

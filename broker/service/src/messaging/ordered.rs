@@ -45,6 +45,18 @@ pub(super) async fn commit(
         .await
 }
 
+/// How many events of a request were not attempted.
+pub(super) fn unattempted(options: Options, results: &[EventResult]) -> usize {
+    if !options.is_ordered {
+        return 0;
+    }
+    results
+        .iter()
+        .filter(|it| it.result.is_err())
+        .skip(1)
+        .count()
+}
+
 /// Replaces the copies of the first refusal, which say nothing about the events that have them.
 pub(super) fn mark_unattempted(results: &mut [EventResult]) {
     for event in results.iter_mut().filter(|it| it.result.is_err()).skip(1) {

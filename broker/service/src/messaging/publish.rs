@@ -268,6 +268,9 @@ impl Messaging<'_> {
             explain,
         };
         let results = publishing.commit_or_repeat(permit).await?;
+        self.state
+            .rates
+            .refund(limited, ordered::unattempted(options, &results));
         self.state.metrics.published(&results);
         Published::new(request, results)
     }

@@ -157,6 +157,8 @@ impl Sending<'_> {
             .take(Limited::Sent(queue.id), rate, self.request.slots.len())?;
         let results = context.locate(queue.name.as_str(), |_, queue| self.commit(queue));
         let results = results.await?;
+        let unattempted = ordered::unattempted(self.options, &results);
+        state.rates.refund(Limited::Sent(queue.id), unattempted);
         state.metrics.sent(&results);
         Ok(results)
     }

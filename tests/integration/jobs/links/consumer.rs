@@ -198,6 +198,21 @@ fn a_blocked_key_pulls_nothing_more() {
 }
 
 #[test]
+fn a_queue_pulls_no_more_than_it_may_lease() {
+    let (a, b) = (Site::start(), Site::start());
+    queue_with(
+        &a.client,
+        "far",
+        &json!({"max_leased": 1, "visibility_seconds": 600}),
+    );
+    b.post("queues/far", 0..50);
+    a.link(&b, "--into far --on-demand");
+    let request = json!({"max": 100, "wait_seconds": 30});
+    assert_eq!(receive_with(&a.client, "far", &request).len(), 1);
+    assert!(counter(&b.client, "far", "ready") >= 47);
+}
+
+#[test]
 fn a_rewind_at_a_cmq_source_arrives_again_and_counts_survive_a_crash() {
     let (mut a, b) = (Site::start(), Site::start());
     b.put("queues/q", &json!({"rewind_seconds": 600}));

@@ -46,28 +46,14 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
     let bare = |reply| Ok((reply, Vec::new()));
     match request {
         Request::Commit { group, commands } => commit(node, group, commands, follows).await,
-        Request::Receive {
-            group,
-            receive,
-            wait_ms,
-        }
-        | Request::ReceivePerKey {
-            group,
-            receive,
-            wait_ms,
-        } => lease(node, group, receive, Duration::from_millis(wait_ms)).await,
-        Request::SettleAndReceive {
-            group,
-            receive,
-            settle,
-            will_wait,
-        }
-        | Request::SettleAndReceivePerKey {
-            group,
-            receive,
-            settle,
-            will_wait,
-        } => {
+        #[rustfmt::skip]
+        Request::Receive { group, receive, wait_ms }
+        | Request::ReceivePerKey { group, receive, wait_ms } => {
+            lease(node, group, receive, Duration::from_millis(wait_ms)).await
+        },
+        #[rustfmt::skip]
+        Request::SettleAndReceive { group, receive, settle, will_wait }
+        | Request::SettleAndReceivePerKey { group, receive, settle, will_wait } => {
             let (outcome, messages) =
                 exchange::as_leader(leads(node, group)?, group, settle, receive, will_wait).await?;
             Ok(with_events(messages, |leases, lengths| {

@@ -232,6 +232,8 @@ impl Messaging<'_> {
             return 0;
         };
         let wanted = self.context.unscoped().log().demand(queue.group, queue.id);
+        // What exceeds the limit would wait here, while consumers at the source are idle.
+        let wanted = wanted.min(queue.settings.config.max_leased.unwrap_or(u32::MAX));
         if wanted == 0 || !queue.settings.config.kind.has_lanes() {
             return wanted;
         }
