@@ -46,9 +46,10 @@ func (r *retries) allows(pause time.Duration) bool {
 	return r.deadline.IsZero() || pause < time.Until(r.deadline)
 }
 
-// askedPause ignores a 503, which speaks for one node: the next attempt goes to another.
+// askedPause ignores a 503, which speaks for one node only, and a full queue, which may have room
+// at any moment.
 func (e *Error) askedPause() time.Duration {
-	if e.Status == 503 {
+	if e.Status == 503 || e.Code == "queue_full" {
 		return 0
 	}
 	return e.RetryAfter

@@ -3,6 +3,7 @@ package millrace
 import (
 	"encoding/json"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -22,6 +23,8 @@ type sender struct {
 	waiting      []*entry
 	finished     []*entry // They have a result that is not published yet.
 	lastAccepted time.Time
+	lastProgress time.Time
+	stalls       int // The batches since the last progress.
 	wasRefused   bool
 }
 
@@ -60,6 +63,8 @@ func (s *sender) collect(retireIfIdle bool) bool {
 func (s *sender) deadline(e *entry) time.Time {
 	if e.refusals == 0 && s.lastAccepted.After(e.since) {
 		e.since = s.lastAccepted
+	} else if s.lastProgress.After(e.since) {
+		e.since = s.lastProgress
 	}
 	return e.since.Add(s.producer.transport.config.Timeout)
 }
@@ -193,13 +198,19 @@ func readResults(answer *response, count int, inDoubt bool) ([]eventResult, *Err
 func (s *sender) judge(batch []*entry, results []eventResult, inDoubt bool) {
 	now, refusals := time.Now(), 0
 	acceptedAt := map[string]int{}
+	s.stalls++
 	for at, e := range batch {
 		refusals = greatest(refusals, e.refusals)
 		if results[at].err == nil {
 			acceptedAt[e.key], s.lastAccepted = at, now
+			// A topic's other events may go to other queues, so only a refused one shows new room.
+			if e.refusals > 0 || strings.HasPrefix(s.path, "/v1/queues/") {
+				s.lastProgress, s.stalls = now, 0
+			}
 		}
 	}
-	pause := backoff(refusals + 1) // One for all, so that they share their next request.
+	// One pause for all, so that they share their next request.
+	pause := backoff(1 + least(s.stalls, refusals))
 	s.wasRefused = false
 	var again []*entry
 	for at, e := range batch {
@@ -211,8 +222,8 @@ func (s *sender) judge(batch []*entry, results []eventResult, inDoubt bool) {
 			s.fail(e, err) // Without `ordered`, a later event got in. This one cannot follow it.
 		case err.Code == "not_attempted", err.Code == "plans_too_large" && at > 0:
 			again = append(again, e)
-		case err.transient && greatest(pause, err.RetryAfter) < s.deadline(e).Sub(now):
-			e.notBefore = now.Add(greatest(pause, err.RetryAfter))
+		case err.transient && greatest(pause, err.askedPause()) < s.deadline(e).Sub(now):
+			e.notBefore = now.Add(greatest(pause, err.askedPause()))
 			e.refusals++
 			s.wasRefused = true
 			again = append(again, e)

@@ -8,7 +8,7 @@ import time
 from datetime import datetime
 
 from harness.driver import Driver, Reply
-from harness.proxy import Rule, problem
+from harness.proxy import Answer, Rule, problem
 from harness.scene import Scene, equal, scenario
 from harness.waiting import eventually
 
@@ -151,6 +151,31 @@ def a_queue_that_stays_full_fails_the_event_and_those_behind_it(scene: Scene):
     scene.broker.call("POST", f"/v1/queues/{queue}/purge")
     client.publish({"queue": queue}, "a3", key="a").ok()
     equal(scene.ids(queue), ["a3"])
+
+
+@scenario
+def the_retry_after_of_a_full_queue_is_ignored(scene: Scene):
+    """If it were obeyed, it would outlast the timeout."""
+    client, to = scene.client(), {"queue": scene.queue()}
+    whole = problem(429, "queue_full", 500)
+    each = json.dumps(whole.json | {"messages": [{"error": whole.json}]}).encode()
+    for name, answer in {"a1": whole, "a2": Answer(429, each, whole.headers)}.items():
+        scene.proxy.on("messages", answer=answer)
+        client.publish(to, name).ok()
+    equal(scene.ids(to["queue"]), ["a1", "a2"])
+
+
+@scenario
+def events_outlast_their_timeout_while_a_full_queue_makes_progress(scene: Scene):
+    client, queue = scene.client(timeout=24), scene.queue(max_entries=1)
+    events = {f"{key}1": {} for key in string.ascii_lowercase}
+    replies = publish_together(scene, client, {"queue": queue}, events)
+    for _ in events:
+        time.sleep(1)
+        (message,) = eventually("the next event", lambda: scene.take(queue))
+        scene.broker.call("POST", f"/v1/queues/{queue}/ack", {"receipts": [message["receipt"]]})
+    for reply in replies.values():
+        reply.ok()
 
 
 @scenario

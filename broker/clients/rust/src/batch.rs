@@ -66,6 +66,9 @@ pub(crate) struct Batcher {
     inbox: UnboundedReceiver<Buffered>,
     waiting: VecDeque<Buffered>,
     last_accepted: Instant,
+    last_progress: Instant,
+    /// The batches since the last progress.
+    stalls: u32,
     was_refused: bool,
 }
 
@@ -81,6 +84,8 @@ impl Batcher {
             path: format!("{destination}/messages"),
             inbox,
             last_accepted: first.since,
+            last_progress: first.since,
+            stalls: 0,
             waiting: [first].into(),
             was_refused: false,
         }
@@ -116,7 +121,7 @@ impl Batcher {
     fn start(&self, event: &Buffered) -> Instant {
         match event.refusals {
             0 => event.since.max(self.last_accepted),
-            _ => event.since,
+            _ => event.since.max(self.last_progress),
         }
     }
 
@@ -215,8 +220,16 @@ impl Batcher {
         if !accepted.is_empty() {
             self.last_accepted = now;
         }
+        self.stalls = self.stalls.saturating_add(1);
+        // A topic's other events may go to other queues, so only a refused one shows new room.
+        let is_queue = self.path.starts_with("/v1/queues/");
+        let mut pairs = batch.iter().zip(&results);
+        if pairs.any(|(it, result)| result.is_ok() && (is_queue || it.refusals > 0)) {
+            (self.last_progress, self.stalls) = (now, 0);
+        }
+        let refusals = batch.iter().map(|it| it.refusals).max().unwrap_or(0);
         // One pause for all, so that they share their next request.
-        let pause = backoff(1 + batch.iter().map(|it| it.refusals).max().unwrap_or(0));
+        let pause = backoff(1 + refusals.min(self.stalls));
         let (mut outcomes, mut again) = (Vec::new(), Vec::new());
         self.was_refused = false;
         for (at, (mut event, result)) in batch.into_iter().zip(results).enumerate() {
@@ -229,7 +242,7 @@ impl Batcher {
                     continue;
                 }
             };
-            let due = now + pause.max(error.retry_after);
+            let due = now + pause.max(error.pause());
             if error.code() == "not_attempted" || (error.code() == "plans_too_large" && at > 0) {
                 again.push(event);
             } else if error.is_transient && due < self.deadline(&event) {

@@ -150,10 +150,11 @@ impl Error {
         }
     }
 
-    /// The pause that the broker asked for. A 503 speaks for one node, and the next is another.
+    /// The pause that the broker asked for. A 503 speaks for one node only, and a full queue may
+    /// have room at any moment.
     pub(crate) fn pause(&self) -> Duration {
-        match self.status {
-            Some(503) => Duration::ZERO,
+        match (self.status, self.kind) {
+            (Some(503), _) | (_, ErrorKind::QueueFull) => Duration::ZERO,
             _ => self.retry_after,
         }
     }

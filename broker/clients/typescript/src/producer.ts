@@ -7,7 +7,7 @@ import { assertOurs, BufferFullError, EarlierEventFailedError, fromProblem } fro
 import { MillraceError, outcomeUnknown, type Problem } from './errors.js'
 import type { Accepted } from './events.js'
 import type { Response } from './http.js'
-import { backoff, Bell, now, Retries } from './time.js'
+import { askedPause, backoff, Bell, now, Retries } from './time.js'
 import type { Transport } from './transport.js'
 
 const BATCH_EVENTS = 1000
@@ -123,6 +123,9 @@ class Destination {
   readonly arrived = new Bell()
   readonly #transport: Transport
   #lastAccepted = 0
+  #lastProgress = 0
+  /** The batches since the last progress. */
+  #stalls = 0
   #wasRefused = false
 
   constructor(
@@ -152,7 +155,7 @@ class Destination {
 
   /** Waiting behind events that the broker accepts uses up no time. */
   #start(event: Pending): number {
-    return event.refusals ? event.since : Math.max(event.since, this.#lastAccepted)
+    return Math.max(event.since, event.refusals ? this.#lastProgress : this.#lastAccepted)
   }
 
   #deadline(event: Pending): number {
@@ -229,8 +232,15 @@ class Destination {
     const lastAccepted = new Map<string | undefined, number>()
     batch.forEach((event, at) => isError(results[at]) || lastAccepted.set(event.key, at))
     if (lastAccepted.size) this.#lastAccepted = time
+    this.#stalls++
+    // A topic's other events may go to other queues, so only a refused one shows new room.
+    const isQueue = this.path.startsWith('/v1/queues/')
+    if (batch.some((it, at) => !isError(results[at]) && (isQueue || it.refusals))) {
+      this.#lastProgress = time
+      this.#stalls = 0
+    }
     // One pause for all, so that they share their next request.
-    const pause = backoff(1 + Math.max(...batch.map((it) => it.refusals)))
+    const pause = backoff(1 + Math.min(this.#stalls, Math.max(...batch.map((it) => it.refusals))))
     const outcomes: Outcomes = new Map()
     this.#wasRefused = false
     for (const [at, event] of batch.entries()) {
@@ -242,7 +252,7 @@ class Destination {
         continue
       }
       if (result.code === 'not_attempted' || (result.code === 'plans_too_large' && at > 0)) continue
-      const notBefore = time + Math.max(pause, result.retryAfterSeconds)
+      const notBefore = time + Math.max(pause, askedPause(result))
       if (result.transient && notBefore < this.#deadline(event)) {
         Object.assign(event, { since: this.#start(event), notBefore, refusals: event.refusals + 1 })
         this.#wasRefused = true

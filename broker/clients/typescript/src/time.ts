@@ -17,9 +17,9 @@ export const sleep = (seconds: number, signal?: AbortSignal) =>
 export const backoff = (failures: number) =>
   Math.min(0.025 * 2 ** failures, 2) * (1 - Math.random() / 2)
 
-/** A 503 speaks for one node, and the next attempt goes to another. */
+/** A 503 speaks for one node only, and a full queue may have room at any moment. */
 export const askedPause = (error: MillraceError) =>
-  error.status === 503 ? 0 : error.retryAfterSeconds
+  error.status === 503 || error.code === 'queue_full' ? 0 : error.retryAfterSeconds
 
 /** Wakes the loops that wait for a change. They check their conditions themselves. */
 export class Bell {

@@ -20,6 +20,11 @@ class Error(Exception):
         super().__init__(detail)
         self.code, self.status, self.request_id = code or self.code, status, request_id
 
+    @property
+    def _asked_pause(self) -> float:
+        """A 503 speaks for one node only, and a full queue may have room at any moment."""
+        return 0 if self.status == 503 or self.code == "queue_full" else self.retry_after
+
     def __str__(self) -> str:
         request = f" (request {self.request_id})" if self.request_id else ""
         return f"{self.code}: {self.args[0]}{request}"

@@ -95,7 +95,9 @@ class _Destination:
         self.waiting: deque[_Event] = deque()
         self.arrived = asyncio.Event()
         self.is_resting = False
-        self._last_accepted = 0.0
+        self._last_accepted = self._last_progress = 0.0
+        # The batches since the last progress.
+        self._stalls = 0
         self._was_refused = False
 
     async def run(self) -> None:
@@ -120,7 +122,7 @@ class _Destination:
 
     def _deadline(self, event: _Event) -> float:
         """Waiting behind events that the broker accepts uses up no time."""
-        since = event.since if event.refusals else max(event.since, self._last_accepted)
+        since = max(event.since, self._last_progress if event.refusals else self._last_accepted)
         return since + self._transport.settings.timeout
 
     def _take(self, now: float) -> list[_Event]:
@@ -180,10 +182,15 @@ class _Destination:
         accepted = {event.key: at for at, (event, it) in enumerate(pairs) if type(it) is Accepted}
         if accepted:
             self._last_accepted = now
+        self._stalls += 1
+        # A topic's other events may go to other queues, so only a refused one shows new room.
+        is_queue = self._path.startswith("/v1/queues/")
+        if any(type(it) is Accepted and (is_queue or event.refusals) for event, it in pairs):
+            self._last_progress, self._stalls = now, 0
         outcomes: list[tuple[_Event, Accepted | Error]] = []
         again = []
         # One pause for all, so that they share their next request.
-        pause = backoff(1 + max(event.refusals for event in batch))
+        pause = backoff(1 + min(self._stalls, max(event.refusals for event in batch)))
         self._was_refused = False
         for at, (event, result) in enumerate(pairs):
             # Without `ordered`, a later event may have been accepted. This one cannot follow it.
@@ -192,9 +199,11 @@ class _Destination:
                 outcomes.append((event, result))
             elif result.code == "not_attempted" or (result.code == "plans_too_large" and at > 0):
                 again.append(event)
-            elif result._transient and now + max(pause, result.retry_after) < self._deadline(event):
+            elif result._transient and (
+                (due := now + max(pause, result._asked_pause)) < self._deadline(event)
+            ):
                 event.since = self._deadline(event) - self._transport.settings.timeout
-                event.not_before = now + max(pause, result.retry_after)
+                event.not_before = due
                 event.refusals += 1
                 self._was_refused = True
                 again.append(event)

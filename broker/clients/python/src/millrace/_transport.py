@@ -295,8 +295,7 @@ class Retries:
         """Waits until the next attempt is due, or raises the final error."""
         self.in_doubt |= error._in_doubt and self._has_effect
         self._failures += 1
-        # A 503 speaks for one node, and the next attempt goes to another.
-        pause = max(backoff(self._failures), 0 if error.status == 503 else error.retry_after)
+        pause = max(backoff(self._failures), error._asked_pause)
         if error._transient and time.monotonic() + pause < self._deadline:
             await asyncio.sleep(pause)
             # A suspended process may wake up after the broker has forgotten the request.

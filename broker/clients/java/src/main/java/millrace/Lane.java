@@ -29,6 +29,9 @@ final class Lane implements Runnable {
     private final Condition arrived;
     private final Deque<Entry> waiting = new ArrayDeque<>();
     private double lastAccepted;
+    private double lastProgress;
+    /** The batches since the last progress. */
+    private int stalls;
     private boolean wasRefused;
     /** The last failure of a batch that found no broker until its deadline. */
     private MillraceException outage;
@@ -131,7 +134,7 @@ final class Lane implements Runnable {
 
     /** Waiting behind events that the broker accepts uses up no time. */
     private double start(Entry entry) {
-        return entry.refusals > 0 ? entry.since : Math.max(entry.since, lastAccepted);
+        return Math.max(entry.since, entry.refusals > 0 ? lastProgress : lastAccepted);
     }
 
     private double deadline(Entry entry) {
@@ -223,14 +226,21 @@ final class Lane implements Runnable {
         }
         double now = Time.now();
         var lastOfKey = new HashMap<String, Integer>();
+        stalls++;
         for (int at = 0; at < batch.size(); at++) {
             if (outcomes.get(at).accepted != null) {
                 lastOfKey.put(batch.get(at).key, at);
                 lastAccepted = now;
+                // A topic's other events may go to other queues: only a refused one shows new room.
+                if (batch.get(at).refusals > 0 || path.startsWith("/v1/queues/")) {
+                    lastProgress = now;
+                    stalls = 0;
+                }
             }
         }
+        int refusals = batch.stream().mapToInt(it -> it.refusals).max().orElse(0);
         // One pause for all, so that they share their next request.
-        double pause = Time.backoff(1 + batch.stream().mapToInt(it -> it.refusals).max().orElse(0));
+        double pause = Time.backoff(1 + Math.min(stalls, refusals));
         wasRefused = false;
         for (int at = 0; at < batch.size(); at++) {
             Entry entry = batch.get(at);
@@ -244,7 +254,7 @@ final class Lane implements Runnable {
                     || error.code().equals("plans_too_large") && at > 0) {
                 continue;
             }
-            double due = now + Math.max(pause, error.retryAfter);
+            double due = now + Math.max(pause, error.askedPause());
             if (error.isTransient && due < deadline(entry)) {
                 entry.since = start(entry);
                 entry.notBefore = due;

@@ -63,6 +63,11 @@ public abstract class MillraceException extends RuntimeException {
         return Duration.ofSeconds(retryAfter);
     }
 
+    /** A 503 speaks for one node only, and a full queue may have room at any moment. */
+    long askedPause() {
+        return status == 503 || this instanceof QueueFull ? 0 : retryAfter;
+    }
+
     @Override
     public String getMessage() {
         return code + ": " + detail + (requestId == null ? "" : " (request " + requestId + ")");

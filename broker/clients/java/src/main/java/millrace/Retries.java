@@ -19,9 +19,7 @@ final class Retries {
     /** Waits until the next attempt is due, or throws the final error. */
     void after(MillraceException error) throws InterruptedException {
         inDoubt |= error.inDoubt && hasEffect;
-        // A 503 speaks for one node, and the next attempt goes to another.
-        double asked = error.status == 503 ? 0 : error.retryAfter;
-        double due = Time.now() + Math.max(Time.backoff(++failures), asked);
+        double due = Time.now() + Math.max(Time.backoff(++failures), error.askedPause());
         if (error.isTransient && due < deadline) {
             TimeUnit.NANOSECONDS.sleep(Time.nanosUntil(due));
             // A suspended process may wake up after the broker has forgotten the request.
