@@ -13,12 +13,11 @@ const eventOverhead = 2048
 type producer struct {
 	ctx       context.Context
 	transport *transport
-	entrance  chan struct{} // Callers wait for room in turn, so that a large event is not starved.
-	room      chan struct{} // Wakes the caller whose turn it is.
 	senders   sync.WaitGroup
 
-	mu         sync.Mutex // Also guards the arrivals of each sender.
+	mu         sync.Mutex // Also guards the arrivals and bytes of each sender.
 	byPath     map[string]*sender
+	outside    map[string][]*entry // Events wait in turn, so that a large one is not starved.
 	unfinished map[*Pending]struct{}
 	bytes      int
 	closed     bool
@@ -27,6 +26,7 @@ type producer struct {
 // entry is an event in the buffer. It is apart from Pending, which must not keep the body alive.
 type entry struct {
 	result    *Pending
+	admitted  chan *Error // Gets nil when it enters the buffer, or why it never will.
 	body      []byte
 	key       string
 	since     time.Time
@@ -38,41 +38,82 @@ func (e *entry) size() int { return len(e.body) + eventOverhead }
 
 func newProducer(ctx context.Context, t *transport) *producer {
 	return &producer{
-		ctx: ctx, transport: t, entrance: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		ctx: ctx, transport: t, outside: map[string][]*entry{},
 		byPath: map[string]*sender{}, unfinished: map[*Pending]struct{}{},
 	}
 }
 
-func (p *producer) add(ctx context.Context, path, key string, body []byte) (*Pending, *Error) {
+func (p *producer) add(ctx context.Context, path string, e *entry) (*Pending, *Error) {
+	if ctx.Err() != nil {
+		return nil, interrupted(ctx)
+	}
+	e.result, e.admitted = &Pending{done: make(chan struct{})}, make(chan *Error, 1)
+	p.mu.Lock()
+	p.outside[path] = append(p.outside[path], e)
+	p.admit(path)
+	p.mu.Unlock()
+	var err *Error
 	select {
-	case p.entrance <- struct{}{}:
-		defer func() { <-p.entrance }()
+	case err = <-e.admitted:
 	case <-ctx.Done():
+		p.turnAway(path, func(other *entry) *Error {
+			if other == e {
+				return interrupted(ctx)
+			}
+			return nil
+		})
+		err = <-e.admitted // It may have entered meanwhile.
 	}
-	e := &entry{result: &Pending{done: make(chan struct{})}, body: body, key: key}
-	for ctx.Err() == nil {
-		if admitted, err := p.admit(path, e); err != nil {
-			return nil, err
-		} else if admitted {
-			return e.result, nil
-		}
-		select {
-		case <-p.room:
-		case <-ctx.Done():
-		}
+	if err != nil {
+		return nil, err
 	}
-	return nil, interrupted(ctx)
+	return e.result, nil
 }
 
-func (p *producer) admit(path string, e *entry) (bool, *Error) {
+// turnAway fails the events that wait for room and for which the function has an error.
+func (p *producer) turnAway(path string, errorFor func(*entry) *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
-		return false, closedError()
+	var kept []*entry
+	for _, e := range p.outside[path] {
+		if err := errorFor(e); err != nil {
+			e.admitted <- err
+		} else {
+			kept = append(kept, e)
+		}
 	}
-	if p.bytes > 0 && p.bytes+e.size() > p.transport.config.BufferBytes {
-		return false, nil
+	p.outside[path] = kept
+	p.admit(path)
+}
+
+// admit lets in the events of a destination that fit. The caller holds mu.
+func (p *producer) admit(path string) {
+	line := p.outside[path]
+	for at, e := range line {
+		switch {
+		case p.closed:
+			e.admitted <- closedError()
+		case p.hasRoom(path, e):
+			p.enter(path, e)
+		default:
+			p.outside[path] = line[at:]
+			return
+		}
+		line[at] = nil // The array must not keep the body alive.
 	}
+	delete(p.outside, path)
+}
+
+func (p *producer) hasRoom(path string, e *entry) bool {
+	limit := p.transport.config.BufferBytes
+	excess := p.bytes + e.size() - limit
+	// A destination that holds little may exceed the limit, so that a stuck one blocks no other.
+	s := p.byPath[path]
+	holdsLittle := s == nil || s.bytes <= (limit-1)/32
+	return p.bytes == 0 || excess <= 0 || (holdsLittle && excess <= limit)
+}
+
+func (p *producer) enter(path string, e *entry) {
 	e.since = time.Now()
 	p.bytes += e.size()
 	p.unfinished[e.result] = struct{}{}
@@ -83,21 +124,25 @@ func (p *producer) admit(path string, e *entry) (bool, *Error) {
 		p.senders.Add(1)
 		go s.run()
 	}
+	s.bytes += e.size()
 	s.arrivals = append(s.arrivals, e)
 	notify(s.arrived)
-	return true, nil
+	e.admitted <- nil
 }
 
 // finish publishes the results that the entries have been given.
-func (p *producer) finish(entries []*entry) {
+func (p *producer) finish(s *sender, entries []*entry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, e := range entries {
 		p.bytes -= e.size()
+		s.bytes -= e.size()
 		delete(p.unfinished, e.result)
 		close(e.result.done)
 	}
-	notify(p.room)
+	for path := range p.outside {
+		p.admit(path)
+	}
 }
 
 func (p *producer) snapshot() []*Pending {
@@ -114,8 +159,10 @@ func (p *producer) snapshot() []*Pending {
 func (p *producer) close() {
 	p.mu.Lock()
 	p.closed = true
+	for path := range p.outside {
+		p.admit(path)
+	}
 	p.mu.Unlock()
-	notify(p.room)
 	p.senders.Wait()
 }
 

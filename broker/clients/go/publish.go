@@ -76,6 +76,6 @@ func (c *Client) submit(ctx context.Context, path string, event Event) (*Pending
 	if err != nil {
 		return nil, err
 	}
-	pending, err := c.producer.add(ctx, path+"/messages", key, body)
+	pending, err := c.producer.add(ctx, path+"/messages", &entry{body: body, key: key})
 	return pending, err.orNil()
 }

@@ -17,6 +17,7 @@ const (
 type sender struct {
 	producer *producer
 	path     string
+	bytes    int      // Its part of the buffer. Guarded by producer.mu.
 	arrivals []*entry // Guarded by producer.mu. The goroutine owns the fields after arrived.
 	arrived  chan struct{}
 
@@ -273,6 +274,6 @@ func (s *sender) conclude() {
 			return nil
 		})
 	}
-	s.producer.finish(s.finished)
+	s.producer.finish(s, s.finished)
 	s.finished = nil
 }

@@ -234,6 +234,26 @@ def a_full_buffer_makes_publish_wait(scene: Scene):
 
 
 @scenario
+def stuck_destinations_block_the_others_only_at_twice_the_buffer(scene: Scene):
+    client, replies = scene.client(buffer_bytes=100_000), []
+    stuck = [scene.queue(), scene.queue()]
+    held = scene.proxy.on(
+        lambda it: any(name in it.target for name in stuck), times=math.inf, hold_request=True
+    )
+    healthy, text = {"queue": scene.queue()}, "x" * 90_000
+    replies.append(client.publish({"queue": stuck[0]}, "a1", text=text))
+    client.publish(healthy, "b1", text=text).ok()
+    replies.append(client.publish({"queue": stuck[1]}, "a2", text=text))
+    client.ask("ping").ok()
+    replies.append(client.publish(healthy, "b2", text=text))
+    time.sleep(2)
+    equal(scene.ids(healthy["queue"]), ["b1"])
+    held.release()
+    for reply in replies:
+        reply.ok()
+
+
+@scenario
 def flush_and_close_wait_for_the_buffer_and_destinations_not_for_each_other(scene: Scene):
     client = scene.client()
     for op in ("flush", "close"):

@@ -18,6 +18,7 @@ mod pool;
 mod producer;
 mod request;
 mod retry;
+mod room;
 mod telemetry;
 mod transport;
 mod worker;

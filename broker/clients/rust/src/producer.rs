@@ -5,12 +5,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::batch::{Accepted, Batcher, Buffered};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
 use crate::ledger::Ledger;
+use crate::room::Room;
 use crate::telemetry::Span;
 use crate::transport::{Transport, lock};
 
@@ -34,20 +35,16 @@ impl Future for Pending {
 pub(crate) struct Producer {
     pub(crate) ledger: Ledger,
     transport: Arc<Transport>,
-    capacity: usize,
-    /// A permit for each free byte.
-    room: Arc<Semaphore>,
+    room: Arc<Room>,
     destinations: Mutex<HashMap<String, mpsc::UnboundedSender<Buffered>>>,
 }
 
 impl Producer {
     pub(crate) fn new(transport: Arc<Transport>, capacity: usize) -> Self {
-        let capacity = capacity.min(Semaphore::MAX_PERMITS);
         Self {
             ledger: Ledger::default(),
             transport,
-            capacity,
-            room: Arc::new(Semaphore::new(capacity)),
+            room: Arc::new(Room::new(capacity)),
             destinations: Mutex::default(),
         }
     }
@@ -60,10 +57,8 @@ impl Producer {
     ) -> Result<Pending> {
         let (span, event) = Span::send(name, event.complete()?);
         let (key, body) = (event.attribute("partitionkey"), event.encode()?);
-        // An event that is larger than the buffer takes all of it.
-        let size = (body.len() + EVENT_OVERHEAD).min(self.capacity);
-        let size = u32::try_from(size).unwrap_or(u32::MAX);
-        let room = self.room.clone().acquire_many_owned(size).await;
+        let place = self.room.line_up(path);
+        let room = place.take(body.len() + EVENT_OVERHEAD).await;
         let entry = self.ledger.enter().inspect_err(|error| span.fail(error))?;
         let (reply, pending) = oneshot::channel();
         let finish = move |result: Result<Accepted>| {

@@ -41,8 +41,8 @@ export class Producer {
   readonly #admitted = new Bell()
   // A batch must not run in the trace or asynchronous context of its first event.
   readonly #scope = new AsyncResource('millrace.producer')
-  /** The events that wait for room, in the order of the calls. */
-  #outside: Pending[] = []
+  /** The events that wait for room, by destination and in the order of the calls. */
+  readonly #outside = new Map<string, Pending[]>()
   #outsideBytes = 0
   #bytes = 0
 
@@ -50,27 +50,28 @@ export class Producer {
 
   add(path: string, body: string, key?: string): Promise<Accepted> {
     return new Promise((resolve, reject) => {
-      if (this.#outsideBytes > OVERDRAFT_BYTES) {
-        throw new BufferFullError('too many events are waiting; await results or `client.ready()`')
-      }
       const finish = (result: Result) => (isError(result) ? reject(result) : resolve(result))
       const bytes = Buffer.byteLength(body)
       const event = { path, body, bytes, key, finish, since: 0, refusals: 0, notBefore: 0 }
-      this.#outside.push(event)
+      const line = this.#outside.get(path) ?? []
+      if (this.#outsideBytes > OVERDRAFT_BYTES && (line.length || !this.#hasRoom(event))) {
+        throw new BufferFullError('too many events are waiting; await results or `client.ready()`')
+      }
+      line.push(event)
       this.#outsideBytes += cost(event)
-      this.#admit()
+      this.#admit(path, line)
     })
   }
 
   async ready(): Promise<void> {
-    while (this.#outside.length) await this.#admitted.wait()
+    while (this.#outside.size) await this.#admitted.wait()
   }
 
   /** Reports the outcomes, and fails the events that wait behind a failed one. */
   conclude(destination: Destination, outcomes: Outcomes): void {
     const failed = new Map<string | undefined, MillraceError>()
     for (const [event, result] of outcomes) {
-      this.#bytes -= cost(event)
+      this.#count(destination, -cost(event))
       event.finish(result)
       if (isError(result)) failed.set(event.key, result)
     }
@@ -78,9 +79,9 @@ export class Producer {
     if (first) this.transport.settings.warn(`events for ${destination.path} failed`, first)
     failed.delete(undefined)
     const survives = (event: Pending, isInside: boolean) => {
-      const cause = event.path === destination.path && failed.get(event.key)
+      const cause = failed.get(event.key)
       if (!cause) return true
-      if (isInside) this.#bytes -= cost(event)
+      if (isInside) this.#count(destination, -cost(event))
       else this.#outsideBytes -= cost(event)
       const detail = `an earlier event with this key failed with ${cause.message}`
       event.finish(new EarlierEventFailedError(detail, { cause }))
@@ -88,25 +89,41 @@ export class Producer {
     }
     if (failed.size) {
       destination.waiting = destination.waiting.filter((it) => survives(it, true))
-      this.#outside = this.#outside.filter((it) => survives(it, false))
+      const line = this.#outside.get(destination.path)?.filter((it) => survives(it, false))
+      if (line) this.#outside.set(destination.path, line)
     }
-    this.#admit()
+    for (const [path, line] of this.#outside) this.#admit(path, line)
   }
 
-  #admit(): void {
+  #count(destination: Destination, bytes: number): void {
+    this.#bytes += bytes
+    destination.bytes += bytes
+  }
+
+  #hasRoom(event: Pending): boolean {
+    const { bufferBytes } = this.transport.settings
+    // A destination that holds little may exceed the limit, so that a stuck one blocks no other.
+    const holdsLittle = (this.#destinations.get(event.path)?.bytes ?? 0) * 32 < bufferBytes
+    return !this.#bytes || this.#bytes + cost(event) <= bufferBytes * (holdsLittle ? 2 : 1)
+  }
+
+  /** Moves the events that fit from a destination's line into the buffer. */
+  #admit(path: string, line: Pending[]): void {
     let count = 0
-    for (const event of this.#outside) {
-      if (this.#bytes && this.#bytes + cost(event) > this.transport.settings.bufferBytes) break
+    for (const event of line) {
+      if (!this.#hasRoom(event)) break
       count++
-      this.#bytes += cost(event)
+      const destination = this.#destinations.get(path) ?? this.#open(path)
+      this.#count(destination, cost(event))
       this.#outsideBytes -= cost(event)
       event.since = now()
-      const destination = this.#destinations.get(event.path) ?? this.#open(event.path)
       destination.waiting.push(event)
       destination.arrived.ring()
     }
-    if (count) this.#outside.splice(0, count)
-    if (!this.#outside.length) this.#admitted.ring()
+    if (count) line.splice(0, count)
+    if (line.length) this.#outside.set(path, line)
+    else this.#outside.delete(path)
+    if (!this.#outside.size) this.#admitted.ring()
   }
 
   #open(path: string): Destination {
@@ -120,6 +137,8 @@ export class Producer {
 /** A topic or queue, for as long as it has events. One request is in flight at a time. */
 class Destination {
   waiting: Pending[] = []
+  /** Its part of the buffer. */
+  bytes = 0
   readonly arrived = new Bell()
   readonly #transport: Transport
   #lastAccepted = 0

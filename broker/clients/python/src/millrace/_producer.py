@@ -5,7 +5,7 @@ import copy
 import threading
 import time
 import uuid
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -47,13 +47,21 @@ class Producer:
         self.unfinished: set[Future[Accepted]] = set()
         self.is_closed = False
         self._bytes = 0
+        self._held: Counter[str] = Counter()
+
+    def _has_room(self, path: str, size: int, overdraft: int = 0) -> bool:
+        limit = self.transport.settings.buffer_bytes
+        # A destination that holds little may exceed the limit, so that a stuck one blocks no other.
+        if self._held[path] * 32 < limit:
+            limit *= 2
+        return not self._bytes or self._bytes + size <= limit + overdraft
 
     def add(self, path: str, body: bytes, key: str | None) -> Future[Accepted]:
-        size, limit = len(body) + EVENT_OVERHEAD, self.transport.settings.buffer_bytes
+        size = len(body) + EVENT_OVERHEAD
         with self.lock:
             if not running_loop():
-                self.lock.wait_for(lambda: not self._bytes or self._bytes + size <= limit)
-            elif self._bytes > limit + OVERDRAFT_BYTES:
+                self.lock.wait_for(lambda: self._has_room(path, size))
+            elif not self._has_room(path, 0, OVERDRAFT_BYTES):
                 raise BufferFull("too many events are waiting; await some results or `aflush()`")
             if self.is_closed:
                 raise Closed("the client is closed")
@@ -61,6 +69,7 @@ class Producer:
             # Withdrawing an event would leave a gap in its key, so the future cannot be cancelled.
             event.future.set_running_or_notify_cancel()
             self._bytes += size
+            self._held[path] += size
             self.unfinished.add(event.future)
             if not (destination := self.destinations.get(path)):
                 destination = self.destinations[path] = _Destination(self, path)
@@ -71,9 +80,13 @@ class Producer:
                 self.runtime.call(destination.arrived.set)
         return event.future
 
-    def finish(self, outcomes: _Outcomes) -> None:
+    def finish(self, path: str, outcomes: _Outcomes) -> None:
+        size = sum(len(event.body) + EVENT_OVERHEAD for event, _ in outcomes)
         with self.lock:
-            self._bytes -= sum(len(event.body) + EVENT_OVERHEAD for event, _ in outcomes)
+            self._bytes -= size
+            self._held[path] -= size
+            if not self._held[path]:
+                del self._held[path]
             self.lock.notify_all()
         for event, outcome in outcomes:
             if isinstance(outcome, Error):
@@ -239,7 +252,7 @@ class _Destination:
             text = "an earlier event with this key failed with"
             followers = [(it, EarlierEventFailed(f"{text} {failed[it.key]}")) for it in behind]
             outcomes = [*outcomes, *followers]
-        self._producer.finish(outcomes)
+        self._producer.finish(self._path, outcomes)
 
 
 def _results(response: Response, in_doubt: bool) -> list[Accepted | Error]:

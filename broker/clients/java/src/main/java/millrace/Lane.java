@@ -283,7 +283,7 @@ final class Lane implements Runnable {
             if (!failed.isEmpty()) {
                 failWaiting(failed, finished);
             }
-            finished.forEach(entry -> producer.remove(entry.body));
+            finished.forEach(entry -> producer.remove(path, entry.body));
         } finally {
             producer.lock.unlock();
         }

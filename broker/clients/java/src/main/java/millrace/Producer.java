@@ -22,6 +22,8 @@ final class Producer {
     final Semaphore turns = new Semaphore(CONCURRENT_BATCHES, true);
     final Transport transport;
     private final Condition room = lock.newCondition();
+    /** The bytes of each destination that has some. */
+    private final Map<String, Long> held = new HashMap<>();
     private final Calls calls;
     private final Tracing tracing;
     private final long capacity;
@@ -49,20 +51,29 @@ final class Producer {
     }
 
     /** Frees the room of an event. The caller holds the lock. */
-    void remove(byte[] body) {
-        used -= body.length + EVENT_OVERHEAD;
+    void remove(String path, byte[] body) {
+        long size = body.length + EVENT_OVERHEAD;
+        used -= size;
+        held.compute(path, (name, bytes) -> bytes == size ? null : bytes - size);
         room.signalAll();
+    }
+
+    private boolean hasRoom(String path, long size) {
+        // A destination that holds little may exceed the limit, so a stuck one blocks no other.
+        boolean holdsLittle = held.getOrDefault(path, 0L) * 32 < capacity;
+        return used == 0 || used + size - capacity <= (holdsLittle ? capacity : 0);
     }
 
     private CompletableFuture<Accepted> add(String path, byte[] body, String key) {
         long size = body.length + EVENT_OVERHEAD;
         lock.lock();
         try {
-            while (used > 0 && used + size > capacity) {
+            while (!hasRoom(path, size)) {
                 room.await();
             }
             Calls.Result<Accepted> result = calls.begin();
             used += size;
+            held.merge(path, size, Long::sum);
             lanes.computeIfAbsent(path, this::startLane).add(body, key, result);
             return result.future;
         } catch (InterruptedException e) {
