@@ -217,3 +217,49 @@ func TestTheErrorOfATokenFunctionIsNotShown(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// watched reports when a call begins to wait.
+type watched struct {
+	context.Context
+	waits chan struct{}
+}
+
+func (w watched) Done() <-chan struct{} {
+	select {
+	case w.waits <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+func TestACallThatWaitsForRoomBlocksNoOtherQueueAndFailsWithItsKey(t *testing.T) {
+	if os.Getenv("MILLRACE_SERVER") == "" {
+		t.Skip("needs a broker in MILLRACE_SERVER")
+	}
+	client := connect(t, millrace.Config{BufferBytes: 10_000, Timeout: 2 * time.Minute})
+	name := fmt.Sprint("go-", time.Now().UnixNano())
+	put := func(name string, config map[string]int) {
+		request := millrace.Request{Method: "PUT", Path: "/v1/queues/" + name, Body: config}
+		must(t, client.Do(background, request, nil))
+	}
+	put(name, map[string]int{"max_entries": 1})
+	put(name+"-other", map[string]int{})
+	queue := client.Queue(name)
+	_, err := queue.Send(background, millrace.Event{})
+	must(t, err)
+	large := millrace.Event{Key: "k", Data: strings.Repeat("x", 7000)}
+	first, err := queue.SendAsync(background, large)
+	must(t, err)
+	ctx, second := watched{background, make(chan struct{}, 1)}, make(chan error, 1)
+	go func() {
+		_, err := queue.Send(ctx, millrace.Event{Key: "k"})
+		second <- err
+	}()
+	<-ctx.waits
+	_, err = client.Queue(name+"-other").Send(background, millrace.Event{})
+	must(t, err)
+	put(name, map[string]int{"max_message_bytes": 2048})
+	_, err = first.Wait(background)
+	expect(t, err, millrace.ErrTooLarge)
+	expect(t, <-second, millrace.ErrEarlierEventFailed)
+}

@@ -266,13 +266,16 @@ func (s *sender) conclude() {
 		}
 	}
 	if delete(failed, ""); len(failed) > 0 {
-		s.failWaiting(func(e *entry) *Error {
+		errorFor := func(e *entry) *Error {
 			const format = "an earlier event with this key failed with %s: %s"
 			if err := failed[e.key]; err != nil {
 				return failure(ErrEarlierEventFailed, format, err.Code, err.Detail)
 			}
 			return nil
-		})
+		}
+		// In this order, so that no event escapes by entering the buffer in between.
+		s.producer.turnAway(s.path, errorFor)
+		s.failWaiting(errorFor)
 	}
 	s.producer.finish(s, s.finished)
 	s.finished = nil

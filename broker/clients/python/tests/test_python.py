@@ -209,6 +209,24 @@ class Threads(WithQueue, unittest.TestCase):
         for key in "abcd":
             self.assertEqual([n for k, n in data if k == key], list(range(100)))
 
+    def test_a_call_that_waits_for_room_blocks_no_other_queue_and_fails_with_its_key(self):
+        other, second = f"{self.queue.name}-other", []
+        self.client.request("PUT", f"/v1/queues/{other}", {}).result()
+        self.client.request("PUT", self.path, {"max_entries": 1}).result()
+        self.queue.send("filler").result()
+        with millrace.Client(buffer_bytes=10_000, timeout=PATIENCE) as client:
+            queue = client.queue(self.queue.name)
+            first = queue.send("x" * 7000, key="k")
+            thread = threading.Thread(target=lambda: second.append(queue.send(2, key="k")))
+            thread.start()
+            while thread.is_alive() and not client._sessions.current().producer.waiters:
+                time.sleep(0.01)
+            client.queue(other).send(1).result()
+            self.client.request("PUT", self.path, {"max_message_bytes": 2048}).result()
+            thread.join()
+        self.assertRaises(millrace.TooLarge, first.result)
+        self.assertRaises(millrace.EarlierEventFailed, second[0].result)
+
     def test_a_closed_or_forgotten_client_ends_its_thread(self):
         for end in (millrace.Client.close, lambda _: None):
             before, client = set(threading.enumerate()), millrace.Client()

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::error::{Error, ErrorKind, Problem, Result};
 use crate::http::{Answer, not_a_broker};
 use crate::retry::{Retries, backoff};
+use crate::room::Room;
 use crate::transport::{Call, Feature, Transport};
 
 const BATCH_EVENTS: usize = 1000;
@@ -62,6 +63,8 @@ impl Buffered {
 /// Has one request in flight at a time, and puts all that waits into the next.
 pub(crate) struct Batcher {
     transport: Arc<Transport>,
+    room: Arc<Room>,
+    destination: String,
     path: String,
     inbox: UnboundedReceiver<Buffered>,
     waiting: VecDeque<Buffered>,
@@ -75,12 +78,15 @@ pub(crate) struct Batcher {
 impl Batcher {
     pub(crate) fn new(
         transport: Arc<Transport>,
+        room: Arc<Room>,
         destination: &str,
         first: Buffered,
         inbox: UnboundedReceiver<Buffered>,
     ) -> Self {
         Self {
             transport,
+            room,
+            destination: destination.to_owned(),
             path: format!("{destination}/messages"),
             inbox,
             last_accepted: first.since,
@@ -282,11 +288,14 @@ impl Batcher {
         let mut followers = Vec::new();
         if let Some(error) = failed.values().next() {
             self.transport.warn("events failed", &self.path, error);
-            followers = self.remove_waiting(|_, it| {
-                let cause = failed.get(&it.key).filter(|_| it.key.is_some())?;
+            let failure = |key: &Option<String>| {
+                let cause = failed.get(key).filter(|_| key.is_some())?;
                 let detail = format!("an earlier event with this key failed with {cause}");
                 Some(Error::new(ErrorKind::EarlierEventFailed, detail))
-            });
+            };
+            // In this order, so that no event escapes by entering the buffer in between.
+            self.room.turn_away(&self.destination, failure);
+            followers = self.remove_waiting(|_, it| failure(&it.key));
         }
         for (event, result) in outcomes.into_iter().chain(followers) {
             (event.finish)(result);

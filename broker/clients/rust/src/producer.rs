@@ -57,8 +57,9 @@ impl Producer {
     ) -> Result<Pending> {
         let (span, event) = Span::send(name, event.complete()?);
         let (key, body) = (event.attribute("partitionkey"), event.encode()?);
-        let place = self.room.line_up(path);
+        let place = self.room.line_up(path, key.clone());
         let room = place.take(body.len() + EVENT_OVERHEAD).await;
+        let room = room.inspect_err(|error| span.fail(error))?;
         let entry = self.ledger.enter().inspect_err(|error| span.fail(error))?;
         let (reply, pending) = oneshot::channel();
         let finish = move |result: Result<Accepted>| {
@@ -69,7 +70,8 @@ impl Producer {
             let _ = reply.send(result);
             drop((room, entry));
         };
-        self.dispatch(path, Buffered::new(body, key, Box::new(finish)));
+        let event = Buffered::new(body, key, Box::new(finish));
+        place.unless_failed(|| self.dispatch(path, event))?;
         Ok(Pending(pending))
     }
 
@@ -83,7 +85,13 @@ impl Producer {
         if let Some(event) = unsent {
             let (sender, inbox) = mpsc::unbounded_channel();
             destinations.insert(path.to_owned(), sender);
-            let batcher = Batcher::new(self.transport.clone(), path, event, inbox);
+            let batcher = Batcher::new(
+                self.transport.clone(),
+                self.room.clone(),
+                path,
+                event,
+                inbox,
+            );
             tokio::spawn(self.clone().serve(path.to_owned(), batcher));
         }
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
+use crate::error::{Error, Result};
 use crate::transport::lock;
 
 pub(crate) struct Room {
@@ -21,6 +22,8 @@ struct State {
 }
 
 struct Waiter {
+    key: Option<String>,
+    failure: Mutex<Option<Error>>,
     wake: Notify,
 }
 
@@ -45,8 +48,10 @@ impl Room {
         Self { capacity, state }
     }
 
-    pub(crate) fn line_up(self: &Arc<Self>, path: &str) -> Place {
+    pub(crate) fn line_up(self: &Arc<Self>, path: &str, key: Option<String>) -> Place {
         let waiter = Arc::new(Waiter {
+            key,
+            failure: Mutex::default(),
             wake: Notify::new(),
         });
         let (path, mut state) = (Arc::<str>::from(path), lock(&self.state));
@@ -61,13 +66,32 @@ impl Room {
             waiter,
         }
     }
+
+    /// Fails the calls in a line for whose key the function has an error.
+    pub(crate) fn turn_away(&self, path: &str, failure: impl Fn(&Option<String>) -> Option<Error>) {
+        // A copy, since a call may need the state while it holds the lock of its failure.
+        let line = lock(&self.state).lines.get(path).cloned();
+        for waiter in line.unwrap_or_default().into_values() {
+            if let Some(error) = failure(&waiter.key) {
+                *lock(&waiter.failure) = Some(error);
+                waiter.wake.notify_one();
+            }
+        }
+    }
 }
 
 impl Place {
-    pub(crate) async fn take(&self, size: usize) -> Share {
+    /// Runs `enter` unless the call was turned away, which cannot happen meanwhile.
+    pub(crate) fn unless_failed(&self, enter: impl FnOnce()) -> Result<()> {
+        let failure = lock(&self.waiter.failure);
+        failure.clone().map_or(Ok(()), Err).map(|()| enter())
+    }
+
+    pub(crate) async fn take(&self, size: usize) -> Result<Share> {
         loop {
+            self.unless_failed(|| ())?;
             if let Some(share) = self.try_take(size) {
-                return share;
+                return Ok(share);
             }
             self.waiter.wake.notified().await;
         }

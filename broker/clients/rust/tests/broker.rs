@@ -87,6 +87,36 @@ async fn dropping_a_worker_cancels_its_handler_and_releases_the_message() -> Out
     Ok(())
 }
 
+#[tokio::test]
+async fn a_call_that_waits_for_room_blocks_no_other_queue_and_fails_with_its_key() -> Outcome {
+    let builder = Client::builder().urls([std::env::var("MILLRACE_SERVER")?]);
+    let client = builder.timeout(6 * PATIENCE).buffer_bytes(10_000).build()?;
+    let (queue, name) = create(&client, json!({"max_entries": 1})).await?;
+    let (other, _) = create(&client, json!({})).await?;
+    queue.send(Event::default()).await?;
+    let first = queue
+        .enqueue(Event::text("x".repeat(7000)).key("k"))
+        .await?;
+    let mut second = Box::pin(queue.enqueue(Event::default().key("k")));
+    assert!(
+        tokio::time::timeout(Duration::ZERO, &mut second)
+            .await
+            .is_err()
+    );
+    other.send(Event::default()).await?;
+    let request = client.request(Method::PUT, &format!("/v1/queues/{name}"));
+    request
+        .json(&json!({"max_message_bytes": 2048}))
+        .send()
+        .await?;
+    assert_eq!(first.await.unwrap_err().kind(), ErrorKind::TooLarge);
+    assert_eq!(
+        second.await.unwrap_err().kind(),
+        ErrorKind::EarlierEventFailed
+    );
+    Ok(())
+}
+
 #[test]
 fn a_client_outlives_a_runtime() -> Outcome {
     let runtime = || Builder::new_current_thread().enable_all().build();

@@ -77,6 +77,16 @@ test('an event that waits for room does not overtake a failed one', async () => 
   assert.deepEqual(codes, ['message_too_large', 'earlier_event_failed'])
 })
 
+test('an event that waits for room does not hold up another queue', async () => {
+  const [full, other] = [await newQueue({ max_entries: 1 }), await newQueue()]
+  await full.send()
+  const small = new Client({ bufferBytes: 10_000, timeoutSeconds: 120, logger })
+  const stuck = ['x'.repeat(7000), 'waits'].map((it) => small.queue(full.name).send(it))
+  await small.queue(other.name).send()
+  await client.request('PUT', `/v1/queues/${full.name}`, { body: {} })
+  await Promise.all(stuck)
+})
+
 test('a signal ends a receive and stops a worker', async () => {
   const queue = await newQueue()
   const signal = AbortSignal.timeout(200)

@@ -34,6 +34,15 @@ class _Event:
     not_before: float = 0
 
 
+@dataclass(eq=False, slots=True)
+class _Waiter:
+    """A call that waits for room."""
+
+    path: str
+    key: str | None
+    error: Error | None = None
+
+
 _Outcomes = Sequence[tuple[_Event, Accepted | Error]]
 
 
@@ -45,6 +54,7 @@ class Producer:
         self.lock = threading.Condition()
         self.destinations: dict[str, _Destination] = {}
         self.unfinished: set[Future[Accepted]] = set()
+        self.waiters: set[_Waiter] = set()
         self.is_closed = False
         self._bytes = 0
         self._held: Counter[str] = Counter()
@@ -56,11 +66,22 @@ class Producer:
             limit *= 2
         return not self._bytes or self._bytes + size <= limit + overdraft
 
+    def _wait_for_room(self, waiter: _Waiter, size: int) -> Error | None:
+        self.waiters.add(waiter)
+        try:
+            self.lock.wait_for(lambda: waiter.error or self._has_room(waiter.path, size))
+        finally:
+            self.waiters.remove(waiter)
+        return waiter.error
+
     def add(self, path: str, body: bytes, key: str | None) -> Future[Accepted]:
         size = len(body) + EVENT_OVERHEAD
         with self.lock:
             if not running_loop():
-                self.lock.wait_for(lambda: self._has_room(path, size))
+                if error := self._wait_for_room(_Waiter(path, key), size):
+                    failed: Future[Accepted] = Future()
+                    failed.set_exception(error)
+                    return failed
             elif not self._has_room(path, 0, OVERDRAFT_BYTES):
                 raise BufferFull("too many events are waiting; await some results or `aflush()`")
             if self.is_closed:
@@ -246,10 +267,13 @@ class _Destination:
         if failed:
             warn(f"events for {self._path} failed", next(iter(failed.values())))
             failed.pop(None, None)
+            text = "an earlier event with this key failed with"
             with self._producer.lock:
                 behind = [event for event in self.waiting if event.key in failed]
                 self.waiting = deque(event for event in self.waiting if event.key not in failed)
-            text = "an earlier event with this key failed with"
+                for waiter in self._producer.waiters:
+                    if waiter.path == self._path and waiter.key in failed:
+                        waiter.error = EarlierEventFailed(f"{text} {failed[waiter.key]}")
             followers = [(it, EarlierEventFailed(f"{text} {failed[it.key]}")) for it in behind]
             outcomes = [*outcomes, *followers]
         self._producer.finish(self._path, outcomes)

@@ -282,6 +282,7 @@ final class Lane implements Runnable {
             putBack(batch.stream().filter(it -> it.outcome == null).toList());
             if (!failed.isEmpty()) {
                 failWaiting(failed, finished);
+                producer.turnAway(path, failed);
             }
             finished.forEach(entry -> producer.remove(path, entry.body));
         } finally {

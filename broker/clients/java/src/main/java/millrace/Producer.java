@@ -2,7 +2,9 @@ package millrace;
 
 import com.google.gson.JsonObject;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.Condition;
@@ -10,6 +12,7 @@ import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import millrace.MillraceException.BufferFull;
+import millrace.MillraceException.EarlierEventFailed;
 
 /** The buffer of a client. {@code lock} guards it and the waiting events of all lanes. */
 final class Producer {
@@ -24,10 +27,23 @@ final class Producer {
     private final Condition room = lock.newCondition();
     /** The bytes of each destination that has some. */
     private final Map<String, Long> held = new HashMap<>();
+    private final Set<Waiter> waiters = new HashSet<>();
     private final Calls calls;
     private final Tracing tracing;
     private final long capacity;
     private long used;
+
+    /** A call that waits for room. */
+    private static final class Waiter {
+        final String path;
+        final String key;
+        MillraceException error;
+
+        Waiter(String path, String key) {
+            this.path = path;
+            this.key = key;
+        }
+    }
 
     Producer(Transport transport, Calls calls, Tracing tracing, long capacity) {
         this.transport = transport;
@@ -58,6 +74,16 @@ final class Producer {
         room.signalAll();
     }
 
+    /** Fails the calls that wait for room behind a failed event. The caller holds the lock. */
+    void turnAway(String path, Map<String, MillraceException> failed) {
+        for (Waiter waiter : waiters) {
+            if (waiter.path.equals(path) && waiter.key != null && failed.containsKey(waiter.key)) {
+                waiter.error = new EarlierEventFailed(failed.get(waiter.key));
+            }
+        }
+        room.signalAll();
+    }
+
     private boolean hasRoom(String path, long size) {
         // A destination that holds little may exceed the limit, so a stuck one blocks no other.
         boolean holdsLittle = held.getOrDefault(path, 0L) * 32 < capacity;
@@ -66,10 +92,15 @@ final class Producer {
 
     private CompletableFuture<Accepted> add(String path, byte[] body, String key) {
         long size = body.length + EVENT_OVERHEAD;
+        var waiter = new Waiter(path, key);
         lock.lock();
         try {
-            while (!hasRoom(path, size)) {
+            waiters.add(waiter);
+            while (waiter.error == null && !hasRoom(path, size)) {
                 room.await();
+            }
+            if (waiter.error != null) {
+                return CompletableFuture.failedFuture(waiter.error);
             }
             Calls.Result<Accepted> result = calls.begin();
             used += size;
@@ -80,6 +111,7 @@ final class Producer {
             Thread.currentThread().interrupt();
             throw new BufferFull();
         } finally {
+            waiters.remove(waiter);
             lock.unlock();
         }
     }

@@ -21,6 +21,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import org.junit.After;
@@ -98,6 +100,27 @@ public class ClientTest {
             Call poll = take();
             assertTrue(received.cancel(false));
             poll.awaitClose();
+        }
+    }
+
+    @Test
+    public void aCallThatWaitsForRoomBlocksNoOtherQueueAndFailsWithItsKey() throws Exception {
+        try (Client client = builder().bufferBytes(10_000).build()) {
+            client.queue("q").send(Event.text("x".repeat(7000)).key("k").build());
+            Call first = take();
+            var second = new CompletableFuture<CompletableFuture<Accepted>>();
+            var thread = new Thread(
+                () -> second.complete(client.queue("q").send(Event.empty().key("k").build())));
+            thread.start();
+            while (!(LockSupport.getBlocker(thread) instanceof Condition)) {
+                Thread.sleep(10);
+            }
+            var elsewhere = client.queue("other").send(EVENT);
+            take().answer(ACCEPTED);
+            elsewhere.join();
+            first.answer("{'messages':[{'error':{'status':413,'code':'message_too_large'}}]}");
+            var cause = assertThrows(CompletionException.class, second.join()::join).getCause();
+            assertEquals(MillraceException.EarlierEventFailed.class, cause.getClass());
         }
     }
 
