@@ -20,12 +20,15 @@ type Event struct {
 	Subject     string
 	Key         string        // The partitionkey. Events with one key keep the order of the calls.
 	ContentType string        // By default it follows from Data.
-	Delay       time.Duration // Until the event is delivered, by this machine's clock.
+	Delay       time.Duration // Until delivery, by this machine's clock. See also NoDelay.
 	Trace       Trace         // By default that of the call's context.
 	// Extensions are further attributes, such as priority or deduplicationid. Their values are
 	// strings, integers or booleans.
 	Extensions map[string]any
 }
+
+// NoDelay as an event's Delay overrides the queue's delay_seconds, which zero leaves in force.
+const NoDelay time.Duration = -1
 
 // Accepted says that the broker has stored an event.
 type Accepted struct {

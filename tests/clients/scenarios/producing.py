@@ -326,3 +326,13 @@ def a_delay_and_a_deduplication_id_apply_to_one_event(scene: Scene):
     )
     due = datetime.fromisoformat(messages["a1"]["event"]["deliverat"]).timestamp()
     assert began + 3599 < due < time.time() + 3601
+
+
+@scenario
+def a_delay_of_zero_overrides_that_of_the_queue(scene: Scene):
+    client = scene.client()
+    for kind in ("standard", "fifo"):
+        queue = scene.queue(kind=kind, delay_seconds=3600)
+        client.publish({"queue": queue}, "a1", key="a", delay=0).ok()
+        client.publish({"queue": queue}, "b1", key="b").ok()
+        equal([it["state"] for it in scene.messages(queue)], ["ready", "delayed"])

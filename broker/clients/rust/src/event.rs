@@ -30,7 +30,7 @@ pub enum Data {
 pub struct Event {
     data: Data,
     attributes: Map<String, Value>,
-    delay: Duration,
+    delay: Option<Duration>,
     /// A name that was given to `extension` and cannot be one.
     reserved: Option<String>,
 }
@@ -100,8 +100,9 @@ impl Event {
     }
 
     /// Delivers the event this long after it is published, by this machine's clock.
+    /// Even zero overrides the queue's `delay_seconds`.
     pub fn delay(mut self, delay: Duration) -> Self {
-        self.delay = delay.min(FOREVER);
+        self.delay = Some(delay.min(FOREVER));
         self
     }
 
@@ -147,8 +148,8 @@ impl Event {
             Data::Bytes(_) => default("datacontenttype", "application/octet-stream"),
         }
         Ok(match self.delay {
-            Duration::ZERO => self,
-            delay => self.with("deliverat", time(delay)),
+            None => self,
+            Some(delay) => self.with("deliverat", time(delay)),
         })
     }
 

@@ -14,7 +14,7 @@ export interface EventOptions {
   subject?: string
   /** The `partitionkey`. Events with one key are stored in the order of the calls. */
   key?: string
-  /** Until the event is delivered, by this machine's clock. */
+  /** Until the event is delivered, by this machine's clock. Even 0 overrides the queue's delay. */
   delaySeconds?: number
   /** By default text for a string, `application/octet-stream` for bytes, and otherwise JSON. */
   contentType?: string
@@ -82,7 +82,9 @@ export function newEvent(options: EventOptions): CloudEvent {
   }
   const more = { subject, partitionkey: key, datacontenttype: contentType, traceparent, tracestate }
   for (const [name, value] of Object.entries(more)) if (value != null) event[name] = value
-  if (delaySeconds) event.deliverat = new Date(Date.now() + delaySeconds * 1000).toISOString()
+  if (delaySeconds != null) {
+    event.deliverat = new Date(Date.now() + delaySeconds * 1000).toISOString()
+  }
   return event
 }
 

@@ -36,7 +36,7 @@ type command struct {
 		ID, Type, Source, Subject, Key, Traceparent, Tracestate string
 
 		ContentType string `json:"content_type"`
-		Delay       seconds
+		Delay       *seconds
 		Extensions  object
 		JSON, Text  *string
 		Base64      []byte
@@ -165,8 +165,13 @@ func publish(c command) {
 	e := c.Event
 	event := millrace.Event{
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Subject, Key: e.Key,
-		ContentType: e.ContentType, Delay: e.Delay.duration(), Extensions: e.Extensions,
+		ContentType: e.ContentType, Extensions: e.Extensions,
 		Trace: millrace.Trace{Parent: e.Traceparent, State: e.Tracestate},
+	}
+	if e.Delay != nil {
+		if event.Delay = e.Delay.duration(); event.Delay == 0 {
+			event.Delay = millrace.NoDelay
+		}
 	}
 	switch {
 	case e.JSON != nil:

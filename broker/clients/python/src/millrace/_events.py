@@ -22,7 +22,7 @@ class EventOptions(TypedDict, total=False):
     key: str | None
     """The `partitionkey`. Events with one key are stored in the order of the calls."""
     delay: float | None
-    """Seconds until the event is delivered, by this machine's clock."""
+    """Seconds until delivery, by this machine's clock. Even 0 overrides the queue's."""
     content_type: str | None
     """By default text for `str`, `application/octet-stream` for `bytes`, and otherwise JSON."""
     traceparent: str | None
@@ -62,7 +62,7 @@ def build_event(data: object, options: EventOptions) -> dict[str, Any]:
     for name, value in options.items():
         if value is not None and name not in ("delay", "extensions"):
             event[_RENAMED.get(name, name)] = value
-    if delay := options.get("delay"):
+    if (delay := options.get("delay")) is not None:
         event["deliverat"] = (now + timedelta(seconds=delay)).isoformat(timespec="milliseconds")
     return event
 

@@ -60,7 +60,7 @@ public final class Event {
         event.addProperty("source", "/millrace/client");
         event.addProperty("time", now.toString());
         fields.entrySet().forEach(it -> event.add(it.getKey(), it.getValue()));
-        if (!delay.isZero()) {
+        if (delay != null) {
             event.addProperty("deliverat", now.plusMillis(delay.toMillis()).toString());
         }
         return event;
@@ -70,7 +70,7 @@ public final class Event {
     public static final class Builder {
         private final JsonObject fields = new JsonObject();
         private final JsonObject attributes = new JsonObject();
-        private Duration delay = Duration.ZERO;
+        private Duration delay;
 
         private Builder() { }
 
@@ -114,7 +114,7 @@ public final class Event {
             return set("traceparent", traceparent).set("tracestate", tracestate);
         }
 
-        /** The time from sending until delivery, by this machine's clock. */
+        /** The time until delivery, by this machine's clock. Even zero overrides the queue's. */
         public Builder delay(Duration value) {
             Time.seconds(value, "delay");
             delay = value;
