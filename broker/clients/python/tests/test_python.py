@@ -252,6 +252,31 @@ class Threads(WithQueue, unittest.TestCase):
         self.assertRaises(ValueError, millrace.Retry, seconds=-1)
         self.assertRaises(ValueError, self.client.request, "GET", "v1/queues")
 
+    def test_a_generator_is_refused_or_nacked(self):
+        def plain(message):
+            yield
+
+        async def asynchronous(message):
+            yield
+
+        def handle(message):
+            counts.append(message.receive_count)
+            worker.stop()
+            return generator(message)
+
+        async def handle_async(message):
+            return handle(message)
+
+        counts = []
+        self.queue.send("one").result()
+        for generator in (plain, asynchronous):
+            self.assertRaises(TypeError, self.queue.work, generator)
+            for handler in (handle, handle_async, lambda it: handle_async(it)):
+                worker = self.queue.work(handler, grace=PATIENCE)
+                worker.run()
+                self.assertEqual(self.data(), ["one"])
+        self.assertEqual(counts, [1, 2, 3, 4, 5, 6])
+
     def test_a_number_that_python_cannot_parse_does_not_fail_the_receive(self):
         self.client.request("POST", f"{self.path}/messages", b"9" * 5000).result()
         self.assertEqual([str(it.data) for it in self.queue.receive().result()], ["9" * 5000])

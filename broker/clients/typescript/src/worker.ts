@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
-import { inspect } from 'node:util'
+import { inspect, types } from 'node:util'
 import { assertOurs, HandlersStuckError, MillraceError } from './errors.js'
 import { readMessages, type Message, type Received } from './events.js'
 import { Reject, Retry, verdictOf, type Handler } from './handler.js'
@@ -52,6 +52,9 @@ export class Worker<T = unknown> {
     session: Session, queue: string, path: string, handler: Handler<T>, options: WorkOptions,
   ) {
     if (typeof handler !== 'function') throw new TypeError('the handler must be a function')
+    if (types.isGeneratorFunction(handler)) {
+      throw new TypeError('the handler cannot be a generator: calling one does not run it')
+    }
     this.#session = session
     this.#queue = queue
     this.#handler = handler
@@ -278,7 +281,11 @@ export class Worker<T = unknown> {
   async #call(message: Message<T>, signal: AbortSignal): Promise<Verdict> {
     const handler = this.#handler
     try {
-      await traced('process', this.#queue, message.event, () => handler(message, signal))
+      await traced('process', this.#queue, message.event, async () => {
+        if (types.isGeneratorObject(await handler(message, signal))) {
+          throw new TypeError('the handler returned a generator, whose code has not run')
+        }
+      })
       return { verb: 'ack' }
     } catch (thrown) {
       if (!(thrown instanceof Retry || thrown instanceof Reject || signal.aborted)) {

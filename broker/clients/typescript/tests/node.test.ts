@@ -87,6 +87,25 @@ test('an event that waits for room does not hold up another queue', async () => 
   await Promise.all(stuck)
 })
 
+/** Runs a worker for one message, and returns what is left in its queue. */
+async function leftAfter(handler: () => unknown) {
+  const queue = await newQueue()
+  await queue.send()
+  const worker = queue.work(() => {
+    worker.stop()
+    return handler()
+  })
+  await worker.run()
+  return (await queue.receive()).map((it) => it.receiveCount)
+}
+
+test('a generator is refused or nacked', async () => {
+  for (const generator of [function* () {}, async function* () {}]) {
+    assert.throws(() => client.queue('any').work(generator), TypeError)
+    assert.deepEqual(await leftAfter(generator), [2])
+  }
+})
+
 test('a signal ends a receive and stops a worker', async () => {
   const queue = await newQueue()
   const signal = AbortSignal.timeout(200)

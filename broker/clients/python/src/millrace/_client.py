@@ -1,5 +1,6 @@
 """The client, and its topics and queues."""
 
+import inspect
 import math
 import os
 import uuid
@@ -211,6 +212,8 @@ class Queue(_Destination):
         """
         if not callable(handler):
             raise TypeError("the handler must be a function that takes a message")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("the handler cannot be a generator: calling one does not run it")
         if not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
             raise ValueError("concurrency must be an integer from 1 to 1000")
         if not (isinstance(lease, int) and 3 <= lease <= 43_200):

@@ -41,6 +41,11 @@ class Reject(Exception):
         self.reason = None if reason is None else str(reason)
 
 
+def _check_result(result: object) -> None:
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler returned a generator, whose code has not run")
+
+
 class Handlers:
     """Created on the application's loop, and used from the I/O thread."""
 
@@ -86,6 +91,7 @@ class Handlers:
                 if inspect.isawaitable(result):
                     self._on_loop(message, result, done)
                     return
+                _check_result(result)
         except BaseException as error:  # noqa: BLE001 - any failure must settle the message
             done(self._verdict(message, error))
         else:
@@ -98,10 +104,10 @@ class Handlers:
             nonlocal verdict
             try:
                 if begun:
-                    await begun
+                    _check_result(await begun)
                 else:
                     with processing(self._queue_name, message):
-                        await self._handler(message)  # type: ignore[misc]
+                        _check_result(await self._handler(message))  # type: ignore[misc]
                 verdict = ("ack", {})
             except BaseException as error:
                 verdict = self._verdict(message, error)
