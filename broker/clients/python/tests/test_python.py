@@ -331,6 +331,23 @@ class Processes(WithQueue, unittest.TestCase):
         self.assertEqual(self.start(program).wait(PATIENCE), 0)
         self.assertEqual(sorted(self.data()), ["before", "buffered", "child", "parent"])
 
+    def test_a_child_of_a_handler_can_be_terminated(self):
+        program = f"""
+            import multiprocessing
+            def handle(message):
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[600])
+                child.start()
+                child.terminate()
+                child.join({PATIENCE / 2})
+                child.kill()
+                child.join()
+                print(child.exitcode)
+                worker.stop()
+            worker = queue.work(handle)
+            worker.run()"""
+        self.queue.send("one").result()
+        self.assertEqual(self.start(program).stdout.readline(), f"{-signal.SIGTERM}\n")
+
     def test_signals_let_running_handlers_finish(self):
         program = """
             def handle(message):

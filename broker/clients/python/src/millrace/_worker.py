@@ -1,6 +1,7 @@
 """The worker as the application sees it: run, stop and signals."""
 
 import asyncio
+import os
 import signal
 import threading
 from collections.abc import Callable, Iterator
@@ -11,6 +12,33 @@ from ._handlers import Handler, Handlers
 from ._pool import Options, Pool
 from ._runtime import running_loop
 from ._session import Sessions
+
+_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+# Undoes the signal handlers of the worker that runs on the main thread.
+_restorers: list[Callable[[], None]] = []
+_forking = threading.local()
+
+
+def _before_fork() -> None:
+    """A signal that reached the child before its handlers are restored would be lost."""
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS if _restorers else ())
+
+
+def _after_fork() -> None:
+    signal.pthread_sigmask(signal.SIG_SETMASK, _forking.mask)
+
+
+def _after_fork_in_child() -> None:
+    """The child has no worker to stop, and would ignore `terminate()`."""
+    while _restorers:
+        _restorers.pop()()
+    _after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child
+    )
 
 
 class Worker:
@@ -74,7 +102,7 @@ class Worker:
     @contextmanager
     def _stopping_on_signals(self) -> Iterator[None]:
         is_main = threading.current_thread() is threading.main_thread()
-        numbers = (signal.SIGINT, signal.SIGTERM) if is_main else ()
+        numbers = _SIGNALS if is_main else ()
         before = {number: signal.getsignal(number) for number in numbers}
 
         def restore() -> None:
@@ -85,9 +113,13 @@ class Worker:
             restore()  # A second signal has its usual effect.
             self.stop()
 
+        if is_main:
+            _restorers.append(restore)
         for number in numbers:
             signal.signal(number, stop)
         try:
             yield
         finally:
             restore()
+            with suppress(ValueError):
+                _restorers.remove(restore)
