@@ -46,9 +46,9 @@ class WithQueue:
         self.addCleanup(server.close)
         return f"http://127.0.0.1:{server.getsockname()[1]}"
 
-    def start(self, program):
+    def start(self, program, first=""):
         """Runs a program that has `client` and `queue`."""
-        head = "import millrace, os, sys, time\nclient = millrace.Client()\n"
+        head = first + "import millrace, os, sys, time\nclient = millrace.Client()\n"
         head += f"queue = client.queue({self.queue.name!r})\n"
         # With a host name, since resolving it needs a thread, which Python refuses at exit.
         server = os.environ["MILLRACE_SERVER"].replace("127.0.0.1", "localhost")
@@ -320,6 +320,11 @@ class Processes(WithQueue, unittest.TestCase):
     def test_an_exit_without_flush_sends_the_buffer(self):
         self.assertEqual(self.start("for n in range(3): queue.send(n)").wait(PATIENCE), 0)
         self.assertEqual(self.data(), [0, 1, 2])
+
+    def test_an_exit_hook_that_runs_after_the_drain_can_send(self):
+        hook = "import atexit\natexit.register(lambda: queue.send('goodbye'))\n"
+        self.assertEqual(self.start("queue.send('hello')", hook).wait(PATIENCE), 0)
+        self.assertEqual(self.data(), ["hello", "goodbye"])
 
     def test_a_child_has_its_own_connections_and_does_not_repeat_the_buffer(self):
         program = """

@@ -16,7 +16,7 @@ from ._handlers import Handler
 from ._leases import Leases, cut
 from ._pool import Options
 from ._runtime import Future
-from ._session import Sessions, all_done
+from ._session import Sessions, all_done, drain_if_exiting
 from ._tracing import start_send
 from ._transport import Retries, Settings, check_urls, encode, tls_context
 from ._worker import Worker
@@ -166,6 +166,7 @@ class _Destination:
             end_span(error)
             raise
         future.add_done_callback(lambda it: end_span(it.exception()))
+        drain_if_exiting()
         return future
 
 

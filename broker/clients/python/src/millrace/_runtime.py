@@ -38,6 +38,10 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
+def is_io_thread() -> bool:
+    return isinstance(running_loop(), _Loop)
+
+
 async def wait_for(event: asyncio.Event, seconds: float | None = None) -> None:
     """Waits until the event is set anew, or the time is over."""
     event.clear()
@@ -59,7 +63,7 @@ class Future(concurrent.futures.Future[T]):
         return asyncio.wrap_future(self).__await__()
 
     def result(self, timeout: float | None = None) -> T:
-        if not self.done() and isinstance(running_loop(), _Loop):
+        if not self.done() and is_io_thread():
             raise RuntimeError("a callback cannot wait for a result: use add_done_callback")
         return super().result(timeout)
 

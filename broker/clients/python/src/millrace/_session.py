@@ -11,13 +11,14 @@ from typing import Any, TypeVar
 from ._errors import Closed
 from ._pool import Pool
 from ._producer import Producer
-from ._runtime import Future, Runtime
+from ._runtime import Future, Runtime, is_io_thread
 from ._transport import Settings, Transport
 
 T = TypeVar("T")
 _lock = threading.RLock()
 _open: set["Session"] = set()
 _inherited: list["Session"] = []
+_is_exiting = False
 
 
 class Session:
@@ -34,6 +35,7 @@ class Session:
         future = self.runtime.submit(work)
         self._requests.add(future)
         future.add_done_callback(self._requests.discard)
+        drain_if_exiting()
         return future
 
     def unfinished(self) -> list[Future[Any]]:
@@ -106,6 +108,15 @@ class Sessions:
 
 
 def _drain_at_exit() -> None:
+    global _is_exiting
+    _is_exiting = True
+    drain_if_exiting()
+
+
+def drain_if_exiting() -> None:
+    """Nothing would wait for the calls of exit hooks that run after ours, so they wait here."""
+    if not _is_exiting or is_io_thread():
+        return
     for session in _open.copy():
         if session.unfinished():
             with suppress(Closed):
