@@ -2,6 +2,7 @@ package millrace
 
 import (
 	"context"
+	"sort"
 	"time"
 )
 
@@ -183,6 +184,9 @@ func (p *pool) extendIfDue() {
 	}
 	e.busy = true
 	jobs := filter(p.jobs, func(j *job) bool { return j.leased })
+	// Unconfirmed acks can take the leases beyond Concurrency. The oldest go first.
+	sort.SliceStable(jobs, func(a, b int) bool { return jobs[a].renewed.Before(jobs[b].renewed) })
+	jobs = jobs[:least(len(jobs), receiptsMax)]
 	body := verdict{verb: "extend", Receipts: receiptsOf(jobs), Lease: ref(seconds(lease))}
 	p.spawn(func(ctx context.Context) func() {
 		sent := time.Now()

@@ -105,3 +105,24 @@ def a_handler_that_kills_its_process_makes_one_dead_letter(scene: Scene):
     equal([it[0] for it in scene.dead_letters(dead)], ["a1"])
     left = [(it["event"]["id"], it["receive_count"]) for it in scene.take(queue)]
     equal(left, [("a2", 1), ("a3", 1)])
+
+
+@scenario
+def an_extension_has_at_most_1000_receipts(scene: Scene):
+    """An ack that is not confirmed keeps its lease, although its slot has a new message."""
+    client, queue = scene.client(), scene.queue()
+    scene.fill(queue, "extra")
+    (extra,) = scene.take(queue)
+    scene.fill(queue, *(f"a{n}" for n in range(1000)))
+    scene.work(client, queue, concurrency=1000, lease=90)
+    call = client.call(1000)
+    failed = [{"receipt": call.message["receipt"], "code": "no_quorum"}]
+    scene.proxy.on("receive", answer=success({"messages": [extra], "failed": failed}))
+    scene.proxy.on("ack", times=math.inf, answer=problem(503, "no_quorum"))
+    call.finish()
+
+    def extensions() -> list[list[str]]:
+        return [it.json["receipts"] for it in scene.proxy.requests("extend")]
+
+    eventually("its extension", lambda: any(extra["receipt"] in it for it in extensions()))
+    equal(max(map(len, extensions())), 1000)

@@ -11,7 +11,7 @@ from typing import Any
 from ._errors import Error, HandlersStuck
 from ._events import Message
 from ._handlers import Handlers, Verdict
-from ._leases import LOST, Leases
+from ._leases import LOST, RECEIPTS_MAX, Leases
 from ._runtime import Runtime, log, wait_for, warn
 from ._transport import Line, Retries, Transport, backoff
 
@@ -248,12 +248,14 @@ class Pool:
                 job.is_leased = job.is_settling = False
 
     async def _extend(self) -> None:
-        """Extends all leases. Each attempt takes those that are held then."""
+        """Extends all leases. Each attempt takes the oldest of those that are held then."""
         failures, lease = 0, self._options.lease
         try:
             while True:
                 sent = time.monotonic()
-                jobs = {job.message.receipt: job for job in self._jobs if job.is_leased}
+                # Unconfirmed acks can take the leases beyond `concurrency`.
+                held = sorted((it for it in self._jobs if it.is_leased), key=lambda it: it.renewed)
+                jobs = {job.message.receipt: job for job in held[:RECEIPTS_MAX]}
                 if not any(sent >= job.renewed + lease / 3 for job in jobs.values()):
                     return
                 if failures:

@@ -15,7 +15,7 @@ import millrace.MillraceException.Unavailable;
  * {@code limit} bounds each attempt.
  */
 record Leases(Transport transport, String path, double limit) {
-    private static final int RECEIPTS_MAX = 1000;
+    static final int RECEIPTS_MAX = 1000;
 
     static boolean isLost(String code) {
         return "receipt_expired".equals(code) || "receipt_invalid".equals(code);

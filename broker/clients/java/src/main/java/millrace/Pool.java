@@ -3,6 +3,7 @@ package millrace;
 import java.lang.System.Logger.Level;
 import java.math.BigDecimal;
 import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -348,13 +349,15 @@ final class Pool {
         }
     }
 
-    /** Extends all leases. Each attempt takes those that are held then. */
+    /** Extends all leases. Each attempt takes the oldest of those that are held then. */
     private void extend() throws InterruptedException {
         for (int failures = 1; ; failures++) {
             double sent = Time.now();
             List<Job> held;
             synchronized (this) {
-                held = leased();
+                // Unconfirmed acks can take the leases beyond the concurrency.
+                held = leased().stream().sorted(Comparator.comparingDouble(job -> job.renewed))
+                    .limit(Leases.RECEIPTS_MAX).toList();
             }
             try {
                 if (!held.isEmpty()) {
