@@ -6,6 +6,11 @@ export class RawJson {
     // Invalid text would spoil the other events of its batch.
     JSON.parse(text)
   }
+
+  /** `JSON.stringify` cannot embed text, and would write `{"text": …}` in its place. */
+  toJSON(): never {
+    throw new TypeError('RawJson must be the whole value, and cannot be a part of one')
+  }
 }
 
 export function stringify(value: unknown): string {

@@ -60,7 +60,7 @@ test('raw JSON keeps large integers, whatever its strings contain', async () => 
 test('data that cannot be sent fails only its own call', async () => {
   const queue = await newQueue()
   const good = queue.send(new Uint8Array([1, 2, 3]).subarray(1))
-  for (const data of [1n, () => {}, '😀'.slice(0, 1)]) {
+  for (const data of [1n, () => {}, { id: new RawJson('1') }, '😀'.slice(0, 1)]) {
     await assert.rejects(queue.send(data), TypeError)
   }
   assert.throws(() => new RawJson('1},{'), SyntaxError)
