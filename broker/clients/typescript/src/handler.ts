@@ -32,12 +32,22 @@ export class Reject extends Error {
   override name = 'Reject'
 }
 
+/** @internal Anything can be thrown: `message` may be any value, and reading it may throw. */
+export function textOf(read: () => unknown): string {
+  try {
+    const value = read()
+    return typeof value === 'string' ? value : inspect(value)
+  } catch {
+    return 'an error that cannot be shown'
+  }
+}
+
 /** @internal */
 export function verdictOf(thrown: unknown): Verdict {
-  if (thrown instanceof Reject) return { verb: 'reject', reason: thrown.message }
+  if (thrown instanceof Reject) return { verb: 'reject', reason: textOf(() => thrown.message) }
   if (thrown instanceof Retry) {
-    return { verb: 'nack', reason: thrown.message, delay_seconds: thrown.delaySeconds }
+    const reason = textOf(() => thrown.message)
+    return { verb: 'nack', reason, delay_seconds: thrown.delaySeconds }
   }
-  // Anything can be thrown, and `String` fails on some objects.
-  return { verb: 'nack', reason: thrown instanceof Error ? String(thrown) : inspect(thrown) }
+  return { verb: 'nack', reason: textOf(() => (thrown instanceof Error ? String(thrown) : thrown)) }
 }

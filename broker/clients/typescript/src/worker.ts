@@ -3,10 +3,10 @@
 import { randomUUID } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
-import { inspect, types } from 'node:util'
+import { types } from 'node:util'
 import { assertOurs, HandlersStuckError, MillraceError } from './errors.js'
 import { readMessages, type Message, type Received } from './events.js'
-import { Reject, Retry, verdictOf, type Handler } from './handler.js'
+import { Reject, Retry, textOf, verdictOf, type Handler } from './handler.js'
 import { Leases, type Lease } from './leases.js'
 import { check, workSettings, type WorkOptions } from './options.js'
 import { Routes, type Verdict } from './routes.js'
@@ -289,7 +289,7 @@ export class Worker<T = unknown> {
       return { verb: 'ack' }
     } catch (thrown) {
       if (!(thrown instanceof Retry || thrown instanceof Reject || signal.aborted)) {
-        const stack = (thrown instanceof Error && thrown.stack) || inspect(thrown)
+        const stack = textOf(() => (thrown instanceof Error && thrown.stack) || thrown)
         const detail = `event ${message.id}: ${stack}`
         this.#routes.transport.settings.warn(`the handler of ${this.#queue} threw`, detail)
       }

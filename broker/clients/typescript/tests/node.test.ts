@@ -9,7 +9,7 @@ import { inspect, promisify } from 'node:util'
 import { context, trace } from '@opentelemetry/api'
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
 import * as sdk from '@opentelemetry/sdk-trace-base'
-import { Client, RawJson, type MillraceError } from 'millrace'
+import { Client, RawJson, Reject, Retry, type MillraceError } from 'millrace'
 
 const logger = { warn() {} }
 const client = new Client({ logger })
@@ -103,6 +103,15 @@ test('a generator is refused or nacked', async () => {
   for (const generator of [function* () {}, async function* () {}]) {
     assert.throws(() => client.queue('any').work(generator), TypeError)
     assert.deepEqual(await leftAfter(generator), [2])
+  }
+})
+
+test('an error whose message is not a string settles its message', async () => {
+  for (const message of [42, Symbol(), Object.create(null) as object]) {
+    for (const error of [new Error(), new Retry(), new Reject()]) {
+      const left = await leftAfter(() => Promise.reject(Object.assign(error, { message })))
+      assert.deepEqual(left, error instanceof Reject ? [] : [2])
+    }
   }
 })
 
