@@ -30,6 +30,7 @@ type entry struct {
 	body      []byte
 	key       string
 	since     time.Time
+	isBytes   bool
 	refusals  int
 	notBefore time.Time
 }

@@ -76,6 +76,8 @@ func (c *Client) submit(ctx context.Context, path string, event Event) (*Pending
 	if err != nil {
 		return nil, err
 	}
-	pending, err := c.producer.add(ctx, path+"/messages", &entry{body: body, key: key})
+	_, isBytes := event.Data.([]byte)
+	e := &entry{body: body, key: key, isBytes: isBytes}
+	pending, err := c.producer.add(ctx, path+"/messages", e)
 	return pending, err.orNil()
 }

@@ -238,6 +238,11 @@ func (s *sender) judge(batch []*entry, results []eventResult, inDoubt bool) {
 }
 
 func (s *sender) fail(e *entry, err *Error) {
+	if e.isBytes && err.kind == ErrTooLarge {
+		explained := *err // The events of a request may share the error.
+		explained.Detail += "; bytes travel as base64, so about 768 KiB of them fill 1 MiB"
+		err = &explained
+	}
 	e.result.err = err
 	s.finished = append(s.finished, e)
 }

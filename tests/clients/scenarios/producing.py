@@ -218,6 +218,17 @@ def a_bad_event_fails_only_itself_and_its_key(scene: Scene):
 
 
 @scenario
+def the_error_for_too_many_bytes_names_base64(scene: Scene):
+    client, to = scene.client(), {"queue": scene.queue()}
+    client.publish(to, "fits", base64=base64.b64encode(bytes(760 << 10)).decode()).ok()
+    encoded = base64.b64encode(bytes(900 << 10)).decode()
+    for form in ("base64", "text"):
+        error = client.publish(to, form, **{form: encoded}).error("TooLarge", "message_too_large")
+        equal((error["status"], bool(error["request_id"])), (413, True))
+        equal("base64" in error["text"], form == "base64")
+
+
+@scenario
 def a_full_buffer_makes_publish_wait(scene: Scene):
     client, to = scene.client(buffer_bytes=250_000), {"queue": scene.queue()}
     held, names = hold_a_request(scene, client, to), [f"a{n}" for n in range(10)]

@@ -122,6 +122,10 @@ impl Event {
         self
     }
 
+    pub(crate) fn is_bytes(&self) -> bool {
+        matches!(self.data, Data::Bytes(_))
+    }
+
     pub(crate) fn attribute(&self, name: &str) -> Option<String> {
         self.attributes.get(name).and_then(text_of)
     }

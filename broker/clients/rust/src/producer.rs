@@ -56,14 +56,18 @@ impl Producer {
         event: Event,
     ) -> Result<Pending> {
         let (span, event) = Span::send(name, event.complete()?);
+        let is_bytes = event.is_bytes();
         let (key, body) = (event.attribute("partitionkey"), event.encode()?);
         let place = self.room.line_up(path, key.clone());
         let room = place.take(body.len() + EVENT_OVERHEAD).await;
         let room = room.inspect_err(|error| span.fail(error))?;
         let entry = self.ledger.enter().inspect_err(|error| span.fail(error))?;
         let (reply, pending) = oneshot::channel();
-        let finish = move |result: Result<Accepted>| {
-            if let Err(error) = &result {
+        let finish = move |mut result: Result<Accepted>| {
+            if let Err(error) = &mut result {
+                if is_bytes && error.kind == ErrorKind::TooLarge {
+                    error.detail += "; bytes travel as base64, so about 768 KiB of them fill 1 MiB";
+                }
                 span.fail(error);
             }
             // The caller need not wait for the result.

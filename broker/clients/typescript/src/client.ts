@@ -1,7 +1,8 @@
 // The client, and its topics and queues.
 
 import { randomUUID } from 'node:crypto'
-import { LeaseLostError, outcomeUnknown, type MillraceError } from './errors.js'
+import { LeaseLostError, outcomeUnknown, TooLargeError, withBase64Hint } from './errors.js'
+import type { MillraceError } from './errors.js'
 import { bytesOf, encodeEvent, newEvent, readMessages } from './events.js'
 import type { Accepted, EventOptions, Message, Received } from './events.js'
 import type { Handler } from './handler.js'
@@ -114,7 +115,11 @@ async function produce(
   const event = newEvent(options)
   const path = `${pathOf(kind, name)}/messages`
   const key = event.partitionkey?.toString()
-  const add = () => session.producer.add(path, encodeEvent(event, data), key)
+  const isBytes = Boolean(bytesOf(data))
+  const explain = (error: unknown) => {
+    throw isBytes && error instanceof TooLargeError ? withBase64Hint(error) : error
+  }
+  const add = () => session.producer.add(path, encodeEvent(event, data), key).catch(explain)
   return session.track(() => traced('send', name, event, add))
 }
 

@@ -120,6 +120,14 @@ export function outcomeUnknown(cause: MillraceError): OutcomeUnknownError {
   return Object.assign(error, { requestId: cause.requestId })
 }
 
+/** A new error, since the events of a request may share one. */
+export function withBase64Hint(original: TooLargeError): TooLargeError {
+  const { code, status, requestId, message } = original
+  const hint = 'bytes travel as base64, so about 768 KiB of them fill 1 MiB'
+  const error = new TooLargeError(`${message.slice(code.length + 2)}; ${hint}`, { code, status })
+  return Object.assign(error, { requestId })
+}
+
 /** Narrows what was caught, and passes on anything else, such as the reason of an abort. */
 export function assertOurs(error: unknown): asserts error is MillraceError {
   if (!(error instanceof MillraceError)) throw error

@@ -161,7 +161,8 @@ class _Destination:
         end_span = start_send(self.name, event)
         try:
             producer = self._client._sessions.current().producer
-            future = producer.add(f"{self._path}/messages", encode(event), key_of(event))
+            path, is_bytes = f"{self._path}/messages", "data_base64" in event
+            future = producer.add(path, encode(event), key_of(event), is_bytes)
         except BaseException as error:
             end_span(error)
             raise

@@ -22,12 +22,14 @@ EVENT_OVERHEAD = 2048
 # An event loop cannot wait for room, so its callers wait for their futures instead. This bounds
 # the memory of those that never do.
 OVERDRAFT_BYTES = 256 << 20
+BASE64_HINT = "bytes travel as base64, so about 768 KiB of them fill 1 MiB"
 
 
 @dataclass(eq=False, slots=True)
 class _Event:
     body: bytes
     key: str | None
+    is_bytes: bool
     since: float = field(default_factory=time.monotonic)
     future: Future[Accepted] = field(default_factory=Future)
     refusals: int = 0
@@ -74,7 +76,7 @@ class Producer:
             self.waiters.remove(waiter)
         return waiter.error
 
-    def add(self, path: str, body: bytes, key: str | None) -> Future[Accepted]:
+    def add(self, path: str, body: bytes, key: str | None, is_bytes: bool) -> Future[Accepted]:
         size = len(body) + EVENT_OVERHEAD
         with self.lock:
             if not running_loop():
@@ -86,7 +88,7 @@ class Producer:
                 raise BufferFull("too many events are waiting; await some results or `aflush()`")
             if self.is_closed:
                 raise Closed("the client is closed")
-            event = _Event(body, key)
+            event = _Event(body, key, is_bytes)
             # Withdrawing an event would leave a gap in its key, so the future cannot be cancelled.
             event.future.set_running_or_notify_cancel()
             self._bytes += size
@@ -114,6 +116,8 @@ class Producer:
                 # A copy each, since raising an exception adds to its traceback.
                 error = copy.copy(outcome)
                 error.__cause__ = outcome.__cause__
+                if event.is_bytes and isinstance(error, errors.TooLarge):
+                    error.args = (f"{error.args[0]}; {BASE64_HINT}",)
                 event.future.set_exception(error)
             else:
                 event.future.set_result(outcome)

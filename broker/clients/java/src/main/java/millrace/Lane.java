@@ -17,6 +17,7 @@ import java.util.UUID;
 import java.util.concurrent.locks.Condition;
 import millrace.MillraceException.EarlierEventFailed;
 import millrace.MillraceException.OutcomeUnknown;
+import millrace.MillraceException.TooLarge;
 
 /** Sends the events of one destination, one batch at a time, and keeps the order of each key. */
 final class Lane implements Runnable {
@@ -39,6 +40,7 @@ final class Lane implements Runnable {
     private static final class Entry {
         final byte[] body;
         final String key;
+        final boolean isBytes;
         final Calls.Result<Accepted> result;
         double since = Time.now();
         double notBefore;
@@ -46,10 +48,16 @@ final class Lane implements Runnable {
         /** Null until it is final. */
         Outcome outcome;
 
-        Entry(byte[] body, String key, Calls.Result<Accepted> result) {
+        Entry(byte[] body, String key, boolean isBytes, Calls.Result<Accepted> result) {
             this.body = body;
             this.key = key;
+            this.isBytes = isBytes;
             this.result = result;
+        }
+
+        void finish() {
+            result.finish(outcome.accepted, isBytes && outcome.error instanceof TooLarge error
+                ? error.withBase64Hint() : outcome.error);
         }
     }
 
@@ -63,8 +71,8 @@ final class Lane implements Runnable {
     }
 
     /** The caller holds the producer's lock. */
-    void add(byte[] body, String key, Calls.Result<Accepted> result) {
-        waiting.add(new Entry(body, key, result));
+    void add(byte[] body, String key, boolean isBytes, Calls.Result<Accepted> result) {
+        waiting.add(new Entry(body, key, isBytes, result));
         arrived.signal();
     }
 
@@ -290,7 +298,7 @@ final class Lane implements Runnable {
         }
         failed.values().stream().findAny()
             .ifPresent(error -> Log.warn("events for " + path + " failed", error.getMessage()));
-        finished.forEach(it -> it.result.finish(it.outcome.accepted, it.outcome.error));
+        finished.forEach(Entry::finish);
     }
 
     private void failWaiting(Map<String, MillraceException> failed, List<Entry> finished) {

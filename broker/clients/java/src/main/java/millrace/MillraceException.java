@@ -156,6 +156,15 @@ public abstract class MillraceException extends RuntimeException {
         TooLarge(String code, String detail) {
             super(code, detail);
         }
+
+        /** A new error, since the events of a request may share one. */
+        TooLarge withBase64Hint() {
+            var error = new TooLarge(code(),
+                detail + "; bytes travel as base64, so about 768 KiB of them fill 1 MiB");
+            error.status = status;
+            error.requestId = requestId;
+            return error;
+        }
     }
 
     /** A queue stayed full until the client's timeout. */

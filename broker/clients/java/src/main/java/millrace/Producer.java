@@ -57,7 +57,8 @@ final class Producer {
         Consumer<Throwable> endSpan = json.has("traceparent") ? failure -> { }
             : tracing.send(name, Json.text(json, "id"), json::addProperty);
         try {
-            var future = add(path, Json.encode(json), Json.text(json, "partitionkey"));
+            var future = add(path, Json.encode(json), Json.text(json, "partitionkey"),
+                json.has("data_base64"));
             future.whenComplete((accepted, failure) -> endSpan.accept(failure));
             return future;
         } catch (RuntimeException e) {
@@ -90,7 +91,7 @@ final class Producer {
         return used == 0 || used + size - capacity <= (holdsLittle ? capacity : 0);
     }
 
-    private CompletableFuture<Accepted> add(String path, byte[] body, String key) {
+    private CompletableFuture<Accepted> add(String path, byte[] body, String key, boolean isBytes) {
         long size = body.length + EVENT_OVERHEAD;
         var waiter = new Waiter(path, key);
         lock.lock();
@@ -105,7 +106,7 @@ final class Producer {
             Calls.Result<Accepted> result = calls.begin();
             used += size;
             held.merge(path, size, Long::sum);
-            lanes.computeIfAbsent(path, this::startLane).add(body, key, result);
+            lanes.computeIfAbsent(path, this::startLane).add(body, key, isBytes, result);
             return result.future;
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
