@@ -135,6 +135,25 @@ def a_token_is_rotated_under_a_worker_that_cannot_read_its_queues_configuration(
 
 
 @scenario
+def the_policy_consumer_allows_all_that_a_worker_does(scene: Scene):
+    node = start_with_tokens(scene)
+    queue = scene.queue()
+    node.call("PUT", "/v1/users/ann", {"policies": ["consumer"]})
+    client = scene.client(token=node.call("POST", "/v1/users/ann/keys", {})["token"])
+    scene.fill(queue, "a1", "b1", "c1")
+    worker = scene.work(client, queue)
+    for number, outcome in enumerate(("ack", "reject", "fail"), 1):
+        client.call(number).finish(outcome, reason="any")
+    last = client.call(4)
+    client.ask("extend", queue=queue, receipts=[last.message["receipt"]], lease=600).ok()
+    client.ask("stop", grace=1)
+    last.wait_for_cancellation()
+    last.finish()
+    worker.ok()
+    equal(len(scene.take(queue)), 1)
+
+
+@scenario
 def tls_works_with_a_private_authority_and_a_client_certificate(scene: Scene):
     folder = data_folder(scene.stack)
     for authority in ("users", "others"):
