@@ -8,7 +8,7 @@ import time
 from datetime import datetime
 
 from harness.driver import Driver, Reply
-from harness.proxy import Rule, problem
+from harness.proxy import Answer, Rule, problem
 from harness.scene import Scene, equal, scenario
 from harness.waiting import eventually
 
@@ -154,6 +154,31 @@ def a_queue_that_stays_full_fails_the_event_and_those_behind_it(scene: Scene):
 
 
 @scenario
+def the_retry_after_of_a_full_queue_is_ignored(scene: Scene):
+    """If it were obeyed, it would outlast the timeout."""
+    client, to = scene.client(), {"queue": scene.queue()}
+    whole = problem(429, "queue_full", 500)
+    each = json.dumps(whole.json | {"messages": [{"error": whole.json}]}).encode()
+    for name, answer in {"a1": whole, "a2": Answer(429, each, whole.headers)}.items():
+        scene.proxy.on("messages", answer=answer)
+        client.publish(to, name).ok()
+    equal(scene.ids(to["queue"]), ["a1", "a2"])
+
+
+@scenario
+def events_outlast_their_timeout_while_a_full_queue_makes_progress(scene: Scene):
+    client, queue = scene.client(timeout=24), scene.queue(max_entries=1)
+    events = {f"{key}1": {} for key in string.ascii_lowercase}
+    replies = publish_together(scene, client, {"queue": queue}, events)
+    for _ in events:
+        time.sleep(1)
+        (message,) = eventually("the next event", lambda: scene.take(queue))
+        scene.broker.call("POST", f"/v1/queues/{queue}/ack", {"receipts": [message["receipt"]]})
+    for reply in replies.values():
+        reply.ok()
+
+
+@scenario
 def an_attempt_in_doubt_keeps_its_key_through_a_refusal(scene: Scene):
     """Under a new key, the first attempt would be stored too when it finally arrives."""
     client, queue = scene.client(request_timeout=2), scene.queue(max_entries=1)
@@ -193,6 +218,17 @@ def a_bad_event_fails_only_itself_and_its_key(scene: Scene):
 
 
 @scenario
+def the_error_for_too_many_bytes_names_base64(scene: Scene):
+    client, to = scene.client(), {"queue": scene.queue()}
+    client.publish(to, "fits", base64=base64.b64encode(bytes(760 << 10)).decode()).ok()
+    encoded = base64.b64encode(bytes(900 << 10)).decode()
+    for form in ("base64", "text"):
+        error = client.publish(to, form, **{form: encoded}).error("TooLarge", "message_too_large")
+        equal((error["status"], bool(error["request_id"])), (413, True))
+        equal("base64" in error["text"], form == "base64")
+
+
+@scenario
 def a_full_buffer_makes_publish_wait(scene: Scene):
     client, to = scene.client(buffer_bytes=250_000), {"queue": scene.queue()}
     held, names = hold_a_request(scene, client, to), [f"a{n}" for n in range(10)]
@@ -206,6 +242,26 @@ def a_full_buffer_makes_publish_wait(scene: Scene):
         reply.ok()
     equal(scene.ids(to["queue"]), ["first", *names, "larger"])
     equal(max(len(it.json) for it in scene.proxy.record), 2)
+
+
+@scenario
+def stuck_destinations_block_the_others_only_at_twice_the_buffer(scene: Scene):
+    client, replies = scene.client(buffer_bytes=100_000), []
+    stuck = [scene.queue(), scene.queue()]
+    held = scene.proxy.on(
+        lambda it: any(name in it.target for name in stuck), times=math.inf, hold_request=True
+    )
+    healthy, text = {"queue": scene.queue()}, "x" * 90_000
+    replies.append(client.publish({"queue": stuck[0]}, "a1", text=text))
+    client.publish(healthy, "b1", text=text).ok()
+    replies.append(client.publish({"queue": stuck[1]}, "a2", text=text))
+    client.ask("ping").ok()
+    replies.append(client.publish(healthy, "b2", text=text))
+    time.sleep(2)
+    equal(scene.ids(healthy["queue"]), ["b1"])
+    held.release()
+    for reply in replies:
+        reply.ok()
 
 
 @scenario
@@ -281,3 +337,13 @@ def a_delay_and_a_deduplication_id_apply_to_one_event(scene: Scene):
     )
     due = datetime.fromisoformat(messages["a1"]["event"]["deliverat"]).timestamp()
     assert began + 3599 < due < time.time() + 3601
+
+
+@scenario
+def a_delay_of_zero_overrides_that_of_the_queue(scene: Scene):
+    client = scene.client()
+    for kind in ("standard", "fifo"):
+        queue = scene.queue(kind=kind, delay_seconds=3600)
+        client.publish({"queue": queue}, "a1", key="a", delay=0).ok()
+        client.publish({"queue": queue}, "b1", key="b").ok()
+        equal([it["state"] for it in scene.messages(queue)], ["ready", "delayed"])

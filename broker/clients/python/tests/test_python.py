@@ -46,9 +46,9 @@ class WithQueue:
         self.addCleanup(server.close)
         return f"http://127.0.0.1:{server.getsockname()[1]}"
 
-    def start(self, program):
+    def start(self, program, first=""):
         """Runs a program that has `client` and `queue`."""
-        head = "import millrace, os, sys, time\nclient = millrace.Client()\n"
+        head = first + "import millrace, os, sys, time\nclient = millrace.Client()\n"
         head += f"queue = client.queue({self.queue.name!r})\n"
         # With a host name, since resolving it needs a thread, which Python refuses at exit.
         server = os.environ["MILLRACE_SERVER"].replace("127.0.0.1", "localhost")
@@ -209,6 +209,24 @@ class Threads(WithQueue, unittest.TestCase):
         for key in "abcd":
             self.assertEqual([n for k, n in data if k == key], list(range(100)))
 
+    def test_a_call_that_waits_for_room_blocks_no_other_queue_and_fails_with_its_key(self):
+        other, second = f"{self.queue.name}-other", []
+        self.client.request("PUT", f"/v1/queues/{other}", {}).result()
+        self.client.request("PUT", self.path, {"max_entries": 1}).result()
+        self.queue.send("filler").result()
+        with millrace.Client(buffer_bytes=10_000, timeout=PATIENCE) as client:
+            queue = client.queue(self.queue.name)
+            first = queue.send("x" * 7000, key="k")
+            thread = threading.Thread(target=lambda: second.append(queue.send(2, key="k")))
+            thread.start()
+            while thread.is_alive() and not client._sessions.current().producer.waiters:
+                time.sleep(0.01)
+            client.queue(other).send(1).result()
+            self.client.request("PUT", self.path, {"max_message_bytes": 2048}).result()
+            thread.join()
+        self.assertRaises(millrace.TooLarge, first.result)
+        self.assertRaises(millrace.EarlierEventFailed, second[0].result)
+
     def test_a_closed_or_forgotten_client_ends_its_thread(self):
         for end in (millrace.Client.close, lambda _: None):
             before, client = set(threading.enumerate()), millrace.Client()
@@ -233,6 +251,31 @@ class Threads(WithQueue, unittest.TestCase):
         self.assertRaises(ValueError, self.queue.work, print, concurrency=0)
         self.assertRaises(ValueError, millrace.Retry, seconds=-1)
         self.assertRaises(ValueError, self.client.request, "GET", "v1/queues")
+
+    def test_a_generator_is_refused_or_nacked(self):
+        def plain(message):
+            yield
+
+        async def asynchronous(message):
+            yield
+
+        def handle(message):
+            counts.append(message.receive_count)
+            worker.stop()
+            return generator(message)
+
+        async def handle_async(message):
+            return handle(message)
+
+        counts = []
+        self.queue.send("one").result()
+        for generator in (plain, asynchronous):
+            self.assertRaises(TypeError, self.queue.work, generator)
+            for handler in (handle, handle_async, lambda it: handle_async(it)):
+                worker = self.queue.work(handler, grace=PATIENCE)
+                worker.run()
+                self.assertEqual(self.data(), ["one"])
+        self.assertEqual(counts, [1, 2, 3, 4, 5, 6])
 
     def test_a_number_that_python_cannot_parse_does_not_fail_the_receive(self):
         self.client.request("POST", f"{self.path}/messages", b"9" * 5000).result()
@@ -278,6 +321,11 @@ class Processes(WithQueue, unittest.TestCase):
         self.assertEqual(self.start("for n in range(3): queue.send(n)").wait(PATIENCE), 0)
         self.assertEqual(self.data(), [0, 1, 2])
 
+    def test_an_exit_hook_that_runs_after_the_drain_can_send(self):
+        hook = "import atexit\natexit.register(lambda: queue.send('goodbye'))\n"
+        self.assertEqual(self.start("queue.send('hello')", hook).wait(PATIENCE), 0)
+        self.assertEqual(self.data(), ["hello", "goodbye"])
+
     def test_a_child_has_its_own_connections_and_does_not_repeat_the_buffer(self):
         program = """
             queue.send("before").result()
@@ -287,6 +335,23 @@ class Processes(WithQueue, unittest.TestCase):
             queue.send("parent" if child else "child").result()"""
         self.assertEqual(self.start(program).wait(PATIENCE), 0)
         self.assertEqual(sorted(self.data()), ["before", "buffered", "child", "parent"])
+
+    def test_a_child_of_a_handler_can_be_terminated(self):
+        program = f"""
+            import multiprocessing
+            def handle(message):
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[600])
+                child.start()
+                child.terminate()
+                child.join({PATIENCE / 2})
+                child.kill()
+                child.join()
+                print(child.exitcode)
+                worker.stop()
+            worker = queue.work(handle)
+            worker.run()"""
+        self.queue.send("one").result()
+        self.assertEqual(self.start(program).stdout.readline(), f"{-signal.SIGTERM}\n")
 
     def test_signals_let_running_handlers_finish(self):
         program = """

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::error::{Error, ErrorKind, Problem, Result};
 use crate::http::{Answer, not_a_broker};
 use crate::retry::{Retries, backoff};
+use crate::room::Room;
 use crate::transport::{Call, Feature, Transport};
 
 const BATCH_EVENTS: usize = 1000;
@@ -62,25 +63,35 @@ impl Buffered {
 /// Has one request in flight at a time, and puts all that waits into the next.
 pub(crate) struct Batcher {
     transport: Arc<Transport>,
+    room: Arc<Room>,
+    destination: String,
     path: String,
     inbox: UnboundedReceiver<Buffered>,
     waiting: VecDeque<Buffered>,
     last_accepted: Instant,
+    last_progress: Instant,
+    /// The batches since the last progress.
+    stalls: u32,
     was_refused: bool,
 }
 
 impl Batcher {
     pub(crate) fn new(
         transport: Arc<Transport>,
+        room: Arc<Room>,
         destination: &str,
         first: Buffered,
         inbox: UnboundedReceiver<Buffered>,
     ) -> Self {
         Self {
             transport,
+            room,
+            destination: destination.to_owned(),
             path: format!("{destination}/messages"),
             inbox,
             last_accepted: first.since,
+            last_progress: first.since,
+            stalls: 0,
             waiting: [first].into(),
             was_refused: false,
         }
@@ -116,7 +127,7 @@ impl Batcher {
     fn start(&self, event: &Buffered) -> Instant {
         match event.refusals {
             0 => event.since.max(self.last_accepted),
-            _ => event.since,
+            _ => event.since.max(self.last_progress),
         }
     }
 
@@ -215,8 +226,16 @@ impl Batcher {
         if !accepted.is_empty() {
             self.last_accepted = now;
         }
+        self.stalls = self.stalls.saturating_add(1);
+        // A topic's other events may go to other queues, so only a refused one shows new room.
+        let is_queue = self.path.starts_with("/v1/queues/");
+        let mut pairs = batch.iter().zip(&results);
+        if pairs.any(|(it, result)| result.is_ok() && (is_queue || it.refusals > 0)) {
+            (self.last_progress, self.stalls) = (now, 0);
+        }
+        let refusals = batch.iter().map(|it| it.refusals).max().unwrap_or(0);
         // One pause for all, so that they share their next request.
-        let pause = backoff(1 + batch.iter().map(|it| it.refusals).max().unwrap_or(0));
+        let pause = backoff(1 + refusals.min(self.stalls));
         let (mut outcomes, mut again) = (Vec::new(), Vec::new());
         self.was_refused = false;
         for (at, (mut event, result)) in batch.into_iter().zip(results).enumerate() {
@@ -229,7 +248,7 @@ impl Batcher {
                     continue;
                 }
             };
-            let due = now + pause.max(error.retry_after);
+            let due = now + pause.max(error.pause());
             if error.code() == "not_attempted" || (error.code() == "plans_too_large" && at > 0) {
                 again.push(event);
             } else if error.is_transient && due < self.deadline(&event) {
@@ -269,11 +288,14 @@ impl Batcher {
         let mut followers = Vec::new();
         if let Some(error) = failed.values().next() {
             self.transport.warn("events failed", &self.path, error);
-            followers = self.remove_waiting(|_, it| {
-                let cause = failed.get(&it.key).filter(|_| it.key.is_some())?;
+            let failure = |key: &Option<String>| {
+                let cause = failed.get(key).filter(|_| key.is_some())?;
                 let detail = format!("an earlier event with this key failed with {cause}");
                 Some(Error::new(ErrorKind::EarlierEventFailed, detail))
-            });
+            };
+            // In this order, so that no event escapes by entering the buffer in between.
+            self.room.turn_away(&self.destination, failure);
+            followers = self.remove_waiting(|_, it| failure(&it.key));
         }
         for (event, result) in outcomes.into_iter().chain(followers) {
             (event.finish)(result);

@@ -5,12 +5,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::batch::{Accepted, Batcher, Buffered};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
 use crate::ledger::Ledger;
+use crate::room::Room;
 use crate::telemetry::Span;
 use crate::transport::{Transport, lock};
 
@@ -34,20 +35,16 @@ impl Future for Pending {
 pub(crate) struct Producer {
     pub(crate) ledger: Ledger,
     transport: Arc<Transport>,
-    capacity: usize,
-    /// A permit for each free byte.
-    room: Arc<Semaphore>,
+    room: Arc<Room>,
     destinations: Mutex<HashMap<String, mpsc::UnboundedSender<Buffered>>>,
 }
 
 impl Producer {
     pub(crate) fn new(transport: Arc<Transport>, capacity: usize) -> Self {
-        let capacity = capacity.min(Semaphore::MAX_PERMITS);
         Self {
             ledger: Ledger::default(),
             transport,
-            capacity,
-            room: Arc::new(Semaphore::new(capacity)),
+            room: Arc::new(Room::new(capacity)),
             destinations: Mutex::default(),
         }
     }
@@ -59,22 +56,26 @@ impl Producer {
         event: Event,
     ) -> Result<Pending> {
         let (span, event) = Span::send(name, event.complete()?);
+        let is_bytes = event.is_bytes();
         let (key, body) = (event.attribute("partitionkey"), event.encode()?);
-        // An event that is larger than the buffer takes all of it.
-        let size = (body.len() + EVENT_OVERHEAD).min(self.capacity);
-        let size = u32::try_from(size).unwrap_or(u32::MAX);
-        let room = self.room.clone().acquire_many_owned(size).await;
+        let place = self.room.line_up(path, key.clone());
+        let room = place.take(body.len() + EVENT_OVERHEAD).await;
+        let room = room.inspect_err(|error| span.fail(error))?;
         let entry = self.ledger.enter().inspect_err(|error| span.fail(error))?;
         let (reply, pending) = oneshot::channel();
-        let finish = move |result: Result<Accepted>| {
-            if let Err(error) = &result {
+        let finish = move |mut result: Result<Accepted>| {
+            if let Err(error) = &mut result {
+                if is_bytes && error.kind == ErrorKind::TooLarge {
+                    error.detail += "; bytes travel as base64, so about 768 KiB of them fill 1 MiB";
+                }
                 span.fail(error);
             }
             // The caller need not wait for the result.
             let _ = reply.send(result);
             drop((room, entry));
         };
-        self.dispatch(path, Buffered::new(body, key, Box::new(finish)));
+        let event = Buffered::new(body, key, Box::new(finish));
+        place.unless_failed(|| self.dispatch(path, event))?;
         Ok(Pending(pending))
     }
 
@@ -88,7 +89,13 @@ impl Producer {
         if let Some(event) = unsent {
             let (sender, inbox) = mpsc::unbounded_channel();
             destinations.insert(path.to_owned(), sender);
-            let batcher = Batcher::new(self.transport.clone(), path, event, inbox);
+            let batcher = Batcher::new(
+                self.transport.clone(),
+                self.room.clone(),
+                path,
+                event,
+                inbox,
+            );
             tokio::spawn(self.clone().serve(path.to_owned(), batcher));
         }
     }

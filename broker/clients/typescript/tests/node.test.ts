@@ -9,7 +9,7 @@ import { inspect, promisify } from 'node:util'
 import { context, trace } from '@opentelemetry/api'
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
 import * as sdk from '@opentelemetry/sdk-trace-base'
-import { Client, RawJson, type MillraceError } from 'millrace'
+import { Client, RawJson, Reject, Retry, type MillraceError } from 'millrace'
 
 const logger = { warn() {} }
 const client = new Client({ logger })
@@ -60,7 +60,7 @@ test('raw JSON keeps large integers, whatever its strings contain', async () => 
 test('data that cannot be sent fails only its own call', async () => {
   const queue = await newQueue()
   const good = queue.send(new Uint8Array([1, 2, 3]).subarray(1))
-  for (const data of [1n, () => {}, '😀'.slice(0, 1)]) {
+  for (const data of [1n, () => {}, { id: new RawJson('1') }, '😀'.slice(0, 1)]) {
     await assert.rejects(queue.send(data), TypeError)
   }
   assert.throws(() => new RawJson('1},{'), SyntaxError)
@@ -75,6 +75,44 @@ test('an event that waits for room does not overtake a failed one', async () => 
   const sent = ['x'.repeat(4096), 'small'].map((it) => queue.send(it, { key: 'a' }))
   const codes = await Promise.all(sent.map((it) => it.catch((error: MillraceError) => error.code)))
   assert.deepEqual(codes, ['message_too_large', 'earlier_event_failed'])
+})
+
+test('an event that waits for room does not hold up another queue', async () => {
+  const [full, other] = [await newQueue({ max_entries: 1 }), await newQueue()]
+  await full.send()
+  const small = new Client({ bufferBytes: 10_000, timeoutSeconds: 120, logger })
+  const stuck = ['x'.repeat(7000), 'waits'].map((it) => small.queue(full.name).send(it))
+  await small.queue(other.name).send()
+  await client.request('PUT', `/v1/queues/${full.name}`, { body: {} })
+  await Promise.all(stuck)
+})
+
+/** Runs a worker for one message, and returns what is left in its queue. */
+async function leftAfter(handler: () => unknown) {
+  const queue = await newQueue()
+  await queue.send()
+  const worker = queue.work(() => {
+    worker.stop()
+    return handler()
+  })
+  await worker.run()
+  return (await queue.receive()).map((it) => it.receiveCount)
+}
+
+test('a generator is refused or nacked', async () => {
+  for (const generator of [function* () {}, async function* () {}]) {
+    assert.throws(() => client.queue('any').work(generator), TypeError)
+    assert.deepEqual(await leftAfter(generator), [2])
+  }
+})
+
+test('an error whose message is not a string settles its message', async () => {
+  for (const message of [42, Symbol(), Object.create(null) as object]) {
+    for (const error of [new Error(), new Retry(), new Reject()]) {
+      const left = await leftAfter(() => Promise.reject(Object.assign(error, { message })))
+      assert.deepEqual(left, error instanceof Reject ? [] : [2])
+    }
+  }
 })
 
 test('a signal ends a receive and stops a worker', async () => {

@@ -1,5 +1,6 @@
 """The client, and its topics and queues."""
 
+import inspect
 import math
 import os
 import uuid
@@ -15,7 +16,7 @@ from ._handlers import Handler
 from ._leases import Leases, cut
 from ._pool import Options
 from ._runtime import Future
-from ._session import Sessions, all_done
+from ._session import Sessions, all_done, drain_if_exiting
 from ._tracing import start_send
 from ._transport import Retries, Settings, check_urls, encode, tls_context
 from ._worker import Worker
@@ -160,11 +161,13 @@ class _Destination:
         end_span = start_send(self.name, event)
         try:
             producer = self._client._sessions.current().producer
-            future = producer.add(f"{self._path}/messages", encode(event), key_of(event))
+            path, is_bytes = f"{self._path}/messages", "data_base64" in event
+            future = producer.add(path, encode(event), key_of(event), is_bytes)
         except BaseException as error:
             end_span(error)
             raise
         future.add_done_callback(lambda it: end_span(it.exception()))
+        drain_if_exiting()
         return future
 
 
@@ -211,6 +214,8 @@ class Queue(_Destination):
         """
         if not callable(handler):
             raise TypeError("the handler must be a function that takes a message")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("the handler cannot be a generator: calling one does not run it")
         if not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
             raise ValueError("concurrency must be an integer from 1 to 1000")
         if not (isinstance(lease, int) and 3 <= lease <= 43_200):

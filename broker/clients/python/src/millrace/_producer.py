@@ -5,7 +5,7 @@ import copy
 import threading
 import time
 import uuid
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -22,16 +22,27 @@ EVENT_OVERHEAD = 2048
 # An event loop cannot wait for room, so its callers wait for their futures instead. This bounds
 # the memory of those that never do.
 OVERDRAFT_BYTES = 256 << 20
+BASE64_HINT = "bytes travel as base64, so about 768 KiB of them fill 1 MiB"
 
 
 @dataclass(eq=False, slots=True)
 class _Event:
     body: bytes
     key: str | None
+    is_bytes: bool
     since: float = field(default_factory=time.monotonic)
     future: Future[Accepted] = field(default_factory=Future)
     refusals: int = 0
     not_before: float = 0
+
+
+@dataclass(eq=False, slots=True)
+class _Waiter:
+    """A call that waits for room."""
+
+    path: str
+    key: str | None
+    error: Error | None = None
 
 
 _Outcomes = Sequence[tuple[_Event, Accepted | Error]]
@@ -45,22 +56,43 @@ class Producer:
         self.lock = threading.Condition()
         self.destinations: dict[str, _Destination] = {}
         self.unfinished: set[Future[Accepted]] = set()
+        self.waiters: set[_Waiter] = set()
         self.is_closed = False
         self._bytes = 0
+        self._held: Counter[str] = Counter()
 
-    def add(self, path: str, body: bytes, key: str | None) -> Future[Accepted]:
-        size, limit = len(body) + EVENT_OVERHEAD, self.transport.settings.buffer_bytes
+    def _has_room(self, path: str, size: int, overdraft: int = 0) -> bool:
+        limit = self.transport.settings.buffer_bytes
+        # A destination that holds little may exceed the limit, so that a stuck one blocks no other.
+        if self._held[path] * 32 < limit:
+            limit *= 2
+        return not self._bytes or self._bytes + size <= limit + overdraft
+
+    def _wait_for_room(self, waiter: _Waiter, size: int) -> Error | None:
+        self.waiters.add(waiter)
+        try:
+            self.lock.wait_for(lambda: waiter.error or self._has_room(waiter.path, size))
+        finally:
+            self.waiters.remove(waiter)
+        return waiter.error
+
+    def add(self, path: str, body: bytes, key: str | None, is_bytes: bool) -> Future[Accepted]:
+        size = len(body) + EVENT_OVERHEAD
         with self.lock:
             if not running_loop():
-                self.lock.wait_for(lambda: not self._bytes or self._bytes + size <= limit)
-            elif self._bytes > limit + OVERDRAFT_BYTES:
+                if error := self._wait_for_room(_Waiter(path, key), size):
+                    failed: Future[Accepted] = Future()
+                    failed.set_exception(error)
+                    return failed
+            elif not self._has_room(path, 0, OVERDRAFT_BYTES):
                 raise BufferFull("too many events are waiting; await some results or `aflush()`")
             if self.is_closed:
                 raise Closed("the client is closed")
-            event = _Event(body, key)
+            event = _Event(body, key, is_bytes)
             # Withdrawing an event would leave a gap in its key, so the future cannot be cancelled.
             event.future.set_running_or_notify_cancel()
             self._bytes += size
+            self._held[path] += size
             self.unfinished.add(event.future)
             if not (destination := self.destinations.get(path)):
                 destination = self.destinations[path] = _Destination(self, path)
@@ -71,15 +103,21 @@ class Producer:
                 self.runtime.call(destination.arrived.set)
         return event.future
 
-    def finish(self, outcomes: _Outcomes) -> None:
+    def finish(self, path: str, outcomes: _Outcomes) -> None:
+        size = sum(len(event.body) + EVENT_OVERHEAD for event, _ in outcomes)
         with self.lock:
-            self._bytes -= sum(len(event.body) + EVENT_OVERHEAD for event, _ in outcomes)
+            self._bytes -= size
+            self._held[path] -= size
+            if not self._held[path]:
+                del self._held[path]
             self.lock.notify_all()
         for event, outcome in outcomes:
             if isinstance(outcome, Error):
                 # A copy each, since raising an exception adds to its traceback.
                 error = copy.copy(outcome)
                 error.__cause__ = outcome.__cause__
+                if event.is_bytes and isinstance(error, errors.TooLarge):
+                    error.args = (f"{error.args[0]}; {BASE64_HINT}",)
                 event.future.set_exception(error)
             else:
                 event.future.set_result(outcome)
@@ -95,7 +133,9 @@ class _Destination:
         self.waiting: deque[_Event] = deque()
         self.arrived = asyncio.Event()
         self.is_resting = False
-        self._last_accepted = 0.0
+        self._last_accepted = self._last_progress = 0.0
+        # The batches since the last progress.
+        self._stalls = 0
         self._was_refused = False
 
     async def run(self) -> None:
@@ -120,7 +160,7 @@ class _Destination:
 
     def _deadline(self, event: _Event) -> float:
         """Waiting behind events that the broker accepts uses up no time."""
-        since = event.since if event.refusals else max(event.since, self._last_accepted)
+        since = max(event.since, self._last_progress if event.refusals else self._last_accepted)
         return since + self._transport.settings.timeout
 
     def _take(self, now: float) -> list[_Event]:
@@ -180,10 +220,15 @@ class _Destination:
         accepted = {event.key: at for at, (event, it) in enumerate(pairs) if type(it) is Accepted}
         if accepted:
             self._last_accepted = now
+        self._stalls += 1
+        # A topic's other events may go to other queues, so only a refused one shows new room.
+        is_queue = self._path.startswith("/v1/queues/")
+        if any(type(it) is Accepted and (is_queue or event.refusals) for event, it in pairs):
+            self._last_progress, self._stalls = now, 0
         outcomes: list[tuple[_Event, Accepted | Error]] = []
         again = []
         # One pause for all, so that they share their next request.
-        pause = backoff(1 + max(event.refusals for event in batch))
+        pause = backoff(1 + min(self._stalls, max(event.refusals for event in batch)))
         self._was_refused = False
         for at, (event, result) in enumerate(pairs):
             # Without `ordered`, a later event may have been accepted. This one cannot follow it.
@@ -192,9 +237,11 @@ class _Destination:
                 outcomes.append((event, result))
             elif result.code == "not_attempted" or (result.code == "plans_too_large" and at > 0):
                 again.append(event)
-            elif result._transient and now + max(pause, result.retry_after) < self._deadline(event):
+            elif result._transient and (
+                (due := now + max(pause, result._asked_pause)) < self._deadline(event)
+            ):
                 event.since = self._deadline(event) - self._transport.settings.timeout
-                event.not_before = now + max(pause, result.retry_after)
+                event.not_before = due
                 event.refusals += 1
                 self._was_refused = True
                 again.append(event)
@@ -224,13 +271,16 @@ class _Destination:
         if failed:
             warn(f"events for {self._path} failed", next(iter(failed.values())))
             failed.pop(None, None)
+            text = "an earlier event with this key failed with"
             with self._producer.lock:
                 behind = [event for event in self.waiting if event.key in failed]
                 self.waiting = deque(event for event in self.waiting if event.key not in failed)
-            text = "an earlier event with this key failed with"
+                for waiter in self._producer.waiters:
+                    if waiter.path == self._path and waiter.key in failed:
+                        waiter.error = EarlierEventFailed(f"{text} {failed[waiter.key]}")
             followers = [(it, EarlierEventFailed(f"{text} {failed[it.key]}")) for it in behind]
             outcomes = [*outcomes, *followers]
-        self._producer.finish(outcomes)
+        self._producer.finish(self._path, outcomes)
 
 
 def _results(response: Response, in_doubt: bool) -> list[Accepted | Error]:

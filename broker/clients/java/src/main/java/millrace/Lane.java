@@ -17,6 +17,7 @@ import java.util.UUID;
 import java.util.concurrent.locks.Condition;
 import millrace.MillraceException.EarlierEventFailed;
 import millrace.MillraceException.OutcomeUnknown;
+import millrace.MillraceException.TooLarge;
 
 /** Sends the events of one destination, one batch at a time, and keeps the order of each key. */
 final class Lane implements Runnable {
@@ -29,6 +30,9 @@ final class Lane implements Runnable {
     private final Condition arrived;
     private final Deque<Entry> waiting = new ArrayDeque<>();
     private double lastAccepted;
+    private double lastProgress;
+    /** The batches since the last progress. */
+    private int stalls;
     private boolean wasRefused;
     /** The last failure of a batch that found no broker until its deadline. */
     private MillraceException outage;
@@ -36,6 +40,7 @@ final class Lane implements Runnable {
     private static final class Entry {
         final byte[] body;
         final String key;
+        final boolean isBytes;
         final Calls.Result<Accepted> result;
         double since = Time.now();
         double notBefore;
@@ -43,10 +48,16 @@ final class Lane implements Runnable {
         /** Null until it is final. */
         Outcome outcome;
 
-        Entry(byte[] body, String key, Calls.Result<Accepted> result) {
+        Entry(byte[] body, String key, boolean isBytes, Calls.Result<Accepted> result) {
             this.body = body;
             this.key = key;
+            this.isBytes = isBytes;
             this.result = result;
+        }
+
+        void finish() {
+            result.finish(outcome.accepted, isBytes && outcome.error instanceof TooLarge error
+                ? error.withBase64Hint() : outcome.error);
         }
     }
 
@@ -60,8 +71,8 @@ final class Lane implements Runnable {
     }
 
     /** The caller holds the producer's lock. */
-    void add(byte[] body, String key, Calls.Result<Accepted> result) {
-        waiting.add(new Entry(body, key, result));
+    void add(byte[] body, String key, boolean isBytes, Calls.Result<Accepted> result) {
+        waiting.add(new Entry(body, key, isBytes, result));
         arrived.signal();
     }
 
@@ -131,7 +142,7 @@ final class Lane implements Runnable {
 
     /** Waiting behind events that the broker accepts uses up no time. */
     private double start(Entry entry) {
-        return entry.refusals > 0 ? entry.since : Math.max(entry.since, lastAccepted);
+        return Math.max(entry.since, entry.refusals > 0 ? lastProgress : lastAccepted);
     }
 
     private double deadline(Entry entry) {
@@ -223,14 +234,21 @@ final class Lane implements Runnable {
         }
         double now = Time.now();
         var lastOfKey = new HashMap<String, Integer>();
+        stalls++;
         for (int at = 0; at < batch.size(); at++) {
             if (outcomes.get(at).accepted != null) {
                 lastOfKey.put(batch.get(at).key, at);
                 lastAccepted = now;
+                // A topic's other events may go to other queues: only a refused one shows new room.
+                if (batch.get(at).refusals > 0 || path.startsWith("/v1/queues/")) {
+                    lastProgress = now;
+                    stalls = 0;
+                }
             }
         }
+        int refusals = batch.stream().mapToInt(it -> it.refusals).max().orElse(0);
         // One pause for all, so that they share their next request.
-        double pause = Time.backoff(1 + batch.stream().mapToInt(it -> it.refusals).max().orElse(0));
+        double pause = Time.backoff(1 + Math.min(stalls, refusals));
         wasRefused = false;
         for (int at = 0; at < batch.size(); at++) {
             Entry entry = batch.get(at);
@@ -244,7 +262,7 @@ final class Lane implements Runnable {
                     || error.code().equals("plans_too_large") && at > 0) {
                 continue;
             }
-            double due = now + Math.max(pause, error.retryAfter);
+            double due = now + Math.max(pause, error.askedPause());
             if (error.isTransient && due < deadline(entry)) {
                 entry.since = start(entry);
                 entry.notBefore = due;
@@ -272,14 +290,15 @@ final class Lane implements Runnable {
             putBack(batch.stream().filter(it -> it.outcome == null).toList());
             if (!failed.isEmpty()) {
                 failWaiting(failed, finished);
+                producer.turnAway(path, failed);
             }
-            finished.forEach(entry -> producer.remove(entry.body));
+            finished.forEach(entry -> producer.remove(path, entry.body));
         } finally {
             producer.lock.unlock();
         }
         failed.values().stream().findAny()
             .ifPresent(error -> Log.warn("events for " + path + " failed", error.getMessage()));
-        finished.forEach(it -> it.result.finish(it.outcome.accepted, it.outcome.error));
+        finished.forEach(Entry::finish);
     }
 
     private void failWaiting(Map<String, MillraceException> failed, List<Entry> finished) {

@@ -63,6 +63,11 @@ public abstract class MillraceException extends RuntimeException {
         return Duration.ofSeconds(retryAfter);
     }
 
+    /** A 503 speaks for one node only, and a full queue may have room at any moment. */
+    long askedPause() {
+        return status == 503 || this instanceof QueueFull ? 0 : retryAfter;
+    }
+
     @Override
     public String getMessage() {
         return code + ": " + detail + (requestId == null ? "" : " (request " + requestId + ")");
@@ -150,6 +155,15 @@ public abstract class MillraceException extends RuntimeException {
 
         TooLarge(String code, String detail) {
             super(code, detail);
+        }
+
+        /** A new error, since the events of a request may share one. */
+        TooLarge withBase64Hint() {
+            var error = new TooLarge(code(),
+                detail + "; bytes travel as base64, so about 768 KiB of them fill 1 MiB");
+            error.status = status;
+            error.requestId = requestId;
+            return error;
         }
     }
 

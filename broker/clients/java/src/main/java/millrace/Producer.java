@@ -2,7 +2,9 @@ package millrace;
 
 import com.google.gson.JsonObject;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.Condition;
@@ -10,6 +12,7 @@ import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import millrace.MillraceException.BufferFull;
+import millrace.MillraceException.EarlierEventFailed;
 
 /** The buffer of a client. {@code lock} guards it and the waiting events of all lanes. */
 final class Producer {
@@ -22,10 +25,25 @@ final class Producer {
     final Semaphore turns = new Semaphore(CONCURRENT_BATCHES, true);
     final Transport transport;
     private final Condition room = lock.newCondition();
+    /** The bytes of each destination that has some. */
+    private final Map<String, Long> held = new HashMap<>();
+    private final Set<Waiter> waiters = new HashSet<>();
     private final Calls calls;
     private final Tracing tracing;
     private final long capacity;
     private long used;
+
+    /** A call that waits for room. */
+    private static final class Waiter {
+        final String path;
+        final String key;
+        MillraceException error;
+
+        Waiter(String path, String key) {
+            this.path = path;
+            this.key = key;
+        }
+    }
 
     Producer(Transport transport, Calls calls, Tracing tracing, long capacity) {
         this.transport = transport;
@@ -39,7 +57,8 @@ final class Producer {
         Consumer<Throwable> endSpan = json.has("traceparent") ? failure -> { }
             : tracing.send(name, Json.text(json, "id"), json::addProperty);
         try {
-            var future = add(path, Json.encode(json), Json.text(json, "partitionkey"));
+            var future = add(path, Json.encode(json), Json.text(json, "partitionkey"),
+                json.has("data_base64"));
             future.whenComplete((accepted, failure) -> endSpan.accept(failure));
             return future;
         } catch (RuntimeException e) {
@@ -49,26 +68,51 @@ final class Producer {
     }
 
     /** Frees the room of an event. The caller holds the lock. */
-    void remove(byte[] body) {
-        used -= body.length + EVENT_OVERHEAD;
+    void remove(String path, byte[] body) {
+        long size = body.length + EVENT_OVERHEAD;
+        used -= size;
+        held.compute(path, (name, bytes) -> bytes == size ? null : bytes - size);
         room.signalAll();
     }
 
-    private CompletableFuture<Accepted> add(String path, byte[] body, String key) {
+    /** Fails the calls that wait for room behind a failed event. The caller holds the lock. */
+    void turnAway(String path, Map<String, MillraceException> failed) {
+        for (Waiter waiter : waiters) {
+            if (waiter.path.equals(path) && waiter.key != null && failed.containsKey(waiter.key)) {
+                waiter.error = new EarlierEventFailed(failed.get(waiter.key));
+            }
+        }
+        room.signalAll();
+    }
+
+    private boolean hasRoom(String path, long size) {
+        // A destination that holds little may exceed the limit, so a stuck one blocks no other.
+        boolean holdsLittle = held.getOrDefault(path, 0L) * 32 < capacity;
+        return used == 0 || used + size - capacity <= (holdsLittle ? capacity : 0);
+    }
+
+    private CompletableFuture<Accepted> add(String path, byte[] body, String key, boolean isBytes) {
         long size = body.length + EVENT_OVERHEAD;
+        var waiter = new Waiter(path, key);
         lock.lock();
         try {
-            while (used > 0 && used + size > capacity) {
+            waiters.add(waiter);
+            while (waiter.error == null && !hasRoom(path, size)) {
                 room.await();
+            }
+            if (waiter.error != null) {
+                return CompletableFuture.failedFuture(waiter.error);
             }
             Calls.Result<Accepted> result = calls.begin();
             used += size;
-            lanes.computeIfAbsent(path, this::startLane).add(body, key, result);
+            held.merge(path, size, Long::sum);
+            lanes.computeIfAbsent(path, this::startLane).add(body, key, isBytes, result);
             return result.future;
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw new BufferFull();
         } finally {
+            waiters.remove(waiter);
             lock.unlock();
         }
     }
