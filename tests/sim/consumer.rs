@@ -38,11 +38,12 @@ impl Client {
             Phase::Drain => 64,
             _ => 16,
         };
+        let max_per_key = self.choose_max_per_key(queue);
         let request = ReceiveRequest {
             max: 1 + u32::try_from(below(most)).unwrap(),
             wait_seconds: Some(u32::try_from(below(2)).unwrap()),
             visibility_seconds: Some(1 + u32::try_from(below(4)).unwrap()),
-            max_per_key: None,
+            max_per_key: max_per_key.filter(|_| self.scene.plant.get() != Some(Plant::Portion)),
         };
         let asked_at = self.scene.history.tick();
         let received = self
@@ -51,6 +52,7 @@ impl Client {
             .receive(&CLIENT, queue, request, pending);
         match received.await {
             Ok(Received { messages, .. }) => {
+                self.scene.check_max_per_key(&messages, max_per_key);
                 self.note_received(queue, &messages, asked_at).await;
                 messages
             }
@@ -64,6 +66,11 @@ impl Client {
                 Vec::new()
             }
         }
+    }
+
+    fn choose_max_per_key(&self, queue: &str) -> Option<u32> {
+        let is_limited = queue == THREE && self.has_flow_control() && percent(40);
+        is_limited.then(|| 1 + u32::from(percent(30)))
     }
 
     async fn note_received(&self, queue: &str, messages: &[Message], asked_at: u64) {
@@ -130,7 +137,7 @@ impl Client {
             max: 8,
             wait_seconds: None,
             visibility_seconds: Some(2),
-            max_per_key: None,
+            max_per_key: self.choose_max_per_key(queue),
         };
         let (asked, asked_at) = (
             receipts.iter().copied().map(Some).collect(),
@@ -148,6 +155,8 @@ impl Client {
             .zip(receipts)
             .filter(|(at, _)| settled.failed.iter().all(|it| it.0 != *at));
         self.note_acked(queue, &Vec::from_iter(acked.map(|it| it.1)));
+        self.scene
+            .check_max_per_key(&received.messages, request.max_per_key);
         self.note_received(queue, &received.messages, asked_at)
             .await;
         received.messages
@@ -162,7 +171,7 @@ impl Client {
     }
 
     /// Those that were settled.
-    async fn settle(
+    pub(crate) async fn settle(
         &self,
         queue: &str,
         mut receipts: Vec<Receipt>,
@@ -183,7 +192,7 @@ impl Client {
         receipts
     }
 
-    fn note_acked(&self, queue: &str, receipts: &[Receipt]) {
+    pub(crate) fn note_acked(&self, queue: &str, receipts: &[Receipt]) {
         let answered_at = self.scene.history.tick();
         for receipt in receipts {
             let (node, sequence) = (self.node, receipt.sequence);
@@ -198,12 +207,26 @@ impl Client {
     }
 
     async fn nack(&self, queue: &str, receipts: Vec<Receipt>) {
+        if queue == FOUR && self.has_flow_control() && percent(50) {
+            return self.nack_with_reason(receipts).await;
+        }
         let settling = match below(4) {
             0 if queue == FOUR => SettleAction::Reject(None),
             1 => SettleAction::nack(None),
             _ => SettleAction::nack(Some(below(3))),
         };
         self.settle(queue, receipts, settling).await;
+    }
+
+    async fn nack_with_reason(&self, receipts: Vec<Receipt>) {
+        let (reason, reasons) = (format!("failure {}", below(1 << 32)), &self.scene.reasons);
+        reasons.borrow_mut().note_nack(&receipts, &reason, false);
+        let nack = SettleAction::Nack {
+            delay_seconds: Some(0),
+            reason: (self.scene.plant.get() != Some(Plant::Reason)).then(|| reason.clone()),
+        };
+        let nacked = self.settle(FOUR, receipts, nack).await;
+        reasons.borrow_mut().note_nack(&nacked, &reason, true);
     }
 
     async fn extend(&self, queue: &str, receipts: Vec<Receipt>) {

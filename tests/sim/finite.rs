@@ -5,7 +5,7 @@ use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Answer, Command, GroupId, Proposal, Query, ReplicatedLog as _};
 
 use crate::client::{Client, name, pause};
-use crate::places::QUEUES;
+use crate::places::{JOBS, QUEUES};
 use crate::run::LOAD_MS;
 use crate::scene::{Phase, Scene};
 
@@ -110,7 +110,8 @@ impl Client {
 
     async fn are_queues_empty(&self) -> bool {
         let catalog = self.cluster.catalog();
-        for queue in QUEUES.map(|it| &catalog.queues[&name(it)]) {
+        let queues = QUEUES.map(|it| &catalog.queues[&name(it)]);
+        for queue in queues.into_iter().chain(catalog.queues.get(JOBS)) {
             for partition in queue.partitions() {
                 let query = Query::Counters(partition.id);
                 let counters = self.cluster.query(partition.group, query).await;

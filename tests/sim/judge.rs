@@ -55,12 +55,15 @@ pub(crate) fn judge(scene: &Scene) -> Vec<String> {
     wrong.extend(scene.other_numbers());
     wrong.extend(scene.out_of_accepted_order());
     wrong.extend(scene.half_transactions());
+    wrong.extend(scene.flow.borrow().above_limits());
+    wrong.extend(scene.reasons.borrow().mismatch());
     if whole {
         // Before all has come, nobody knows what dead letters held up, and what was handled.
         wrong.extend(scene.posted_out_of_turn());
         wrong.extend(scene.misfollowed());
         wrong.extend(scene.misplaced());
         wrong.extend(scene.dropped_by_redrives());
+        wrong.extend(scene.waited_in_vain());
     }
     wrong
 }

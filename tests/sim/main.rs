@@ -13,6 +13,8 @@
 )]
 
 #[cfg(simulation)]
+mod batches;
+#[cfg(simulation)]
 mod catalog;
 #[cfg(simulation)]
 mod client;
@@ -24,6 +26,8 @@ mod counter;
 mod endpoint;
 #[cfg(simulation)]
 mod finite;
+#[cfg(simulation)]
+mod flow;
 #[cfg(simulation)]
 mod followers;
 #[cfg(simulation)]
@@ -51,6 +55,8 @@ mod publisher;
 #[cfg(simulation)]
 mod reader;
 #[cfg(simulation)]
+mod reasons;
+#[cfg(simulation)]
 mod received;
 #[cfg(simulation)]
 mod redos;
@@ -70,6 +76,8 @@ mod spread;
 mod transactor;
 #[cfg(simulation)]
 mod watch;
+#[cfg(simulation)]
+mod workers;
 
 #[cfg(simulation)]
 fn main() -> std::process::ExitCode {

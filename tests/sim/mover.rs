@@ -9,7 +9,7 @@ use millrace_model::{Command, GroupId, Outcome, Proposal, Refusal, ReplicatedLog
 use tokio::time::Instant;
 
 use crate::client::{Client, below, name, pause, percent};
-use crate::places::QUEUES;
+use crate::places::{JOBS, QUEUES};
 use crate::plant::Plant;
 use crate::scene::Phase;
 
@@ -31,7 +31,10 @@ impl Client {
 
     /// Moves a queue, and looks at it until it is there; or wants it somewhere else before that.
     async fn move_one(&self) {
-        let queue = QUEUES[usize::try_from(below(QUEUES.len() as u64)).unwrap()];
+        let queue = match self.has_flow_control() && percent(15) {
+            true => JOBS,
+            false => QUEUES[usize::try_from(below(QUEUES.len() as u64)).unwrap()],
+        };
         let Some(moving) = self.ask_for(queue, self.any_group()).await else {
             return;
         };

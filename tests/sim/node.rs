@@ -132,6 +132,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().spread()),
         tokio::task::spawn_local(client().watch_full_disks()),
         tokio::task::spawn_local(client().use_link()),
+        tokio::task::spawn_local(client().use_flow_control()),
     ];
     let (jobs, pushes) = supervise(&service);
     tokio::select! {

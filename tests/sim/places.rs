@@ -53,6 +53,11 @@ pub(crate) const CORRECTED: &str = "corrected";
 pub(crate) const HOOK: &str = "hook";
 pub(crate) const REFUSED: &str = "refused";
 
+/// A fair queue with limits on its leases. It has its own workers, and is made once the cluster's
+/// format has flow control.
+pub(crate) const JOBS: &str = "jobs";
+pub(crate) const JOBS_BYTES_MAX: u64 = 32 << 10;
+
 /// All queues that consumers receive from, in the order in which they can be made.
 pub(crate) const QUEUES: [&str; 10] = [
     ONE, TWO, THREE, DEAD, FOUR, AGAIN, TIMES, REFUSED, COUNTED, CORRECTED,

@@ -95,9 +95,41 @@ pub(crate) enum Plant {
     Link,
     /// A link's target stores an event before earlier ones.
     Crossed,
+    /// A queue gives one lease more than its limit.
+    Limit,
+    /// A key gets one lease more than its limit.
+    Tenant,
+    /// A paused queue delivers.
+    Pause,
+    /// A queue below its limits delivers nothing for a while.
+    Starve,
+    /// A queue stays paused after its resume.
+    Resume,
+    /// A receive ignores `max_per_key`.
+    Portion,
+    /// A nack loses its reason.
+    Reason,
+    /// An ordered batch continues after a refusal.
+    Unordered,
 }
 
 impl Plant {
+    const OF_FLOW_CONTROL: [Self; 8] = [
+        Self::Limit,
+        Self::Tenant,
+        Self::Pause,
+        Self::Starve,
+        Self::Resume,
+        Self::Portion,
+        Self::Reason,
+        Self::Unordered,
+    ];
+
+    /// Other plants run without that workload, so that a change to it does not change their seeds.
+    pub(crate) fn needs_flow_control(self) -> bool {
+        Self::OF_FLOW_CONTROL.contains(&self)
+    }
+
     /// By the name that is given on the command line.
     pub(crate) fn named(name: &str) -> Option<Self> {
         let all = [
@@ -148,6 +180,7 @@ impl Plant {
             Self::Crossed,
         ];
         all.into_iter()
+            .chain(Self::OF_FLOW_CONTROL)
             .find(|plant| format!("{plant:?}").to_lowercase() == name)
     }
 }

@@ -22,6 +22,9 @@ const LARGE_BYTES_MAX: u64 = 120_000;
 /// Most attempts for one event.
 const ATTEMPTS_MAX: u32 = 8;
 
+/// How many partition keys there are.
+pub(crate) const KEYS: u64 = 6;
+
 impl Client {
     pub(crate) async fn publish_all(self) {
         let mut number = 0;
@@ -232,7 +235,7 @@ impl Client {
     }
 
     /// Whether the attempt may have taken effect; `None` when it did not for certain.
-    fn understand(&self, id: &str, denied: &ServiceError) -> Option<bool> {
+    pub(crate) fn understand(&self, id: &str, denied: &ServiceError) -> Option<bool> {
         let is_expected = match denied {
             ServiceError::Refused(
                 Refusal::StalePlan(_)
@@ -307,7 +310,7 @@ impl Client {
         }
     }
 
-    fn end(&self, id: &str, acknowledged: bool, unknown: bool) {
+    pub(crate) fn end(&self, id: &str, acknowledged: bool, unknown: bool) {
         self.scene.tell(format!(
             "node {}: {id}: {}",
             self.node,
@@ -362,7 +365,7 @@ fn only(published: &millrace_service::Published) -> Result<Accepted, ServiceErro
     event.result.clone()
 }
 
-fn incoming(event: Bytes) -> Result<Incoming, Refused> {
+pub(crate) fn incoming(event: Bytes) -> Result<Incoming, Refused> {
     let event = Event::from_json(event).map_err(ServiceError::Problems)?;
     Ok(Incoming::new(event))
 }
@@ -380,7 +383,7 @@ pub(crate) fn text(id: &str, letters: &str) -> Bytes {
 
 /// The partition key of an event: one of a few.
 pub(crate) fn key_of(id: &str) -> u64 {
-    History::digest(id.as_bytes()) % 6
+    History::digest(id.as_bytes()) % KEYS
 }
 
 /// The same event with another letter at the end.
@@ -398,7 +401,7 @@ fn key(id: &str) -> DeduplicationKey {
 }
 
 /// Letters, other ones each time.
-fn filler(len: u64) -> String {
+pub(crate) fn filler(len: u64) -> String {
     let mut state = simulation::random();
     let mut letter = || {
         state = state

@@ -9,7 +9,9 @@ use millrace_model::{ReplicatedLog, messaging::partition};
 use millrace_store::simulation;
 use millrace_tests::{Fact, History};
 
-use crate::places::{AGAIN, COUNTED, DEAD, DEATHS, FOUR, RECEIVES_MAX, REFUSED, THREE, TIMES};
+use crate::places::{
+    AGAIN, COUNTED, DEAD, DEATHS, FOUR, JOBS, RECEIVES_MAX, REFUSED, THREE, TIMES,
+};
 use crate::plant::Plant;
 use crate::publisher::key_of;
 use crate::scene::{Front, Held, Scene};
@@ -23,8 +25,8 @@ impl Scene {
         let id = id(&message.event);
         match queue {
             THREE => self.check_lane(&id, message),
-            // Its keys take turns.
-            REFUSED => {}
+            // Their keys take turns.
+            REFUSED | JOBS => {}
             _ => self.check_order(queue, message, asked_at),
         }
         let digest = History::digest(&message.event);
@@ -95,6 +97,20 @@ impl Scene {
             let sequence = receipt.sequence;
             self.report_wrong(format!(
                 "out of turn: entry {sequence} of {THREE} is received before {earlier} is acked"
+            ));
+        }
+    }
+
+    /// One response of the FIFO queue has at most `max_per_key` messages of each key.
+    pub(crate) fn check_max_per_key(&self, messages: &[Message], max_per_key: Option<u32>) {
+        let Some(most) = max_per_key else { return };
+        let mut counts = BTreeMap::<u64, u32>::new();
+        for message in messages {
+            *counts.entry(key_of(&id(&message.event))).or_default() += 1;
+        }
+        if let Some((key, count)) = counts.into_iter().find(|(_, count)| *count > most) {
+            self.report_wrong(format!(
+                "too many of one key: {count} messages of key {key} in a receive of at most {most}"
             ));
         }
     }
@@ -254,6 +270,9 @@ impl Scene {
             }
         }
         let letter = message.lease.dead_letter.as_ref();
+        if let Some(letter) = letter.filter(|_| queue == DEAD) {
+            self.reasons.borrow_mut().note_letter(letter);
+        }
         let source = letter.map(|letter| letter.name.as_str());
         let death = DEATHS.into_iter().find(|(_, to)| *to == queue);
         if source != death.map(|(from, _)| from) {

@@ -71,22 +71,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let snapshot_bytes = [30 << 10, 200 << 10, 128 << 20][usize::try_from(below(3)).unwrap()];
     let latency = Duration::from_millis(1 + below(20));
     let scene = Scene::new(nodes, groups, snapshot_bytes, verbose);
-    scene.plant.set(plant);
-    scene.spreads.set(
-        (seed.is_multiple_of(2) && !seed.is_multiple_of(12))
-            || matches!(plant, Some(Plant::Topic | Plant::Raise)),
-    );
-    scene.growth.borrow_mut().risk = grows.then(Risk::random);
-    let is_finite = seed % 4 == 1 || seed % 8 == 2;
-    if (is_finite && !grows) || matches!(plant, Some(Plant::Stall | Plant::Drain)) {
-        scene.disks.set(Disks::Finite);
-    }
-    scene.linked.borrow_mut().is_open = match plant {
-        None => seed % 4 == 3,
-        Some(plant) => matches!(plant, Plant::Link | Plant::Crossed),
-    };
-    simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
-    simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
+    choose_workload(&scene, seed, plant, grows);
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"
     ));
@@ -142,6 +127,26 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     wrong.is_empty()
 }
 
+/// Turns on the parts of the workload that the seed or the plant needs.
+fn choose_workload(scene: &Scene, seed: u64, plant: Option<Plant>, grows: bool) {
+    scene.plant.set(plant);
+    scene.flow.borrow_mut().is_on = plant.is_none_or(Plant::needs_flow_control);
+    let spreads = seed.is_multiple_of(2) && !seed.is_multiple_of(12);
+    let must_spread = matches!(plant, Some(Plant::Topic | Plant::Raise));
+    scene.spreads.set(spreads || must_spread);
+    scene.growth.borrow_mut().risk = grows.then(Risk::random);
+    let is_finite = seed % 4 == 1 || seed % 8 == 2;
+    if (is_finite && !grows) || matches!(plant, Some(Plant::Stall | Plant::Drain)) {
+        scene.disks.set(Disks::Finite);
+    }
+    scene.linked.borrow_mut().is_open = match plant {
+        None => seed % 4 == 3,
+        Some(plant) => matches!(plant, Plant::Link | Plant::Crossed),
+    };
+    simulation::DISSOLVES_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
+    simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
+}
+
 /// Adds the host of a node.
 pub(crate) fn add_host(sim: &mut Sim<'_>, scene: &Rc<Scene>, node: u64) {
     let scene = Rc::clone(scene);
@@ -175,6 +180,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
         .into_iter()
         .for_each(|what| scene.report_wrong(what));
     nemesis.step(sim, now_ms);
+    scene.note_interruptions();
     let stalls = scene.plant.get() == Some(Plant::Stall) && scene.disks.get().are_full();
     simulation::STALLS_MOVES.store(stalls, Ordering::Relaxed);
     match scene.phase.get() {

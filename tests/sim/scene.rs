@@ -15,10 +15,12 @@ use millrace_tests::{Fact, History, Outcome};
 
 use crate::endpoint::Post;
 use crate::finite::Disks;
+use crate::flow::Flow;
 use crate::growth::Growth;
 use crate::handled::Followed;
 use crate::places::{MOVES, PAST, TWO};
 use crate::plant::Plant;
+use crate::reasons::Reasons;
 use crate::rights::Rights;
 
 /// What clients do.
@@ -119,6 +121,8 @@ pub(crate) struct Scene {
     pub(crate) spreads: Cell<bool>,
     pub(crate) disks: Cell<Disks>,
     pub(crate) linked: RefCell<crate::links::Linked>,
+    pub(crate) flow: RefCell<Flow>,
+    pub(crate) reasons: RefCell<Reasons>,
     pub(crate) snapshot_bytes: u64,
     pub(crate) phase: Cell<Phase>,
     pub(crate) history: History,
@@ -198,6 +202,8 @@ impl Scene {
             spreads: Cell::default(),
             disks: Cell::default(),
             linked: RefCell::default(),
+            flow: RefCell::default(),
+            reasons: RefCell::default(),
             snapshot_bytes,
             phase: Cell::new(Phase::Setup),
             history: History::default(),

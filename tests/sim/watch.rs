@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::client::{Client, below, name, pause};
 use crate::followers::FOLLOWERS;
 use crate::moves::list;
-use crate::places::{OTHERS, QUEUES};
+use crate::places::{JOBS, OTHERS, QUEUES};
 use crate::plant::Plant;
 use crate::scene::{Audited, Phase};
 
@@ -153,7 +153,9 @@ impl Client {
         for queue in QUEUES
             .into_iter()
             .chain(OTHERS)
-            .flat_map(|it| catalog.queues[&name(it)].partitions())
+            .map(|it| &catalog.queues[&name(it)])
+            .chain(catalog.queues.get(JOBS))
+            .flat_map(|it| it.partitions())
         {
             let question = Query::Counters(queue.id);
             match self.cluster.query(queue.group, question).await {
