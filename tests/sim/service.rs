@@ -299,7 +299,8 @@ impl ReplicatedLog for Forgetful {
         Box::pin(async move {
             let answer = answer.await?;
             let is_known = has_left && matches!(answer, Answer::Remembered(Some(_)));
-            if is_known && scene().is_planted(Plant::Keys) {
+            // Not just once, since the new group may already know the key.
+            if is_known && scene().plant.get() == Some(Plant::Keys) {
                 return Ok(Answer::Remembered(None));
             }
             Ok(answer)
