@@ -82,8 +82,7 @@ fn receive(group: &mut Group, at: u64, max: u32) -> Vec<Lease> {
         nonce: at,
         max_per_key: None,
     };
-    let proposal = Proposal::bare(Command::Receive(receive));
-    let mut applied = group.apply_unchecked(Timestamp(at), &[proposal]);
+    let mut applied = group.apply_unchecked(Timestamp(at), &[Proposal::bare(receive.into())]);
     match applied.outcomes.remove(0) {
         Outcome::Received(leases) => leases,
         other => panic!("{other:?}"),

@@ -205,6 +205,7 @@ fn a_queue_pulls_no_more_than_it_may_lease() {
         "far",
         &json!({"max_leased": 1, "visibility_seconds": 600}),
     );
+    queue_with(&b.client, "far", &json!({}));
     b.post("queues/far", 0..50);
     a.link(&b, "--into far --on-demand");
     let request = json!({"max": 100, "wait_seconds": 30});
