@@ -15,8 +15,7 @@ const (
 type receiver struct {
 	activity
 	polling bool // The request in flight may wait.
-	// The name of an ordered receive. A response uses it up: after a release, it would repeat a
-	// receipt.
+	// The name of a receive. A response uses it up: after a release, it would repeat a receipt.
 	attempt       string
 	mayHoldLeases bool // An attempt under this name may have leased messages.
 	recoveries    int
@@ -30,8 +29,8 @@ func (p *pool) receiveIfDue() {
 		if p.freeSlots() > 0 && p.reached(r.notBefore) {
 			p.receive()
 		}
-	case r.attempt != "" && r.mayHoldLeases && r.recoveries < len(p.leases.transport.config.URLs):
-		// Asks what a receive without a response has leased, in order to release it.
+	case r.mayHoldLeases && r.recoveries < len(p.leases.transport.config.URLs):
+		// Asks what the last receive has leased, in order to release it.
 		r.recoveries++
 		p.receive()
 	}
@@ -43,8 +42,6 @@ func (p *pool) receive() {
 		Max: greatest(p.freeSlots(), 1), Lease: seconds(p.options.Lease), Ack: receiptsOf(acks),
 	}
 	if p.options.Ordered {
-		setDefault(&r.attempt, newUUID())
-		body.Attempt = r.attempt
 		if p.leases.transport.supports("max_per_key") {
 			body.MaxPerKey = 1
 		} else {
@@ -55,6 +52,11 @@ func (p *pool) receive() {
 	// Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
 	if len(acks) == 0 && !p.stopping {
 		body.Wait, how.poll = least(body.Lease/3, pollSecondsMax), p.polls
+	}
+	// A name costs the acks a commit of their own, so a busy unordered worker goes without.
+	if p.options.Ordered || body.Wait > 0 || r.mayHoldLeases {
+		setDefault(&r.attempt, newUUID())
+		body.Attempt = r.attempt
 	}
 	p.acks, r.busy, r.polling = nil, true, body.Wait > 0
 	p.spawn(func(ctx context.Context) func() {
@@ -70,6 +72,10 @@ func (p *pool) receive() {
 			*r = receiver{}
 			if body.Wait > 0 && len(messages) == 0 {
 				r.notBefore = sent.Add(pollInterval)
+				// An interrupted poll can come back empty although the leader has leased.
+				if isClosed(p.stopped) {
+					r.attempt, r.mayHoldLeases = body.Attempt, true
+				}
 			}
 			for _, m := range messages {
 				p.jobs = append(p.jobs, &job{
@@ -94,7 +100,9 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 			p.warn("retrying requests to", err)
 		}
 		r.failures++
-		r.mayHoldLeases = r.mayHoldLeases || err.inDoubt || err.Status == 503
+		if body.Attempt != "" && (err.inDoubt || err.Status == 503) {
+			r.mayHoldLeases = true
+		}
 		pause := greatest(backoff(r.failures), least(err.askedPause(), 30*time.Second))
 		r.notBefore = time.Now().Add(pause)
 	default:

@@ -31,6 +31,9 @@ func (q *Queue) Receive(ctx context.Context, options ReceiveOptions) ([]*Message
 	body := receiveBody{
 		Max: options.Max, Wait: seconds(options.Wait), Lease: seconds(options.Lease),
 	}
+	if body.Wait > 0 {
+		body.Attempt = newUUID()
+	}
 	tries := q.client.retries(options.Wait)
 	tries.readOnly = true
 	for {

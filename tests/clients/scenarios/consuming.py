@@ -1,5 +1,6 @@
 """The worker and the plain calls of a consumer (rules 10 and 12 to 15)."""
 
+import itertools
 import math
 import time
 
@@ -40,7 +41,8 @@ def a_worker_receives_only_for_free_slots_and_acks_with_its_receives(scene: Scen
         call.finish()
     scene.wait_until_empty(queue)
     equal(sorted(it.id for it in client.calls), sorted(names))
-    assert not any("attempt" in it.json for it in scene.proxy.requests("receive"))
+    for it in scene.proxy.requests("receive"):
+        equal("attempt" in it.json, bool(it.json.get("wait_seconds")))
 
 
 @scenario
@@ -159,16 +161,47 @@ def a_stop_ends_the_long_poll(scene: Scene):
 
 @scenario
 def a_stop_releases_the_messages_of_a_response_that_is_late_or_lost(scene: Scene):
-    for is_lost in (False, True):
-        queue, client = scene.queue(kind="fifo"), scene.client()
+    for kind, is_lost in itertools.product(("standard", "fifo"), (False, True)):
+        queue, client = scene.queue(kind=kind), scene.client()
         scene.fill(queue, "a1", "b1")
         held = scene.proxy.on("receive", hold_response=True, delay=0.5, drop=is_lost)
-        worker = scene.work(client, queue, concurrency=2, ordered=True)
+        worker = scene.work(client, queue, concurrency=2, ordered=kind == "fifo")
         eventually("the leases", lambda held=held: held.wait().answer)
         client.ask("stop").ok()
         held.release()
         worker.ok()
         equal((next_attempts(scene, queue), client.calls), ({"a1": 1, "b1": 1}, []))
+
+
+@scenario
+def a_stop_repeats_a_poll_that_comes_back_empty(scene: Scene):
+    """A follower answers a half-closed poll like this although its leader has leased."""
+    for kind in ("standard", "fifo"):
+        queue, client = scene.queue(kind=kind), scene.client()
+        scene.fill(queue, "a1", "b1")
+        empty = success({"messages": []})
+        held = scene.proxy.on("receive", answer=empty, hold_response=True, delay=0.5)
+        worker = scene.work(client, queue, concurrency=2, ordered=kind == "fifo")
+        poll = held.wait().json
+        equal(len(scene.broker.call("POST", held.wait().target, poll)["messages"]), 2)
+        client.ask("stop").ok()
+        held.release()
+        worker.ok()
+        last = scene.proxy.requests("receive")[-1].json
+        equal((last["attempt"], last.get("wait_seconds", 0)), (poll["attempt"], 0))
+        equal((next_attempts(scene, queue), client.calls), ({"a1": 1, "b1": 1}, []))
+
+
+@scenario
+def a_lost_poll_is_repeated_under_its_name(scene: Scene):
+    queue, client = scene.queue(), scene.client()
+    scene.fill(queue, "a1", "b1")
+    scene.proxy.on("receive", drop=True)
+    (message,) = client.ask("receive", queue=queue, max=1, wait=5, lease=600).ok()
+    equal((message["id"], message["receive_count"]), ("a1", 1))
+    scene.proxy.on("receive", drop=True)
+    scene.work(client, queue)
+    equal((client.call(1).id, client.call(1).message["receive_count"]), ("b1", 1))
 
 
 @scenario

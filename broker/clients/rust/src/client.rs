@@ -166,6 +166,7 @@ impl Queue {
             "max": max,
             "wait_seconds": seconds(wait),
             "visibility_seconds": lease.map(seconds),
+            "attempt": (!wait.is_zero()).then(|| uuid::Uuid::new_v4().to_string()),
         });
         let deadline = Instant::now() + self.client.transport.timeout + wait.min(FOREVER);
         let mut retries = Retries::until(deadline, false);

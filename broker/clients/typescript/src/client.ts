@@ -165,7 +165,8 @@ export class Queue<T = unknown> {
   /** Leases messages. Nothing extends these leases. */
   async receive(options: ReceiveOptions = {}): Promise<Message<T>[]> {
     const { max = 1, waitSeconds: wait = 0, leaseSeconds, signal } = options
-    const fields = { max, wait_seconds: wait, visibility_seconds: leaseSeconds }
+    const attempt = wait ? randomUUID() : undefined
+    const fields = { max, wait_seconds: wait, visibility_seconds: leaseSeconds, attempt }
     const deadline = now() + this.#session.transport.settings.timeout + wait
     return new Retries(deadline, { signal, harmless: true }).run(async () => {
       const response = await this.#routes.post('receive', fields, { wait, signal })

@@ -44,6 +44,9 @@ export class Worker<T = unknown> {
   readonly #stopping = new AbortController()
   readonly #ended = new AbortController()
   #graceEnds = Infinity
+  /** The name of a receive, and whether one with that name may have leased messages. */
+  #attempt = randomUUID()
+  #mayHoldLeases = false
   #hasRun = false
   #error?: Error
 
@@ -153,24 +156,19 @@ export class Worker<T = unknown> {
   }
 
   async #keepReceiving(): Promise<void> {
-    // A name is used up by its response: after a release it would repeat a receipt.
-    const newAttempt = () => (this.#options.ordered ? randomUUID() : undefined)
-    let [attempt, failures, mayHoldLeases] = [newAttempt(), 0, false]
+    let failures = 0
     for (;;) {
       this.#leases.expectReceive(true)
       await this.#waitForSlot()
       if (this.#isStopping) break
       let pause: number
       try {
-        pause = await this.#receive(attempt)
-        attempt = newAttempt()
+        pause = await this.#receive()
         failures = 0
-        mayHoldLeases = false
       } catch (error) {
         assertOurs(error)
         if (!error.transient) throw error
         if (!this.#isStopping) this.#routes.warnOfRetry(error)
-        mayHoldLeases ||= error.inDoubt || error.status === 503
         pause = Math.max(backoff(++failures), Math.min(askedPause(error), RETRY_AFTER_SECONDS_MAX))
       }
       if (pause <= 0) continue
@@ -178,15 +176,15 @@ export class Worker<T = unknown> {
       await sleep(pause, this.#stopping.signal)
     }
     this.#leases.expectReceive(false)
-    if (!attempt || !mayHoldLeases) return
-    // Asks what the receive without a response has leased, in order to release it.
+    if (!this.#mayHoldLeases) return
+    // Asks what the last receive has leased, in order to release it.
     for (let nodes = this.#routes.transport.settings.urls.length; nodes > 0; nodes--) {
-      if (await this.#receive(attempt).then(() => true, () => false)) return
+      if (await this.#receive().then(() => true, () => false)) return
     }
   }
 
   /** Makes one attempt. Returns how long to pause before the next. */
-  async #receive(attempt?: string): Promise<number> {
+  async #receive(): Promise<number> {
     const { ordered, leaseSeconds } = this.#options
     const { transport } = this.#routes
     const onePerKey = ordered && transport.supports('max_per_key')
@@ -196,6 +194,8 @@ export class Worker<T = unknown> {
     const longest = Math.min(Math.floor(leaseSeconds / 3), POLL_SECONDS_MAX)
     const wait = acks.length || this.#isStopping ? 0 : longest
     if (wait) this.#leases.expectReceive(false)
+    // A name costs the acks a commit of their own, so a busy unordered worker goes without.
+    const attempt = ordered || wait || this.#mayHoldLeases ? this.#attempt : undefined
     const fields = {
       max,
       max_per_key: onePerKey ? 1 : undefined,
@@ -213,6 +213,9 @@ export class Worker<T = unknown> {
       this.#leases.confirm(acks, response.member('failed') ?? [])
     } catch (error) {
       this.#leases.confirm(acks)
+      if (attempt && error instanceof MillraceError) {
+        this.#mayHoldLeases ||= error.inDoubt || error.status === 503
+      }
       if (onePerKey && error instanceof MillraceError) {
         if (error.code === 'conflicting_settings') error.message += '; `ordered` needs a FIFO queue'
         // The caller repeats the request without the feature, and under the same name.
@@ -220,6 +223,10 @@ export class Worker<T = unknown> {
       }
       throw error
     }
+    // An interrupted poll can come back empty although the leader has leased.
+    this.#mayHoldLeases = wait > 0 && !messages.length && this.#isStopping
+    // A name is used up by its response: after a release it would repeat a receipt.
+    if (!this.#mayHoldLeases) this.#attempt = randomUUID()
     for (const message of messages) {
       this.#serve(message, this.#leases.hold(message.receipt, sent)).catch(this.#fail)
     }

@@ -233,7 +233,8 @@ class Queue(_Destination):
         Nothing extends these leases. Cancelling the future ends the wait.
         """
         session = self._client._sessions.current()
-        fields = {"max": max, "wait_seconds": wait, "visibility_seconds": lease}
+        name = str(uuid.uuid4()) if wait else None
+        fields = {"max": max, "wait_seconds": wait, "visibility_seconds": lease, "attempt": name}
 
         async def call() -> list[Message]:
             leases = Leases(session.transport, self._path)

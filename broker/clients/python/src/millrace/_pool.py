@@ -67,6 +67,8 @@ class Pool:
         self._changed, self._wake_receiver = asyncio.Event(), asyncio.Event()
         self._is_receiving = self._takes_acks = self._is_polling = False
         self._is_acking = self._is_extending = False
+        # The name of a receive, and whether one with that name may have leased messages.
+        self._attempt, self._may_hold_leases = str(uuid.uuid4()), False
         self._grace_ends: float | None = None
         self._error: BaseException | None = None
 
@@ -284,7 +286,7 @@ class Pool:
                 self._lose(job, code)
 
     async def _receive_until_stopped(self) -> None:
-        attempt, failures, may_hold_leases = self._new_attempt(), 0, False
+        failures = 0
         try:
             while self._grace_ends is None:
                 self._takes_acks = True
@@ -292,49 +294,44 @@ class Pool:
                     await wait_for(self._wake_receiver)
                     continue
                 try:
-                    pause = await self._receive(attempt)
-                    attempt, failures, may_hold_leases = self._new_attempt(), 0, False
+                    pause = await self._receive()
+                    failures = 0
                 except Error as error:
                     if not error._transient:
                         raise
                     if self._grace_ends is None:
                         warn(f"retrying requests to {self._path}", error)
                     failures += 1
-                    may_hold_leases |= error._in_doubt or error.status == 503
                     asked = 0 if error.status == 503 else min(error.retry_after, 30)
                     pause = max(backoff(failures), asked)
                 if pause > 0 and self._grace_ends is None:
                     self._leave_acks()
                     await wait_for(self._wake_receiver, pause)
             self._leave_acks()
-            if attempt and may_hold_leases:
-                await self._recover(attempt)
+            if self._may_hold_leases:
+                await self._recover()
         finally:
             self._is_receiving = False
             self._leave_acks()
-
-    def _new_attempt(self) -> str | None:
-        """A name is used up by its response: after a release it would repeat a receipt."""
-        return str(uuid.uuid4()) if self._options.ordered else None
 
     def _leave_acks(self) -> None:
         """No receive leaves soon, so acks need a request of their own."""
         self._takes_acks = False
         self._changed.set()
 
-    async def _recover(self, attempt: str) -> None:
-        """At a stop, asks what a receive without a response has leased, in order to release it."""
+    async def _recover(self) -> None:
+        """At a stop, asks what the last receive has leased, in order to release it."""
         for _ in self._transport.settings.urls:
             try:
-                await self._receive(attempt)
+                await self._receive()
                 return
             except Error as error:
                 log.debug("cannot repeat the last receive of %s: %s", self._path, error)
 
-    async def _receive(self, attempt: str | None) -> float:
+    async def _receive(self) -> float:
         """Makes one attempt. Returns how long to pause before the next."""
         options, is_stopping = self._options, self._grace_ends is not None
-        fields: dict[str, Any] = {"max": max(self._free_slots(), 1), "attempt": attempt}
+        fields: dict[str, Any] = {"max": max(self._free_slots(), 1)}
         if options.ordered:
             fields["max_per_key" if self._transport.supports("max_per_key") else "max"] = 1
         acks, self._acks = self._acks, []
@@ -342,6 +339,9 @@ class Pool:
         # Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
         wait = 0 if acks or is_stopping else min(options.lease // 3, POLL_SECONDS_MAX)
         fields |= {"wait_seconds": wait, "visibility_seconds": options.lease}
+        # A name costs the acks a commit of their own, so a busy unordered worker goes without.
+        if options.ordered or wait or self._may_hold_leases:
+            fields["attempt"] = self._attempt
         if wait:
             self._leave_acks()
         self._is_polling, sent = wait > 0, time.monotonic()
@@ -351,6 +351,8 @@ class Pool:
             )
             messages = [Message(it) for it in response.field("messages")]
         except Error as error:
+            if "attempt" in fields and (error._in_doubt or error.status == 503):
+                self._may_hold_leases = True
             if acks:
                 self._spawn(self._send(acks, ("ack", {}), in_doubt=True))
             if "max_per_key" not in fields:
@@ -362,6 +364,11 @@ class Pool:
             raise
         finally:
             self._is_polling = False
+        # An interrupted poll can come back empty although the leader has leased.
+        self._may_hold_leases = wait > 0 and not messages and self._grace_ends is not None
+        if not self._may_hold_leases:
+            # A name is used up by its response: after a release it would repeat a receipt.
+            self._attempt = str(uuid.uuid4())
         self._confirm(acks, response.body.get("failed", []))
         now = time.monotonic()
         self._jobs += [_Job(message, sent, now) for message in messages]

@@ -33,7 +33,7 @@ enum State {
 
 pub(super) struct Receiver {
     state: State,
-    /// The `attempt` of an ordered worker. It is used up by its response, since after a release
+    /// The `attempt` of a receive. It is used up by its response, since after a release
     /// it would repeat a receipt.
     name: Uuid,
     /// Whether a receive under that name may have leased messages.
@@ -48,6 +48,7 @@ struct Sent {
     at: Instant,
     acks: Vec<u64>,
     has_max_per_key: bool,
+    is_named: bool,
 }
 
 impl Receiver {
@@ -92,7 +93,7 @@ impl Pool {
                 };
                 self.receive(state, acks, now);
             }
-        } else if self.options.ordered && receiver.may_hold_leases && receiver.recoveries_left > 0 {
+        } else if receiver.may_hold_leases && receiver.recoveries_left > 0 {
             receiver.recoveries_left -= 1;
             self.receive(State::Recovering, Vec::new(), now);
         } else {
@@ -104,10 +105,12 @@ impl Pool {
         let (ordered, lease) = (self.options.ordered, self.options.lease.as_secs());
         let has_max_per_key = ordered && self.leases.transport.supports(Feature::MaxPerKey);
         let is_poll = state == State::Polling;
+        // A name costs the acks a commit of their own, so a busy unordered worker goes without.
+        let is_named = ordered || is_poll || self.receiver.may_hold_leases;
         let fields = json!({
             "max": if ordered && !has_max_per_key { 1 } else { self.free_slots().max(1) },
             "max_per_key": has_max_per_key.then_some(1),
-            "attempt": ordered.then(|| self.receiver.name.to_string()),
+            "attempt": is_named.then(|| self.receiver.name.to_string()),
             "ack": (!acks.is_empty()).then(|| self.receipts(&acks)),
             // A lease counts from the start of its poll, so that is short.
             "wait_seconds": if is_poll { (lease / 3).min(POLL_SECONDS_MAX) } else { 0 },
@@ -132,6 +135,7 @@ impl Pool {
             at,
             acks,
             has_max_per_key,
+            is_named,
         };
         self.spawn(request, |pool, result: Result<Received>| match result {
             Ok(received) => pool.received(sent, received),
@@ -148,8 +152,12 @@ impl Pool {
             Duration::ZERO
         };
         receiver.state = State::IdleUntil(sent.at + pause);
-        (receiver.name, receiver.failures) = (Uuid::new_v4(), 0);
-        receiver.may_hold_leases = false;
+        receiver.failures = 0;
+        // An interrupted poll can come back empty although the leader has leased.
+        receiver.may_hold_leases = is_idle && self.grace_ends.is_some();
+        if !receiver.may_hold_leases {
+            receiver.name = Uuid::new_v4();
+        }
         let mut again = Vec::new();
         for (number, failure) in self.failures(sent.acks, received.failed) {
             match failure {
@@ -184,7 +192,7 @@ impl Pool {
             return self.fail(error);
         }
         receiver.failures = receiver.failures.saturating_add(1);
-        receiver.may_hold_leases |= error.in_doubt || error.status == Some(503);
+        receiver.may_hold_leases |= sent.is_named && (error.in_doubt || error.status == Some(503));
         let pause = backoff(receiver.failures).max(error.pause().min(PAUSE_MAX));
         receiver.state = State::IdleUntil(Instant::now() + pause);
         if self.grace_ends.is_none() {

@@ -6,6 +6,7 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import millrace.MillraceException.LeaseLost;
 import millrace.MillraceException.OutcomeUnknown;
@@ -55,6 +56,9 @@ public final class MessageQueue {
         var fields = new JsonObject();
         fields.addProperty("max", max);
         fields.addProperty("visibility_seconds", Time.whole(lease, "lease"));
+        if (!wait.isZero()) {
+            fields.addProperty("attempt", UUID.randomUUID().toString());
+        }
         var retries = new Retries(client.deadline() + seconds, false);
         return client.calls.read(() -> {
             while (true) {

@@ -28,6 +28,8 @@ final class Receiver {
     private double pollSent;
     /** Names a receive until its response arrives, so that a repetition gets the same messages. */
     private String attempt;
+    /** Whether a receive with that name may have leased messages. */
+    private boolean mayHoldLeases;
 
     Receiver(Pool pool, Leases leases) {
         this.pool = pool;
@@ -58,9 +60,8 @@ final class Receiver {
 
     void run() {
         try {
-            if (receiveUntilStopped() && attempt != null) {
-                recover();
-            }
+            receiveUntilStopped();
+            recover();
         } catch (InterruptedException | RuntimeException | Error e) {
             pool.fail(e);
         }
@@ -70,15 +71,12 @@ final class Receiver {
         }
     }
 
-    /** Returns whether a receive without a response may have leased messages. */
-    private boolean receiveUntilStopped() throws InterruptedException {
-        boolean mayHoldLeases = false;
+    private void receiveUntilStopped() throws InterruptedException {
         int failures = 0;
         while (awaitSlot()) {
             double next;
             try {
                 next = receive();
-                mayHoldLeases = false;
                 failures = 0;
             } catch (MillraceException error) {
                 if (!error.isTransient) {
@@ -87,13 +85,11 @@ final class Receiver {
                 if (!pool.isStopping()) {
                     leases.warnOfRetry(error);
                 }
-                mayHoldLeases |= error.inDoubt || error.status == 503;
                 long asked = error.status == 503 ? 0 : Math.min(error.retryAfter, RETRY_AFTER_MAX);
                 next = Time.now() + Math.max(Time.backoff(++failures), asked);
             }
             pauseUntil(next);
         }
-        return mayHoldLeases;
     }
 
     /** Returns false at a stop. */
@@ -126,10 +122,10 @@ final class Receiver {
         pool.notifyAll();
     }
 
-    /** At a stop, asks what a receive without a response has leased, in order to release it. */
+    /** At a stop, asks what the last receive has leased, in order to release it. */
     private void recover() throws InterruptedException {
         int nodes = leases.transport().settings.urls().size();
-        for (int tried = 0; tried < nodes && attempt != null && !pool.hasEnded(); tried++) {
+        for (int tried = 0; tried < nodes && mayHoldLeases && !pool.hasEnded(); tried++) {
             try {
                 receive();
             } catch (MillraceException error) {
@@ -160,23 +156,29 @@ final class Receiver {
         if (!acks.isEmpty()) {
             fields.add("ack", Json.GSON.toJsonTree(Job.receipts(acks).toArray(String[]::new)));
         }
-        if (options.isOrdered()) {
+        // A name costs the acks a commit of their own, so a busy unordered worker goes without.
+        if (options.isOrdered() || wait > 0 || mayHoldLeases) {
             attempt = attempt != null ? attempt : UUID.randomUUID().toString();
             fields.addProperty("attempt", attempt);
+        }
+        if (options.isOrdered()) {
             boolean isSupported = leases.transport().supports("max_per_key");
             fields.addProperty(isSupported ? "max_per_key" : "max", 1);
         }
         try {
             Response response = post(fields, wait);
             List<Message> messages = Message.listOf(response.list("messages"));
+            // An interrupted poll can come back empty although the leader has leased.
+            mayHoldLeases = wait > 0 && messages.isEmpty() && pool.isStopping();
             // After a release, the same name would repeat a receipt.
-            attempt = null;
+            attempt = mayHoldLeases ? attempt : null;
             synchronized (pool) {
                 takesAcks = !pool.isStopping();
                 pool.received(messages, sent, acks, Leases.codes(response.optionalList("failed")));
             }
             return wait > 0 && messages.isEmpty() ? sent + POLL_INTERVAL : 0;
         } catch (MillraceException error) {
+            mayHoldLeases |= fields.has("attempt") && (error.inDoubt || error.status == 503);
             pool.repeatAcks(acks);
             if (fields.has("max_per_key")) {
                 if (error.code().equals("conflicting_settings")) {
