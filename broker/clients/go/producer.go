@@ -32,6 +32,8 @@ type entry struct {
 	since     time.Time
 	isBytes   bool
 	refusals  int
+	entered   time.Time
+	refused   time.Time // For the first time.
 	notBefore time.Time
 }
 
@@ -115,7 +117,8 @@ func (p *producer) hasRoom(path string, e *entry) bool {
 }
 
 func (p *producer) enter(path string, e *entry) {
-	e.since = time.Now()
+	e.entered = time.Now()
+	e.since = e.entered
 	p.bytes += e.size()
 	p.unfinished[e.result] = struct{}{}
 	s := p.byPath[path]

@@ -3,7 +3,6 @@ package millrace
 import (
 	"encoding/json"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -24,7 +23,6 @@ type sender struct {
 	waiting      []*entry
 	finished     []*entry // They have a result that is not published yet.
 	lastAccepted time.Time
-	lastProgress time.Time
 	stalls       int // The batches since the last progress.
 	wasRefused   bool
 }
@@ -64,8 +62,6 @@ func (s *sender) collect(retireIfIdle bool) bool {
 func (s *sender) deadline(e *entry) time.Time {
 	if e.refusals == 0 && s.lastAccepted.After(e.since) {
 		e.since = s.lastAccepted
-	} else if s.lastProgress.After(e.since) {
-		e.since = s.lastProgress
 	}
 	return e.since.Add(s.producer.transport.config.Timeout)
 }
@@ -199,16 +195,22 @@ func readResults(answer *response, count int, inDoubt bool) ([]eventResult, *Err
 func (s *sender) judge(batch []*entry, results []eventResult, inDoubt bool) {
 	now, refusals := time.Now(), 0
 	acceptedAt := map[string]int{}
+	var oldest *entry
 	s.stalls++
 	for at, e := range batch {
 		refusals = greatest(refusals, e.refusals)
 		if results[at].err == nil {
 			acceptedAt[e.key], s.lastAccepted = at, now
-			// A topic's other events may go to other queues, so only a refused one shows new room.
-			if e.refusals > 0 || strings.HasPrefix(s.path, "/v1/queues/") {
-				s.lastProgress, s.stalls = now, 0
+			// Other events may go to other queues or partitions: only a refused one shows new room.
+			if e.refusals > 0 && (oldest == nil || e.entered.Before(oldest.entered)) {
+				oldest = e
 			}
 		}
+	}
+	if oldest != nil {
+		s.stalls = 0
+		restartTimeouts(batch, oldest, now)
+		restartTimeouts(s.waiting, oldest, now)
 	}
 	// One pause for all, so that they share their next request.
 	pause := backoff(1 + least(s.stalls, refusals))
@@ -225,6 +227,9 @@ func (s *sender) judge(batch []*entry, results []eventResult, inDoubt bool) {
 			again = append(again, e)
 		case err.transient && greatest(pause, err.askedPause()) < s.deadline(e).Sub(now):
 			e.notBefore = now.Add(greatest(pause, err.askedPause()))
+			if e.refusals == 0 {
+				e.refused = now
+			}
 			e.refusals++
 			s.wasRefused = true
 			again = append(again, e)
@@ -235,6 +240,15 @@ func (s *sender) judge(batch []*entry, results []eventResult, inDoubt bool) {
 		}
 	}
 	s.waiting = append(again, s.waiting...)
+}
+
+// restartTimeouts ignores an event that came after the first refusal, so that every wait ends.
+func restartTimeouts(events []*entry, accepted *entry, now time.Time) {
+	for _, e := range events {
+		if e.refusals > 0 && !accepted.entered.After(e.refused) {
+			e.since = now
+		}
+	}
 }
 
 func (s *sender) fail(e *entry, err *Error) {

@@ -1,6 +1,7 @@
 """The producer (rules 2 and 4 to 9)."""
 
 import base64
+import itertools
 import json
 import math
 import string
@@ -176,6 +177,53 @@ def events_outlast_their_timeout_while_a_full_queue_makes_progress(scene: Scene)
         scene.broker.call("POST", f"/v1/queues/{queue}/ack", {"receipts": [message["receipt"]]})
     for reply in replies.values():
         reply.ok()
+
+
+def time_out_beside_another_partition(scene: Scene, is_other_full: bool) -> None:
+    queue = scene.queue(kind="fifo", partitions=2, deduplication_by_key=True, max_entries=200)
+    path, numbers, receipts = f"/v1/queues/{queue}", itertools.count(), []
+
+    def send(keys: str) -> list[str]:
+        """Returns the keys that were accepted."""
+        base = {"specversion": "1.0", "source": "/runner", "type": "test"}
+        events = [{**base, "id": f"f{next(numbers)}", "partitionkey": it} for it in keys]
+        events = [{**it, "deduplicationid": it["id"]} for it in events]
+        results = scene.broker.call("POST", f"{path}/messages", events)["messages"]
+        return [key for key, it in zip(keys, results, strict=True) if "error" not in it]
+
+    send("a" * 210)
+    other = send(string.ascii_lowercase)[0]
+    if is_other_full:
+        send(other * 210)
+    client = scene.client(timeout=24)
+    stuck = client.publish({"queue": queue}, "stuck", key="a")
+
+    def pass_another_event() -> object:
+        name = f"other-{next(numbers)}-"
+        reply = client.publish({"queue": queue}, name, key=other)
+        mark, record = name.encode(), scene.proxy.record
+        eventually("its attempt", lambda: any(mark in it.body for it in record if it.answer))
+        # A response has the messages of one partition.
+        while not receipts:
+            taken = eventually("a message", lambda: scene.take(queue))
+            receipts.extend(it["receipt"] for it in taken if it["event"]["partitionkey"] == other)
+        scene.broker.call("POST", f"{path}/ack", {"receipts": [receipts.pop(0)]})
+        reply.ok()
+        time.sleep(0.5)
+        return stuck.line
+
+    eventually("the timeout", pass_another_event)
+    stuck.error("QueueFull", "queue_full")
+
+
+@scenario
+def an_event_for_a_full_partition_times_out_while_others_are_accepted(scene: Scene):
+    time_out_beside_another_partition(scene, is_other_full=False)
+
+
+@scenario
+def an_event_for_a_full_partition_times_out_while_later_ones_find_room(scene: Scene):
+    time_out_beside_another_partition(scene, is_other_full=True)
 
 
 @scenario

@@ -42,6 +42,8 @@ pub(crate) struct Buffered {
     key: Option<String>,
     finish: Finish,
     since: Instant,
+    entered: Instant,
+    first_refused: Option<Instant>,
     not_before: Instant,
     refusals: u32,
 }
@@ -54,6 +56,8 @@ impl Buffered {
             key,
             finish,
             since: now,
+            entered: now,
+            first_refused: None,
             not_before: now,
             refusals: 0,
         }
@@ -69,7 +73,6 @@ pub(crate) struct Batcher {
     inbox: UnboundedReceiver<Buffered>,
     waiting: VecDeque<Buffered>,
     last_accepted: Instant,
-    last_progress: Instant,
     /// The batches since the last progress.
     stalls: u32,
     was_refused: bool,
@@ -90,7 +93,6 @@ impl Batcher {
             path: format!("{destination}/messages"),
             inbox,
             last_accepted: first.since,
-            last_progress: first.since,
             stalls: 0,
             waiting: [first].into(),
             was_refused: false,
@@ -127,7 +129,7 @@ impl Batcher {
     fn start(&self, event: &Buffered) -> Instant {
         match event.refusals {
             0 => event.since.max(self.last_accepted),
-            _ => event.since.max(self.last_progress),
+            _ => event.since,
         }
     }
 
@@ -213,7 +215,7 @@ impl Batcher {
 
     fn judge(
         &mut self,
-        batch: Vec<Buffered>,
+        mut batch: Vec<Buffered>,
         results: Vec<Result<Accepted>>,
         in_doubt: bool,
     ) -> Outcomes {
@@ -227,11 +229,17 @@ impl Batcher {
             self.last_accepted = now;
         }
         self.stalls = self.stalls.saturating_add(1);
-        // A topic's other events may go to other queues, so only a refused one shows new room.
-        let is_queue = self.path.starts_with("/v1/queues/");
-        let mut pairs = batch.iter().zip(&results);
-        if pairs.any(|(it, result)| result.is_ok() && (is_queue || it.refusals > 0)) {
-            (self.last_progress, self.stalls) = (now, 0);
+        // Other events may go to other queues or partitions: only a refused one shows new room.
+        let pairs = batch.iter().zip(&results);
+        let progress = pairs.filter(|(it, result)| result.is_ok() && it.refusals > 0);
+        if let Some(entered) = progress.map(|(it, _)| it.entered).min() {
+            self.stalls = 0;
+            // An event that entered after the first refusal does not count, so every wait ends.
+            for event in batch.iter_mut().chain(&mut self.waiting) {
+                if event.first_refused.is_some_and(|it| entered <= it) {
+                    event.since = now;
+                }
+            }
         }
         let refusals = batch.iter().map(|it| it.refusals).max().unwrap_or(0);
         // One pause for all, so that they share their next request.
@@ -253,6 +261,7 @@ impl Batcher {
                 again.push(event);
             } else if error.is_transient && due < self.deadline(&event) {
                 (event.since, event.not_before) = (self.start(&event), due);
+                event.first_refused.get_or_insert(now);
                 event.refusals += 1;
                 self.was_refused = true;
                 again.push(event);

@@ -26,8 +26,10 @@ interface Pending {
   readonly bytes: number
   readonly key?: string
   readonly finish: (result: Result) => void
-  /** When it entered the buffer. */
+  /** When its timeout began. */
   since: number
+  entered?: number
+  firstRefused?: number
   refusals: number
   notBefore: number
 }
@@ -116,7 +118,7 @@ export class Producer {
       const destination = this.#destinations.get(path) ?? this.#open(path)
       this.#count(destination, cost(event))
       this.#outsideBytes -= cost(event)
-      event.since = now()
+      event.since = event.entered = now()
       destination.waiting.push(event)
       destination.arrived.ring()
     }
@@ -142,7 +144,6 @@ class Destination {
   readonly arrived = new Bell()
   readonly #transport: Transport
   #lastAccepted = 0
-  #lastProgress = 0
   /** The batches since the last progress. */
   #stalls = 0
   #wasRefused = false
@@ -174,7 +175,7 @@ class Destination {
 
   /** Waiting behind events that the broker accepts uses up no time. */
   #start(event: Pending): number {
-    return Math.max(event.since, event.refusals ? this.#lastProgress : this.#lastAccepted)
+    return event.refusals ? event.since : Math.max(event.since, this.#lastAccepted)
   }
 
   #deadline(event: Pending): number {
@@ -252,11 +253,15 @@ class Destination {
     batch.forEach((event, at) => isError(results[at]) || lastAccepted.set(event.key, at))
     if (lastAccepted.size) this.#lastAccepted = time
     this.#stalls++
-    // A topic's other events may go to other queues, so only a refused one shows new room.
-    const isQueue = this.path.startsWith('/v1/queues/')
-    if (batch.some((it, at) => !isError(results[at]) && (isQueue || it.refusals))) {
-      this.#lastProgress = time
+    // Other events may go to other queues or partitions: only a refused one shows new room.
+    const progress = batch.filter((it, at) => !isError(results[at]) && it.refusals)
+    if (progress.length) {
       this.#stalls = 0
+      const entered = Math.min(...progress.map((it) => it.entered!))
+      // An event that entered after the first refusal does not count, so that every wait ends.
+      for (const it of batch.concat(this.waiting)) {
+        if (it.refusals && entered <= it.firstRefused!) it.since = time
+      }
     }
     // One pause for all, so that they share their next request.
     const pause = backoff(1 + Math.min(this.#stalls, Math.max(...batch.map((it) => it.refusals))))
@@ -274,6 +279,7 @@ class Destination {
       const notBefore = time + Math.max(pause, askedPause(result))
       if (result.transient && notBefore < this.#deadline(event)) {
         Object.assign(event, { since: this.#start(event), notBefore, refusals: event.refusals + 1 })
+        event.firstRefused ??= time
         this.#wasRefused = true
       } else {
         outcomes.set(event, inDoubt && !lastAccepted.size ? outcomeUnknown(result) : result)

@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import math
 import threading
 import time
 import uuid
@@ -32,6 +33,8 @@ class _Event:
     is_bytes: bool
     since: float = field(default_factory=time.monotonic)
     future: Future[Accepted] = field(default_factory=Future)
+    entered: float = field(default_factory=time.monotonic)
+    first_refused: float = math.inf
     refusals: int = 0
     not_before: float = 0
 
@@ -133,7 +136,7 @@ class _Destination:
         self.waiting: deque[_Event] = deque()
         self.arrived = asyncio.Event()
         self.is_resting = False
-        self._last_accepted = self._last_progress = 0.0
+        self._last_accepted = 0.0
         # The batches since the last progress.
         self._stalls = 0
         self._was_refused = False
@@ -160,7 +163,7 @@ class _Destination:
 
     def _deadline(self, event: _Event) -> float:
         """Waiting behind events that the broker accepts uses up no time."""
-        since = max(event.since, self._last_progress if event.refusals else self._last_accepted)
+        since = event.since if event.refusals else max(event.since, self._last_accepted)
         return since + self._transport.settings.timeout
 
     def _take(self, now: float) -> list[_Event]:
@@ -221,10 +224,12 @@ class _Destination:
         if accepted:
             self._last_accepted = now
         self._stalls += 1
-        # A topic's other events may go to other queues, so only a refused one shows new room.
-        is_queue = self._path.startswith("/v1/queues/")
-        if any(type(it) is Accepted and (is_queue or event.refusals) for event, it in pairs):
-            self._last_progress, self._stalls = now, 0
+        # Other events may go to other queues or partitions: only a refused one shows new room.
+        if entered := [
+            event.entered for event, it in pairs if type(it) is Accepted and event.refusals
+        ]:
+            self._stalls = 0
+            self._restart_timeouts(batch, min(entered), now)
         outcomes: list[tuple[_Event, Accepted | Error]] = []
         again = []
         # One pause for all, so that they share their next request.
@@ -242,6 +247,7 @@ class _Destination:
             ):
                 event.since = self._deadline(event) - self._transport.settings.timeout
                 event.not_before = due
+                event.first_refused = min(event.first_refused, now)
                 event.refusals += 1
                 self._was_refused = True
                 again.append(event)
@@ -250,6 +256,13 @@ class _Destination:
                 outcomes.append((event, errors.unknown(result) if is_unknown else result))
         self._put_back(again)
         return outcomes
+
+    def _restart_timeouts(self, batch: list[_Event], entered: float, now: float) -> None:
+        """Ignores an event that entered after the first refusal, so that every wait ends."""
+        with self._producer.lock:
+            for event in (*batch, *self.waiting):
+                if event.refusals and entered <= event.first_refused:
+                    event.since = now
 
     def _put_back(self, events: list[_Event]) -> None:
         with self._producer.lock:

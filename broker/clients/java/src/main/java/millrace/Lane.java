@@ -15,6 +15,7 @@ import java.util.Objects;
 import java.util.OptionalInt;
 import java.util.UUID;
 import java.util.concurrent.locks.Condition;
+import java.util.stream.Stream;
 import millrace.MillraceException.EarlierEventFailed;
 import millrace.MillraceException.OutcomeUnknown;
 import millrace.MillraceException.TooLarge;
@@ -30,7 +31,6 @@ final class Lane implements Runnable {
     private final Condition arrived;
     private final Deque<Entry> waiting = new ArrayDeque<>();
     private double lastAccepted;
-    private double lastProgress;
     /** The batches since the last progress. */
     private int stalls;
     private boolean wasRefused;
@@ -42,7 +42,9 @@ final class Lane implements Runnable {
         final String key;
         final boolean isBytes;
         final Calls.Result<Accepted> result;
-        double since = Time.now();
+        final double entered = Time.now();
+        double since = entered;
+        double firstRefused = Time.NEVER;
         double notBefore;
         int refusals;
         /** Null until it is final. */
@@ -142,7 +144,7 @@ final class Lane implements Runnable {
 
     /** Waiting behind events that the broker accepts uses up no time. */
     private double start(Entry entry) {
-        return Math.max(entry.since, entry.refusals > 0 ? lastProgress : lastAccepted);
+        return entry.refusals > 0 ? entry.since : Math.max(entry.since, lastAccepted);
     }
 
     private double deadline(Entry entry) {
@@ -234,17 +236,21 @@ final class Lane implements Runnable {
         }
         double now = Time.now();
         var lastOfKey = new HashMap<String, Integer>();
+        double oldest = Time.NEVER;
         stalls++;
         for (int at = 0; at < batch.size(); at++) {
             if (outcomes.get(at).accepted != null) {
                 lastOfKey.put(batch.get(at).key, at);
                 lastAccepted = now;
-                // A topic's other events may go to other queues: only a refused one shows new room.
-                if (batch.get(at).refusals > 0 || path.startsWith("/v1/queues/")) {
-                    lastProgress = now;
-                    stalls = 0;
+                // Others may go to other queues or partitions: only a refused one shows new room.
+                if (batch.get(at).refusals > 0) {
+                    oldest = Math.min(oldest, batch.get(at).entered);
                 }
             }
+        }
+        if (oldest < Time.NEVER) {
+            stalls = 0;
+            restartTimeouts(batch, oldest, now);
         }
         int refusals = batch.stream().mapToInt(it -> it.refusals).max().orElse(0);
         // One pause for all, so that they share their next request.
@@ -266,12 +272,25 @@ final class Lane implements Runnable {
             if (error.isTransient && due < deadline(entry)) {
                 entry.since = start(entry);
                 entry.notBefore = due;
+                entry.firstRefused = Math.min(entry.firstRefused, now);
                 entry.refusals++;
                 wasRefused = true;
             } else {
                 boolean isUnknown = inDoubt && lastOfKey.isEmpty();
                 entry.outcome = new Outcome(null, isUnknown ? new OutcomeUnknown(error) : error);
             }
+        }
+    }
+
+    /** Ignores an event that entered after the first refusal, so that every wait ends. */
+    private void restartTimeouts(List<Entry> batch, double entered, double now) {
+        producer.lock.lock();
+        try {
+            Stream.concat(batch.stream(), waiting.stream())
+                .filter(it -> it.refusals > 0 && entered <= it.firstRefused)
+                .forEach(it -> it.since = now);
+        } finally {
+            producer.lock.unlock();
         }
     }
 
