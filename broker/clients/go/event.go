@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"time"
 	"unicode/utf8"
 )
@@ -94,6 +95,14 @@ func (e Event) encode() (body []byte, key string, err *Error) {
 	} {
 		if value != "" {
 			fields[name] = value
+		}
+	}
+	// The encoder would replace invalid bytes, and so make different ids or keys equal.
+	for name, value := range fields {
+		text := reflect.Indirect(reflect.ValueOf(value))
+		isInvalid := text.Kind() == reflect.String && !utf8.ValidString(text.String())
+		if isInvalid || !utf8.ValidString(name) {
+			return nil, "", failure(ErrInvalidArgument, "the attribute %q is not UTF-8", name)
 		}
 	}
 	if e.Delay != 0 {

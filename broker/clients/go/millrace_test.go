@@ -263,3 +263,20 @@ func TestACallThatWaitsForRoomBlocksNoOtherQueueAndFailsWithItsKey(t *testing.T)
 	expect(t, err, millrace.ErrTooLarge)
 	expect(t, <-second, millrace.ErrEarlierEventFailed)
 }
+
+func TestAttributesMustBeUTF8(t *testing.T) {
+	type named string
+	_, queue := realQueue(t)
+	bad := "order-\xe4"
+	for _, event := range []millrace.Event{
+		{ID: bad}, {Type: bad}, {Source: bad}, {Subject: bad}, {Key: bad}, {ContentType: bad},
+		{Trace: millrace.Trace{Parent: bad}}, {Trace: millrace.Trace{Parent: "p", State: bad}},
+		{Extensions: map[string]any{bad: 1}}, {Extensions: map[string]any{"a": bad}},
+		{Extensions: map[string]any{"a": named(bad)}}, {Extensions: map[string]any{"a": &bad}},
+	} {
+		_, err := queue.Send(background, event)
+		expect(t, err, millrace.ErrInvalidArgument)
+	}
+	_, err := queue.Send(background, millrace.Event{Key: "\ufffd"})
+	must(t, err)
+}

@@ -34,6 +34,10 @@ public final class Request {
     }
 
     static String escape(String text) {
+        // The URL encoder would write a question mark instead.
+        if (!StandardCharsets.UTF_8.newEncoder().canEncode(text)) {
+            throw new IllegalArgumentException("a string has an unpaired surrogate");
+        }
         return URLEncoder.encode(text, StandardCharsets.UTF_8)
             .replace("+", "%20").replace("%3A", ":");
     }

@@ -232,4 +232,18 @@ public class ClientTest {
             assertTrue(nack.body(), nack.body().contains("StackOverflowError: deep"));
         }
     }
+
+    @Test
+    public void anUnpairedSurrogateIsRefusedEverywhere() {
+        String bad = "a\ud800";
+        try (Client client = builder().build()) {
+            for (var event : List.of(Event.empty().id(bad), Event.empty().key(bad),
+                    Event.empty().extension("a", bad), Event.empty().extension(bad, 1))) {
+                assertThrows(IllegalArgumentException.class,
+                    () -> client.topic("t").publish(event.build()));
+            }
+            assertThrows(IllegalArgumentException.class,
+                () -> Request.builder("GET", "/").query("key", bad));
+        }
+    }
 }
