@@ -8,6 +8,7 @@ use std::{env, fmt, fs};
 use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{Certificate, Identity, Url, redirect};
 
+use crate::background::Background;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::retry::FOREVER;
@@ -151,7 +152,18 @@ impl ClientBuilder {
         }
         let nodes = check_urls(&self.urls)?;
         let http = self.http(nodes.iter().any(|it| it.starts_with("https:")))?;
-        let transport = Transport::new(http, nodes, self.token, self.timeout, self.request_timeout);
+        let background = Background::start().map_err(|error| {
+            let detail = format!("cannot start the client's thread: {error}");
+            Error::new(ErrorKind::Unavailable, detail)
+        })?;
+        let transport = Transport::new(
+            background,
+            http,
+            nodes,
+            self.token,
+            self.timeout,
+            self.request_timeout,
+        );
         Ok(Client::new(transport, self.buffer_bytes))
     }
 

@@ -21,7 +21,7 @@ use crate::worker::{Worker, Workers};
 
 /// A connection to a broker. Clones are cheap, and share the buffer and the connections.
 ///
-/// Its futures need a tokio runtime with time and I/O enabled.
+/// Its futures need a tokio runtime with time enabled. Each thread may have its own.
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<Transport>,

@@ -4,6 +4,7 @@
 //! A [`Worker`] calls a handler for each [`Message`] of a queue, and keeps its lease meanwhile.
 //! The README has a complete program, and says what is guaranteed.
 
+mod background;
 mod batch;
 mod builder;
 mod client;

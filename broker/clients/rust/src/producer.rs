@@ -26,7 +26,7 @@ impl Future for Pending {
     type Output = Result<Accepted>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let detail = "the runtime that was sending the event has shut down";
+        let detail = "the task that was sending the event has failed";
         let result = Pin::new(&mut self.0).poll(context);
         result.map(|it| it.unwrap_or_else(|_| Err(Error::new(ErrorKind::OutcomeUnknown, detail))))
     }
@@ -81,7 +81,7 @@ impl Producer {
 
     fn dispatch(self: &Arc<Self>, path: &str, event: Buffered) {
         let mut destinations = lock(&self.destinations);
-        // A task also ends with its runtime, which the client may outlive.
+        // A task that has panicked leaves its inbox behind.
         let unsent = match destinations.get(path) {
             Some(inbox) => inbox.send(event).err().map(|it| it.0),
             None => Some(event),
@@ -96,7 +96,9 @@ impl Producer {
                 event,
                 inbox,
             );
-            tokio::spawn(self.clone().serve(path.to_owned(), batcher));
+            self.transport
+                .background
+                .spawn(self.clone().serve(path.to_owned(), batcher));
         }
     }
 

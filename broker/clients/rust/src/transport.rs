@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::background::Background;
 use crate::error::{Error, ErrorKind, Result};
 use crate::http::{Answer, exchange};
 
@@ -88,6 +89,7 @@ impl Call {
 }
 
 pub(crate) struct Transport {
+    pub(crate) background: Background,
     pub(crate) nodes: Vec<String>,
     pub(crate) timeout: Duration,
     limit: Duration,
@@ -108,6 +110,7 @@ impl fmt::Debug for Transport {
 
 impl Transport {
     pub(crate) fn new(
+        background: Background,
         http: reqwest::Client,
         nodes: Vec<String>,
         token: Option<Token>,
@@ -115,6 +118,7 @@ impl Transport {
         request_timeout: Duration,
     ) -> Self {
         Self {
+            background,
             current: fastrand::usize(..nodes.len()).into(),
             nodes,
             timeout,
@@ -219,7 +223,12 @@ impl Transport {
             if let Some(token) = token {
                 request = request.bearer_auth(token);
             }
-            let result = exchange(node, request, call.body.clone(), limit, call.wait).await;
+            let (node, body, wait) = (node.clone(), call.body.clone(), call.wait);
+            let work = async move { exchange(&node, request, body, limit, wait).await };
+            let task = AbortOnDropHandle::new(self.background.spawn(work));
+            let result = task
+                .await
+                .unwrap_or_else(|it| Err(Error::unanswered(it.to_string())));
             let is_faulty = match &result {
                 Ok(Answer { response, error }) => {
                     let kind = error.as_ref().map(Error::kind);

@@ -124,12 +124,22 @@ fn a_client_outlives_a_runtime() -> Outcome {
     let (queue, _) = runtime()?.block_on(create(&client, json!({})))?;
     let orphan = runtime()?.block_on(queue.enqueue(Event::default()))?;
     runtime()?.block_on(async {
-        assert_eq!(
-            orphan.await.map_err(|it| it.kind()),
-            Err(ErrorKind::OutcomeUnknown)
-        );
+        assert_eq!(orphan.await?.sequence, 1);
         queue.send(Event::default()).await?;
         client.close().await;
+        Ok(())
+    })
+}
+
+#[test]
+fn an_idle_runtime_holds_up_no_other() -> Outcome {
+    let runtime = || Builder::new_current_thread().enable_all().build();
+    let (client, idle) = (connect()?, runtime()?);
+    let (queue, _) = idle.block_on(create(&client, json!({})))?;
+    drop(idle.block_on(queue.enqueue(Event::default()))?);
+    runtime()?.block_on(async {
+        assert_eq!(queue.send(Event::default()).await?.sequence, 2);
+        assert_eq!(next(&queue).await?.sequence, 1);
         Ok(())
     })
 }

@@ -1,0 +1,37 @@
+//! The thread that has a client's connections and sends its batches.
+//!
+//! All clones share those. On the runtime of one caller, they would stall for the others whenever
+//! that runtime is idle or has ended.
+
+use std::{io, thread};
+
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+/// The thread ends when this is dropped.
+pub(crate) struct Background {
+    handle: Handle,
+    _alive: oneshot::Sender<()>,
+}
+
+impl Background {
+    pub(crate) fn start() -> io::Result<Self> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.handle().clone();
+        let (alive, dropped) = oneshot::channel();
+        let builder = thread::Builder::new().name("millrace".into());
+        builder.spawn(move || runtime.block_on(dropped))?;
+        Ok(Self {
+            handle,
+            _alive: alive,
+        })
+    }
+
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.handle.spawn(task)
+    }
+}
