@@ -87,6 +87,11 @@ func (t *transport) warn(subject string, detail any) {
 
 // attempt sends a request to the current node.
 func (t *transport) attempt(ctx context.Context, r request) *response {
+	// A proxy may resolve these, which would make the request one for another route.
+	route, _, _ := strings.Cut(r.path, "?")
+	if route += "/"; strings.Contains(route, "/./") || strings.Contains(route, "/../") {
+		return &response{err: failure(ErrInvalidArgument, "a name cannot be . or ..")}
+	}
 	setDefault(&r.timeout, t.config.RequestTimeout)
 	if !r.urgent && r.wait == 0 {
 		select {

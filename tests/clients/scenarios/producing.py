@@ -395,3 +395,14 @@ def a_delay_of_zero_overrides_that_of_the_queue(scene: Scene):
         client.publish({"queue": queue}, "a1", key="a", delay=0).ok()
         client.publish({"queue": queue}, "b1", key="b").ok()
         equal([it["state"] for it in scene.messages(queue)], ["ready", "delayed"])
+
+
+@scenario
+def a_name_that_would_be_another_route_is_refused(scene: Scene):
+    client = scene.client()
+    for name in (".", ".."):
+        client.publish({"queue": name}, "a1").error("InvalidArgument")
+        client.publish({"topic": name}, "a1").error("InvalidArgument")
+        client.ask("receive", queue=name, max=1, wait=0).error("InvalidArgument")
+        scene.work(client, name).error("InvalidArgument")
+    equal(scene.proxy.record, [])

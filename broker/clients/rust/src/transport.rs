@@ -171,6 +171,11 @@ impl Transport {
 
     /// Sends a request to the current node. Fails only if there is no response.
     pub(crate) async fn attempt(&self, call: &Call) -> Result<Answer> {
+        // A URL resolves these, which would make the request one for another route.
+        let route = call.path.split('?').next().unwrap_or_default();
+        if route.split('/').any(|it| matches!(it, "." | "..")) {
+            return Err(Error::invalid("a name cannot be . or .."));
+        }
         let limit = self.limit.min(call.limit);
         let _turn = if call.is_urgent {
             None

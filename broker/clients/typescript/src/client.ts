@@ -106,8 +106,11 @@ export class Client {
   }
 }
 
-const pathOf = (kind: string, name: string) =>
-  `/v1/${kind}/${encodeURIComponent(name).replaceAll('%3A', ':')}`
+function pathOf(kind: string, name: string): string {
+  // A URL resolves these, which would make a request one for another route.
+  if (name === '.' || name === '..') throw new RangeError('a name cannot be . or ..')
+  return `/v1/${kind}/${encodeURIComponent(name).replaceAll('%3A', ':')}`
+}
 
 async function produce(
   session: Session, kind: string, name: string, data: unknown, options: EventOptions,

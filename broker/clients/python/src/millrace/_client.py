@@ -153,6 +153,9 @@ class _Destination:
     _KIND: str
 
     def __init__(self, client: Client, name: str) -> None:
+        # A URL resolves these, which would make a request one for another route.
+        if name in (".", ".."):
+            raise ValueError("a name cannot be . or ..")
         self.name, self._client = name, client
         self._path = f"/v1/{self._KIND}/{quote(name, safe=':')}"
 

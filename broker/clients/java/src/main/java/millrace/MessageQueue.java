@@ -23,7 +23,7 @@ public final class MessageQueue {
     MessageQueue(Client client, String name) {
         this.client = client;
         this.name = name;
-        leases = new Leases(client.transport, "/v1/queues/" + Request.escape(name),
+        leases = new Leases(client.transport, "/v1/queues/" + Request.segment(name),
             client.transport.settings.requestTimeout());
     }
 

@@ -33,6 +33,14 @@ public final class Request {
         return new Builder(method.toUpperCase(Locale.ROOT), path);
     }
 
+    static String segment(String name) {
+        // A proxy may resolve these, which would make a request one for another route.
+        if (name.equals(".") || name.equals("..")) {
+            throw new IllegalArgumentException("a name cannot be . or ..");
+        }
+        return escape(name);
+    }
+
     static String escape(String text) {
         // The URL encoder would write a question mark instead.
         if (!StandardCharsets.UTF_8.newEncoder().canEncode(text)) {

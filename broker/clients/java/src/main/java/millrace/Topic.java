@@ -11,7 +11,7 @@ public final class Topic {
     Topic(Producer producer, String name) {
         this.producer = producer;
         this.name = name;
-        path = "/v1/topics/" + Request.escape(name);
+        path = "/v1/topics/" + Request.segment(name);
     }
 
     /** The topic's name. */
