@@ -339,6 +339,7 @@ def pass_events_unchanged(scene: Scene, client: Driver) -> None:
         "string": {"json": '"a JSON string"', "content_type": "application/json"},
         "text": {"text": "naïve 😀\n\t\x00{", **attributes, "extensions": extensions},
         "csv": {"text": "a,b", "content_type": "text/csv"},
+        "lines": {"text": "a\tb", "content_type": "application/x-ndjson"},
         "bytes": {"base64": base64.b64encode(bytes(range(256))).decode()},
         "none": {},
     }

@@ -242,6 +242,11 @@ class Threads(WithQueue, unittest.TestCase):
         self.client.close()
         self.assertRaises(millrace.Closed, self.queue.send, 1)
 
+    def test_json_that_was_sent_as_bytes_is_parsed(self):
+        for data in (b'{"total":40}', b"{"):
+            self.queue.send(data, content_type="application/json").result()
+        self.assertEqual([it.data for it in self.queue.receive(2).result()], [{"total": 40}, b"{"])
+
     def test_bad_arguments_fail_at_once(self):
         self.assertRaises(TypeError, self.queue.send, object())
         self.assertRaises(TypeError, self.queue.send, 1, priority=3)

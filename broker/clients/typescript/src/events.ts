@@ -1,5 +1,6 @@
 // Events as producers write them and consumers read them.
 
+import { isUtf8 } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
 import { isAnyArrayBuffer } from 'node:util/types'
 import { members, stringify } from './json.js'
@@ -57,6 +58,7 @@ export interface DeadLetter {
   detail?: string
 }
 
+const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i
 const RESERVED = /^(specversion|id|type|source|subject|datacontenttype|data|data_base64)$/
 
 export function bytesOf(data: unknown): Buffer | undefined {
@@ -125,12 +127,22 @@ export class Message<T = unknown> {
   readonly receiveCount: number
   readonly deadLetter?: DeadLetter
   readonly #text: () => string
+  readonly #decoded?: string
 
   /** @internal */
   constructor({ event, ...received }: Received, text: () => string) {
     const { data, data_base64: base64 } = event
     this.event = event
-    this.data = (base64 === undefined ? data : Buffer.from(base64, 'base64')) as T
+    const bytes = base64 === undefined ? undefined : Buffer.from(base64, 'base64')
+    this.data = (bytes ?? data) as T
+    if (bytes && JSON_TYPE.test(event.datacontenttype ?? '') && isUtf8(bytes)) {
+      try {
+        this.data = JSON.parse(bytes.toString()) as T
+        this.#decoded = bytes.toString()
+      } catch {
+        // The broker does not check JSON that a producer passes as bytes, so it may stay bytes.
+      }
+    }
     this.id = event.id
     this.type = event.type
     this.source = event.source
@@ -153,7 +165,7 @@ export class Message<T = unknown> {
 
   /** The JSON text of the data. Undefined for bytes, and without data. */
   get rawData(): string | undefined {
-    return members(this.rawEvent).get('data')
+    return this.#decoded ?? members(this.rawEvent).get('data')
   }
 }
 

@@ -167,3 +167,12 @@ test('a handler runs in a child of the span of its event', async () => {
   assert.equal(handled.parentSpanContext?.spanId, sent.spanContext().spanId)
   assert.equal(handled.spanContext().spanId, active)
 })
+
+test('JSON that was sent as bytes is parsed', async () => {
+  const queue = await newQueue()
+  const options = { contentType: 'application/json' }
+  for (const it of ['{"total":40}', '{']) await queue.send(Buffer.from(it), options)
+  const [json, broken] = await queue.receive({ max: 2 })
+  assert.deepEqual([json.data, json.rawData], [{ total: 40 }, '{"total":40}'])
+  assert.deepEqual(broken.data, Buffer.from('{'))
+})

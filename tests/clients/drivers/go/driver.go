@@ -297,7 +297,7 @@ func show(m *millrace.Message) object {
 	case m.Data == nil:
 	case m.Event["data_base64"] != nil:
 		shown["base64"] = m.Data
-	case m.ContentType == "" || strings.Contains(m.ContentType, "json"):
+	case m.ContentType == "" || strings.Contains(m.ContentType, "/json"):
 		shown["json"] = string(m.Data)
 	default:
 		shown["text"] = string(m.Data)

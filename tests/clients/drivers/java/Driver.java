@@ -258,7 +258,7 @@ public final class Driver {
         if (it.event().has("data_base64")) {
             shown.addProperty("base64", Base64.getEncoder().encodeToString(it.bytes()));
         } else if (!it.data().isJsonNull()) {
-            boolean isJson = it.contentType().orElse("json").contains("json");
+            boolean isJson = it.contentType().orElse("/json").matches("[^;]*[/+]json(;.*)?");
             shown.addProperty(isJson ? "json" : "text", it.text());
         }
         return shown;

@@ -42,7 +42,7 @@ def show(message: millrace.Message) -> dict[str, object]:
     shown = {it: getattr(message, it) for it in f"{names} receipt sequence receive_count".split()}
     if isinstance(message.data, bytes):
         shown["base64"] = base64.b64encode(message.data).decode()
-    elif isinstance(message.data, str) and "json" not in (message.content_type or "json"):
+    elif isinstance(message.data, str) and "/json" not in (message.content_type or "/json"):
         shown["text"] = message.data
     elif message.data is not None:
         shown["json"] = json.dumps(message.data)

@@ -29,8 +29,8 @@ const emit = (line: object) => process.stdout.write(`${JSON.stringify(line)}\n`)
 
 function show(message: Message) {
   const { id, type, source, subject, key, traceparent, tracestate, receipt, sequence } = message
-  const { data, contentType = 'json' } = message
-  const isText = typeof data === 'string' && !contentType.includes('json')
+  const { data, contentType = '/json' } = message
+  const isText = typeof data === 'string' && !contentType.includes('/json')
   return {
     ...{ id, type, source, subject, key, traceparent, tracestate, receipt, sequence },
     content_type: message.contentType,

@@ -1,12 +1,16 @@
 """Events as producers write them and consumers read them."""
 
 import base64
+import re
 import threading
 import uuid
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, TypedDict
+
+from ._transport import decode
 
 
 class EventOptions(TypedDict, total=False):
@@ -85,6 +89,17 @@ class Accepted:
     """Whether deduplication recognized it. The numbers are then those of the original."""
 
 
+def _data_of(event: Mapping[str, Any]) -> Any:
+    if "data_base64" not in event:
+        return event.get("data")
+    data = base64.b64decode(event["data_base64"])
+    # A producer may pass JSON as bytes. The broker does not check those, so they may stay bytes.
+    if re.match(r"[^;]*[/+]json\s*(;|$)", event.get("datacontenttype") or "", re.IGNORECASE):
+        with suppress(ValueError, RecursionError):
+            return decode(data)
+    return data
+
+
 class Message:
     """A leased message."""
 
@@ -92,9 +107,7 @@ class Message:
         event = received["event"]
         self.event: Mapping[str, Any] = event
         """The whole CloudEvent in its JSON form, with all extensions."""
-        self.data: Any = (
-            base64.b64decode(event["data_base64"]) if "data_base64" in event else event.get("data")
-        )
+        self.data: Any = _data_of(event)
         """Parsed JSON, `str`, `bytes` or None."""
         self.id: str = event["id"]
         self.type: str = event["type"]

@@ -70,7 +70,7 @@ def encode(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
 
 
-def _decode(text: bytes) -> Any:
+def decode(text: bytes) -> Any:
     try:
         return json.loads(text)
     except ValueError:
@@ -238,7 +238,7 @@ def _read(url: str, answer: httpx.Response) -> Response:
     body: Any = answer.content or None
     if body and "json" in answer.headers.get("content-type", ""):
         with suppress(ValueError):
-            body = _decode(body)
+            body = decode(body)
     error = None
     if status >= 400 and isinstance(body, dict) and isinstance(body.get("code"), str):
         error = errors.from_problem(body | {"status": status}, request_id, retry_after)

@@ -13,6 +13,8 @@ import java.nio.CharBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
+import java.util.HashMap;
+import java.util.Map;
 
 /** Gson without its leniency, since one malformed event would fail its whole batch. */
 final class Json {
@@ -40,6 +42,35 @@ final class Json {
         } catch (CharacterCodingException e) {
             throw new IllegalArgumentException("a string has an unpaired surrogate", e);
         }
+    }
+
+    /** The exact text of each member of a valid object or array, by its name or index. */
+    static Map<String, String> members(String json) {
+        var found = new HashMap<String, String>();
+        String name = null;
+        boolean inString = false;
+        for (int at = 0, start = 0, depth = 0; at < json.length(); at++) {
+            char next = json.charAt(at);
+            if (next == '\\') {
+                at++;
+            } else if (inString || next == '"') {
+                inString ^= next == '"';
+            } else if (next == '{' || next == '[') {
+                start = ++depth == 1 ? at + 1 : start;
+            } else if (":,}]".indexOf(next) >= 0) {
+                if (depth == 1) {
+                    String text = json.substring(start, at).trim();
+                    if (next == ':') {
+                        name = parse(text).getAsString();
+                    } else if (!text.isEmpty()) {
+                        found.put(name != null ? name : String.valueOf(found.size()), text);
+                    }
+                    start = at + 1;
+                }
+                depth -= next == '}' || next == ']' ? 1 : 0;
+            }
+        }
+        return found;
     }
 
     /** A member as text, or null if it is absent. */

@@ -4,6 +4,7 @@ import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonNull;
 import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Base64;
@@ -14,20 +15,28 @@ import java.util.Optional;
 public final class Message {
     volatile boolean isCancelled;
     private final JsonObject received;
+    /** The text of {@link #received}, since Gson reads some large numbers as strings. */
+    private final String raw;
     private final JsonObject event;
     private final String receipt;
     private final Optional<String> key;
 
-    private Message(JsonObject received) {
+    private Message(JsonObject received, String raw) {
+        this.raw = raw;
         this.received = received;
         event = received.getAsJsonObject("event");
         receipt = received.get("receipt").getAsString();
         key = attribute("partitionkey");
     }
 
-    static List<Message> listOf(JsonArray items) {
+    static List<Message> listOf(Response response) {
+        JsonArray items = response.list("messages");
+        String body = new String(response.bytes(), StandardCharsets.UTF_8);
+        var texts = Json.members(Json.members(body).get("messages"));
         var messages = new ArrayList<Message>();
-        items.forEach(item -> messages.add(new Message(item.getAsJsonObject())));
+        for (int at = 0; at < items.size(); at++) {
+            messages.add(new Message(items.get(at).getAsJsonObject(), texts.get("" + at)));
+        }
         return List.copyOf(messages);
     }
 
@@ -71,23 +80,33 @@ public final class Message {
         return event;
     }
 
-    /** JSON data or text. {@link JsonNull} if the event has bytes or no data. */
+    /** JSON data or text. {@link JsonNull} if the event has other bytes or no data. */
     public JsonElement data() {
+        if (event.has("data_base64") && contentType().filter(Message::isJson).isPresent()) {
+            return JsonParser.parseString(text());
+        }
         return event.has("data") ? event.get("data") : JsonNull.INSTANCE;
     }
 
-    /** JSON data, read by Gson into a class such as a record. */
+    /** JSON data, read by Gson into a class such as a record. Bytes are read as JSON too. */
     public <T> T data(Class<T> type) {
-        return Json.GSON.fromJson(data(), type);
+        return event.has("data")
+            ? Json.GSON.fromJson(data(), type) : Json.GSON.fromJson(text(), type);
     }
 
-    /** The data as text: JSON text for JSON, bytes read as UTF-8, and empty if there is none. */
+    /** The data as text: the exact JSON text, bytes read as UTF-8, and empty if there is none. */
     public String text() {
         if (!event.has("data")) {
             return new String(bytes(), StandardCharsets.UTF_8);
         }
-        boolean isText = data().isJsonPrimitive() && !contentType().orElse("json").contains("json");
-        return isText ? data().getAsString() : data().toString();
+        String json = Json.members(Json.members(raw).get("event")).get("data");
+        boolean isText = json.startsWith("\"") && !contentType().map(Message::isJson).orElse(true);
+        return isText ? data().getAsString() : json;
+    }
+
+    /** The broker's rule. A type such as {@code application/x-ndjson} is text. */
+    private static boolean isJson(String contentType) {
+        return contentType.matches("(?is)[^;]*[/+]json\\s*(;.*)?");
     }
 
     /** The data as bytes: text and JSON in UTF-8, and empty if there is none. */

@@ -63,7 +63,7 @@ public final class MessageQueue {
         return client.calls.read(() -> {
             while (true) {
                 try {
-                    return Message.listOf(leases.receive(fields, seconds).list("messages"));
+                    return Message.listOf(leases.receive(fields, seconds));
                 } catch (MillraceException error) {
                     retries.after(error);
                 }

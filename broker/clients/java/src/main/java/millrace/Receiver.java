@@ -167,7 +167,7 @@ final class Receiver {
         }
         try {
             Response response = post(fields, wait);
-            List<Message> messages = Message.listOf(response.list("messages"));
+            List<Message> messages = Message.listOf(response);
             // An interrupted poll can come back empty although the leader has leased.
             mayHoldLeases = wait > 0 && messages.isEmpty() && pool.isStopping();
             // After a release, the same name would repeat a receipt.

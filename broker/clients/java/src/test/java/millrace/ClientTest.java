@@ -246,4 +246,19 @@ public class ClientTest {
                 () -> Request.builder("GET", "/").query("key", bad));
         }
     }
+
+    @Test
+    public void dataIsExactAndJsonAlsoIfItCameAsBytes() throws Exception {
+        String exact = "{'a': ['\\\\', '\\'}:,'], 'n': 184467440737095516160}";
+        try (Client client = builder().build()) {
+            var received = client.queue("q").receive(2, Duration.ZERO);
+            take().answer("{'messages':[{'receipt':'a','event':{'data':" + exact + "}},"
+                + "{'receipt':'b','event':{'datacontenttype':'application/json',"
+                + "'data_base64':'eyJ0b3RhbCI6NDB9'}}]}");
+            assertEquals(exact.replace('\'', '"'), received.join().get(0).text());
+            Message bytes = received.join().get(1);
+            assertEquals(40, bytes.data(JsonObject.class).get("total").getAsInt());
+            assertEquals("{\"total\":40}", bytes.data().toString());
+        }
+    }
 }
