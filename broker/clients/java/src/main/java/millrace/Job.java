@@ -1,5 +1,6 @@
 package millrace;
 
+import java.util.Arrays;
 import java.util.List;
 
 /**
@@ -33,6 +34,13 @@ final class Job {
 
     boolean holdsSlot() {
         return isLeased || isRunning;
+    }
+
+    /** Whether its handler is inside {@code System.exit}, which never returns. */
+    boolean isExiting() {
+        return thread != null && Arrays.stream(thread.getStackTrace()).anyMatch(frame ->
+            frame.getClassName().equals("java.lang.Runtime")
+                && frame.getMethodName().equals("exit"));
     }
 
     void endLease() {

@@ -21,6 +21,8 @@ import millrace.MillraceException.OutcomeUnknown;
 final class Pool {
     /** How long the message of a cancelled handler stays leased, so that it can return first. */
     private static final double WIND_DOWN_SECONDS = 5;
+    /** After a release, the message would end the next process too, and never be dead-lettered. */
+    private static final Settlement EXITED = Settlement.nack(null, "the handler called exit");
 
     record Options(
         int concurrency, boolean isOrdered, long lease, double handlerTimeout, double grace) { }
@@ -88,6 +90,11 @@ final class Pool {
     synchronized void stop(double grace) {
         isStopping = true;
         graceEnds = Math.min(graceEnds, Time.now() + grace);
+        for (Job job : jobs) {
+            if (job.isLeased && !job.isSettling && job.isExiting()) {
+                settle(job, EXITED);
+            }
+        }
         notifyAll();
     }
 
@@ -209,7 +216,8 @@ final class Pool {
             return Time.NEVER;
         }
         if (job.isStarted && job.parting == null && now >= Math.min(timeEnds, graceEnds)) {
-            job.parting = now >= timeEnds ? timedOut() : Settlement.RELEASE;
+            job.parting = now >= timeEnds ? timedOut()
+                : job.isExiting() ? EXITED : Settlement.RELEASE;
             job.partingDue = now + WIND_DOWN_SECONDS;
             job.cancel();
         }

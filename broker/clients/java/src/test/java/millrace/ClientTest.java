@@ -261,4 +261,29 @@ public class ClientTest {
             assertEquals("{\"total\":40}", bytes.data().toString());
         }
     }
+
+    /** A program whose handler ends the JVM. */
+    public static final class Exiting {
+        public static void main(String[] args) throws InterruptedException {
+            Client.builder().urls(args[0]).timeout(Duration.ofMinutes(5))
+                .requestTimeout(Duration.ofSeconds(100)).build().queue("q")
+                .worker(message -> System.exit(3)).lease(Duration.ofHours(1)).run();
+        }
+    }
+
+    @Test
+    public void anExitInAHandlerIsANack() throws Exception {
+        Process process = new ProcessBuilder(System.getProperty("java.home") + "/bin/java",
+            "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
+            Exiting.class.getName(), "http://127.0.0.1:" + server.getLocalPort()).start();
+        try {
+            take().answer("{'messages':[{'receipt':'r','event':{}}]}");
+            Call nack = take();
+            nack.answer("{'failed':[]}");
+            assertTrue(nack.body(), nack.body().contains("the handler called exit"));
+            assertEquals(3, process.waitFor());
+        } finally {
+            process.destroyForcibly();
+        }
+    }
 }
