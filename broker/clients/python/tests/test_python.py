@@ -247,6 +247,25 @@ class Threads(WithQueue, unittest.TestCase):
             self.queue.send(data, content_type="application/json").result()
         self.assertEqual([it.data for it in self.queue.receive(2).result()], [{"total": 40}, b"{"])
 
+    def test_calls_wait_for_room_in_turn(self):
+        gate, large = threading.Event(), "x" * 20_000
+        token = os.environ.get("MILLRACE_TOKEN", "none")
+        with millrace.Client(buffer_bytes=10_000, token=lambda: gate.wait() and token) as client:
+            queue, waiters = (
+                client.queue(self.queue.name),
+                client._sessions.current().producer.waiters,
+            )
+            queue.send("first")
+            threads = [threading.Thread(target=queue.send, args=[it]) for it in (large, "small")]
+            for count, thread in enumerate(threads, 1):
+                thread.start()
+                while thread.is_alive() and len(waiters) < count:
+                    time.sleep(0.01)
+            gate.set()
+            for thread in threads:
+                thread.join()
+        self.assertEqual(self.data(), ["first", large, "small"])
+
     def test_bad_arguments_fail_at_once(self):
         self.assertRaises(TypeError, self.queue.send, object())
         self.assertRaises(TypeError, self.queue.send, 1, priority=3)

@@ -59,7 +59,7 @@ class Producer:
         self.lock = threading.Condition()
         self.destinations: dict[str, _Destination] = {}
         self.unfinished: set[Future[Accepted]] = set()
-        self.waiters: set[_Waiter] = set()
+        self.waiters: list[_Waiter] = []
         self.is_closed = False
         self._bytes = 0
         self._held: Counter[str] = Counter()
@@ -72,11 +72,17 @@ class Producer:
         return not self._bytes or self._bytes + size <= limit + overdraft
 
     def _wait_for_room(self, waiter: _Waiter, size: int) -> Error | None:
-        self.waiters.add(waiter)
+        def may_enter() -> bool:
+            # In turn for each destination, so that small events cannot starve a large one.
+            first = next(it for it in self.waiters if it.path == waiter.path)
+            return first is waiter and self._has_room(waiter.path, size)
+
+        self.waiters.append(waiter)
         try:
-            self.lock.wait_for(lambda: waiter.error or self._has_room(waiter.path, size))
+            self.lock.wait_for(lambda: waiter.error or may_enter())
         finally:
             self.waiters.remove(waiter)
+            self.lock.notify_all()
         return waiter.error
 
     def add(self, path: str, body: bytes, key: str | None, is_bytes: bool) -> Future[Accepted]:

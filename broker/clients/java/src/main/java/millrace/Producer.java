@@ -2,7 +2,7 @@ package millrace;
 
 import com.google.gson.JsonObject;
 import java.util.HashMap;
-import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -27,7 +27,7 @@ final class Producer {
     private final Condition room = lock.newCondition();
     /** The bytes of each destination that has some. */
     private final Map<String, Long> held = new HashMap<>();
-    private final Set<Waiter> waiters = new HashSet<>();
+    private final Set<Waiter> waiters = new LinkedHashSet<>();
     private final Calls calls;
     private final Tracing tracing;
     private final long capacity;
@@ -85,6 +85,12 @@ final class Producer {
         room.signalAll();
     }
 
+    /** The calls for a destination wait in turn, so that small events cannot starve a large one. */
+    private boolean isNext(Waiter waiter) {
+        return waiters.stream().filter(it -> it.path.equals(waiter.path)).findFirst()
+            .orElseThrow() == waiter;
+    }
+
     private boolean hasRoom(String path, long size) {
         // A destination that holds little may exceed the limit, so a stuck one blocks no other.
         boolean holdsLittle = held.getOrDefault(path, 0L) * 32 < capacity;
@@ -97,7 +103,7 @@ final class Producer {
         lock.lock();
         try {
             waiters.add(waiter);
-            while (waiter.error == null && !hasRoom(path, size)) {
+            while (waiter.error == null && !(isNext(waiter) && hasRoom(path, size))) {
                 room.await();
             }
             if (waiter.error != null) {
@@ -113,6 +119,7 @@ final class Producer {
             throw new BufferFull();
         } finally {
             waiters.remove(waiter);
+            room.signalAll();
             lock.unlock();
         }
     }

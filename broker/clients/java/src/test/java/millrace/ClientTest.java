@@ -286,4 +286,25 @@ public class ClientTest {
             process.destroyForcibly();
         }
     }
+
+    @Test
+    public void callsWaitForRoomInTurn() throws Exception {
+        try (Client client = builder().bufferBytes(10_000).build()) {
+            MessageQueue queue = client.queue("q");
+            queue.send(EVENT);
+            Call first = take();
+            for (Event event : List.of(Event.text("large".repeat(4000)).build(), EVENT)) {
+                var thread = new Thread(() -> queue.send(event));
+                thread.start();
+                while (thread.isAlive() && !(LockSupport.getBlocker(thread) instanceof Condition)) {
+                    Thread.sleep(10);
+                }
+            }
+            first.answer(ACCEPTED);
+            Call second = take();
+            second.answer(ACCEPTED);
+            take().answer(ACCEPTED);
+            assertTrue(second.body().contains("large"));
+        }
+    }
 }
