@@ -57,7 +57,13 @@ func (c *Client) Flush(ctx context.Context) error {
 
 // Close stops the workers, waits for the buffered events, and closes the connections. If ctx ends
 // first, it abandons the workers' messages, fails the events, and returns an error.
+//
+// A handler must not call it, since it waits for the handlers: use [Worker.Stop]. It can refuse
+// such a call only if ctx comes from the handler's context.
 func (c *Client) Close(ctx context.Context) error {
+	if ctx.Value(handlerKey{c}) != nil {
+		return failure(ErrInvalidArgument, "a handler cannot close its client; stop the worker")
+	}
 	c.mu.Lock()
 	if !isClosed(c.closing) {
 		close(c.closing)

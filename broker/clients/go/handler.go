@@ -66,6 +66,9 @@ func (w *Worker) call(ctx context.Context, message *Message, report func(verdict
 	}
 }
 
+// handlerKey marks the contexts of a client's handlers.
+type handlerKey struct{ client *Client }
+
 // valuesOf hides the end of a context, since handlers go on for the grace period.
 type valuesOf struct{ context.Context }
 

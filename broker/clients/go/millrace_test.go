@@ -280,3 +280,17 @@ func TestAttributesMustBeUTF8(t *testing.T) {
 	_, err := queue.Send(background, millrace.Event{Key: "\ufffd"})
 	must(t, err)
 }
+
+func TestAHandlerCannotCloseItsClient(t *testing.T) {
+	client, queue := realQueue(t, millrace.Event{})
+	ctx, stop := context.WithCancel(background)
+	defer stop()
+	closed := make(chan error, 1)
+	handle := func(ctx context.Context, _ *millrace.Message) error {
+		closed <- client.Close(ctx)
+		stop()
+		return nil
+	}
+	must(t, queue.Worker(handle, millrace.WorkerOptions{Lease: time.Hour}).Run(ctx))
+	expect(t, <-closed, millrace.ErrInvalidArgument)
+}

@@ -59,7 +59,8 @@ type activity struct {
 func runPool(ctx context.Context, w *Worker) *Error {
 	client, t := w.queue.client, w.queue.client.transport
 	requestCtx, endRequests := context.WithCancel(client.ctx)
-	handlerCtx, endHandlers := context.WithCancel(valuesOf{ctx})
+	marked := context.WithValue(valuesOf{ctx}, handlerKey{client}, true)
+	handlerCtx, endHandlers := context.WithCancel(marked)
 	p := &pool{
 		Worker: w, requestCtx: requestCtx, handlerCtx: handlerCtx, results: make(chan func()),
 		// A frozen node must leave time to try the others before a lease ends.

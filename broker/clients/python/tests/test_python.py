@@ -266,6 +266,22 @@ class Threads(WithQueue, unittest.TestCase):
                 thread.join()
         self.assertEqual(self.data(), ["first", large, "small"])
 
+    def test_a_handler_cannot_close_its_client(self):
+        def blocking(_):
+            worker.stop()
+            self.assertRaises(RuntimeError, self.client.close)
+
+        async def awaiting(_):
+            worker.stop()
+            with self.assertRaises(RuntimeError):
+                await self.client.aclose()
+
+        for handler in (blocking, awaiting):
+            self.queue.send("one").result()
+            worker = self.queue.work(handler, lease=600)
+            worker.run()
+            self.assertEqual(self.stored(), [])
+
     def test_bad_arguments_fail_at_once(self):
         self.assertRaises(TypeError, self.queue.send, object())
         self.assertRaises(TypeError, self.queue.send, 1, priority=3)

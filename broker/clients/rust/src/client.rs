@@ -86,10 +86,13 @@ impl Client {
     }
 
     /// Stops the workers and flushes. Later calls fail with [`ErrorKind::Closed`], on all clones.
-    pub async fn close(&self) {
+    ///
+    /// It fails only in one of the client's handlers, for which it would wait.
+    pub async fn close(&self) -> Result<()> {
         // Handlers may still publish during their grace.
-        self.workers.close().await;
+        self.workers.close().await?;
         self.producer.ledger.close().await;
+        Ok(())
     }
 }
 

@@ -10,11 +10,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::{Failure, erase};
+use crate::handler::{Failure, Handler, erase};
 use crate::leases::Leases;
 use crate::message::Message;
 use crate::pool::{Options, Pool, interrupted};
 use crate::retry::{FOREVER, seconds};
+
+tokio::task_local! {
+    /// In a handler, the workers of its client.
+    static HANDLING: TaskTracker;
+}
 
 /// The running workers of a client.
 #[derive(Clone, Debug, Default)]
@@ -24,10 +29,17 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
-    pub(crate) async fn close(&self) {
+    pub(crate) async fn close(&self) -> Result<()> {
+        let is_handler = HANDLING.try_with(|it| TaskTracker::ptr_eq(it, &self.tasks));
+        if is_handler.unwrap_or(false) {
+            return Err(Error::invalid(
+                "a handler cannot close its client; stop the worker",
+            ));
+        }
         self.closing.cancel();
         self.tasks.close();
         self.tasks.wait().await;
+        Ok(())
     }
 }
 
@@ -122,8 +134,11 @@ impl Worker {
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         self.check()?;
-        let pool = Pool::new(self.leases, self.options, erase(self.queue, handler));
         let Workers { closing, tasks } = self.workers;
+        let (handler, own) = (erase(self.queue, handler), tasks.clone());
+        let marked: Handler =
+            Box::new(move |it| Box::pin(HANDLING.scope(own.clone(), handler(it))));
+        let pool = Pool::new(self.leases, self.options, marked);
         let mut task = pin!(tasks.spawn(pool.run(self.stops, closing)));
         let guard = StopOnDrop(self.handle);
         let stop = async {

@@ -48,7 +48,7 @@ async fn a_panic_is_a_nack_with_its_text() -> Outcome {
         detail.as_deref(),
         Some("the handler panicked: before the future")
     );
-    client.close().await;
+    client.close().await?;
     Ok(worker.await??)
 }
 
@@ -126,7 +126,7 @@ fn a_client_outlives_a_runtime() -> Outcome {
     runtime()?.block_on(async {
         assert_eq!(orphan.await?.sequence, 1);
         queue.send(Event::default()).await?;
-        client.close().await;
+        client.close().await?;
         Ok(())
     })
 }
@@ -197,5 +197,22 @@ async fn a_token_is_in_no_debug_output_or_error() -> Outcome {
     let (topic, worker) = (client.topic("any"), client.queue("any").worker());
     let shown = format!("{:?}", (builder, client, topic, worker, request, error));
     assert!(!shown.contains("secret"), "{shown}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_handler_cannot_close_its_client() -> Outcome {
+    let client = connect()?;
+    let (queue, _) = create(&client, json!({})).await?;
+    queue.send(Event::default()).await?;
+    let (seen, mut results) = mpsc::unbounded_channel();
+    let handler = move |_| {
+        let (client, seen) = (client.clone(), seen.clone());
+        async move { Ok(seen.send(client.close().await.map_err(|it| it.kind()))?) }
+    };
+    let mut got = None;
+    let shutdown = async { got = results.recv().await };
+    queue.worker().run_until(handler, shutdown).await?;
+    assert_eq!(got, Some(Err(ErrorKind::InvalidArgument)));
     Ok(())
 }

@@ -1,10 +1,14 @@
 // What the topics, queues and workers of a client share, and how it ends.
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { setImmediate } from 'node:timers/promises'
 import { ClosedError } from './errors.js'
 import type { Settings } from './options.js'
 import { Producer } from './producer.js'
 import { Transport } from './transport.js'
+
+/** Has the session of a handler until that returns, since what it starts inherits its context. */
+const handling = new AsyncLocalStorage<{ session?: Session }>()
 
 export class Session {
   readonly transport: Transport
@@ -35,6 +39,16 @@ export class Session {
     return ended.finally(() => this.#workers.delete(stop))
   }
 
+  /** Runs a handler, in which a close would wait for itself. */
+  async handle(call: () => unknown): Promise<unknown> {
+    const store: { session?: Session } = { session: this }
+    try {
+      return await handling.run(store, call)
+    } finally {
+      store.session = undefined
+    }
+  }
+
   async flush(): Promise<void> {
     await Promise.allSettled(this.#unfinished)
     // The application sees the results first, since it may exit after a flush.
@@ -42,6 +56,9 @@ export class Session {
   }
 
   close(): Promise<void> {
+    if (handling.getStore()?.session === this) {
+      return Promise.reject(new Error('a handler cannot close its client; stop the worker'))
+    }
     return (this.#closing ??= this.#close())
   }
 

@@ -289,7 +289,7 @@ export class Worker<T = unknown> {
     const handler = this.#handler
     try {
       await traced('process', this.#queue, message.event, async () => {
-        if (types.isGeneratorObject(await handler(message, signal))) {
+        if (types.isGeneratorObject(await this.#session.handle(() => handler(message, signal)))) {
           throw new TypeError('the handler returned a generator, whose code has not run')
         }
       })

@@ -176,3 +176,15 @@ test('JSON that was sent as bytes is parsed', async () => {
   assert.deepEqual([json.data, json.rawData], [{ total: 40 }, '{"total":40}'])
   assert.deepEqual(broken.data, Buffer.from('{'))
 })
+
+test('a handler cannot close its client', async () => {
+  const queue = await newQueue()
+  await queue.send()
+  let outcome: unknown
+  const worker = queue.work(async () => {
+    worker.stop()
+    outcome = await client.close().catch(String)
+  }, { leaseSeconds: 600 })
+  await worker.run()
+  assert.match(String(outcome), /a handler cannot close/)
+})

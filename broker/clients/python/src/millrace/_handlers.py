@@ -20,6 +20,12 @@ Handler = Callable[[Message], object]
 # The route that settles a message, and the fields of its request.
 Verdict = tuple[str, dict[str, Any]]
 DELAY_SECONDS_MAX = 3_162_240_000
+# Holds the owner of a handler until that returns, since tasks that it starts inherit its context.
+_owners: contextvars.ContextVar[list[object]] = contextvars.ContextVar("millrace_owners")
+
+
+def is_in_handler(owner: object) -> bool:
+    return owner in _owners.get([])
 
 
 class Retry(Exception):
@@ -49,17 +55,23 @@ def _check_result(result: object) -> None:
 class Handlers:
     """Created on the application's loop, and used from the I/O thread."""
 
-    def __init__(self, handler: Handler, queue_name: str) -> None:
-        self._handler, self._queue_name = handler, queue_name
+    def __init__(self, handler: Handler, queue_name: str, owner: object) -> None:
+        self._handler, self._queue_name, self._owner = handler, queue_name, owner
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
         self._is_async = inspect.iscoroutinefunction(handler)
         self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._threads = 0
         self._tasks: dict[Message, asyncio.Task[None]] = {}
 
-    def start(self, message: Message, running: int, done: Callable[[Verdict], None]) -> None:
-        """Calls the handler, and then `done` on any thread. `running` includes this call."""
-        context = self._context.copy()
+    def start(self, message: Message, running: int, report: Callable[[Verdict], None]) -> None:
+        """Calls the handler, and then `report` on any thread. `running` includes this call."""
+        context, owners = self._context.copy(), [self._owner]
+        context.run(_owners.set, owners)
+
+        def done(verdict: Verdict) -> None:
+            owners.clear()
+            report(verdict)
+
         if self._is_async:
             context.run(self._on_loop, message, None, done)
             return

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from ._errors import Closed
+from ._handlers import is_in_handler
 from ._pool import Pool
 from ._producer import Producer
 from ._runtime import Future, Runtime, is_io_thread
@@ -97,6 +98,8 @@ class Sessions:
             return self._session
 
     def close(self) -> Future[None]:
+        if is_in_handler(self):
+            raise RuntimeError("a handler cannot close its client; stop the worker")
         with _lock:
             session = self.started()
             if not session:

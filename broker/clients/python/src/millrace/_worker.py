@@ -74,7 +74,8 @@ class Worker:
         """Like `run`, but leaves signals to the application. Cancelling it stops without grace."""
         if self._stop:
             raise RuntimeError("a worker runs only once: call `work` again")
-        session, handlers = self._sessions.current(), Handlers(self._handler, self._queue)
+        session = self._sessions.current()
+        handlers = Handlers(self._handler, self._queue, self._sessions)
         pool = Pool(session.runtime, session.transport, self._path, self._options, handlers)
         self._stop = lambda grace: session.runtime.call(pool.stop, grace)
         if self._is_stopped:

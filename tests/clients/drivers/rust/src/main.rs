@@ -151,7 +151,7 @@ async fn plain_call(client: Client, it: Command) -> Result<Value, Error> {
     );
     match it.op.as_str() {
         "flush" => client.flush().await,
-        "close" => client.close().await,
+        "close" => client.close().await?,
         "receive" => {
             let messages = queue
                 .receive(it.max, Duration::from_secs(it.wait), lease)

@@ -90,6 +90,7 @@ public final class Client implements AutoCloseable {
     public void close() {
         List<Worker> running;
         synchronized (workers) {
+            workers.forEach(worker -> worker.pool.refuseHandler());
             isClosing = true;
             running = List.copyOf(workers);
         }

@@ -102,6 +102,14 @@ final class Pool {
         return isStopping;
     }
 
+    /** A close waits for the handlers, so one of them would wait for itself. */
+    synchronized void refuseHandler() {
+        if (jobs.stream().anyMatch(job -> job.thread == Thread.currentThread())) {
+            throw new IllegalStateException(
+                "a handler cannot close its client or worker; stop the worker");
+        }
+    }
+
     boolean hasEnded() {
         return tasks.isShutdown();
     }

@@ -7,7 +7,7 @@ import java.util.concurrent.ExecutionException;
 
 /** Calls a handler for the messages of a queue, and extends their leases meanwhile. */
 public final class Worker implements AutoCloseable {
-    private final Pool pool;
+    final Pool pool;
     private final Calls.Result<Void> end;
 
     private Worker(Client client, Pool pool) {
@@ -43,6 +43,7 @@ public final class Worker implements AutoCloseable {
     /** Stops the worker, and waits until its messages are settled. */
     @Override
     public void close() {
+        pool.refuseHandler();
         stop();
         end.join();
     }

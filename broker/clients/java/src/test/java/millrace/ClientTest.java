@@ -307,4 +307,21 @@ public class ClientTest {
             assertTrue(second.body().contains("large"));
         }
     }
+
+    @Test
+    public void aHandlerCannotCloseItsClientOrWorker() throws Exception {
+        try (Client client = builder().build()) {
+            var worker = new CompletableFuture<Worker>();
+            worker.complete(client.queue("q").worker(message -> {
+                worker.join().stop();
+                assertThrows(IllegalStateException.class, client::close);
+                assertThrows(IllegalStateException.class, worker.join()::close);
+                throw new RejectException("both refused");
+            }).lease(Duration.ofHours(1)).start());
+            take().answer("{'messages':[{'receipt':'r','event':{}}]}");
+            Call reject = take();
+            reject.answer("{'failed':[]}");
+            assertTrue(reject.body(), reject.body().contains("both refused"));
+        }
+    }
 }
