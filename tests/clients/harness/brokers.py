@@ -102,10 +102,11 @@ class Node:
 
 
 def start(stack: ExitStack, binary: str, count: int = 1, *flags: str) -> list[Node]:
-    """One node or a cluster, ready. It has two balanced groups unless it is held at a format."""
+    """One node or a cluster, ready. It has two balanced groups unless the flags say otherwise."""
     peers = {number: reserve_port(stack) for number in range(1, count + 1)}
     members = ",".join(f"{number}={HOST}:{port}" for number, port in peers.items())
-    layout = [] if "--format-version-max" in flags else ["--groups", "2", "--balance"]
+    has_layout = "--format-version-max" in flags or "--groups" in flags
+    layout = [] if has_layout else ["--groups", "2", "--balance"]
     nodes = []
     for number, peer in peers.items():
         cluster = ["--node", str(number), "--cluster", members] if count > 1 else []

@@ -67,7 +67,8 @@ def a_cluster_that_is_held_at_an_old_format_works(scene: Scene):
 def a_released_broker_works(scene: Scene):
     if not (binary := os.environ.get("RELEASED_BIN")):
         raise Skipped("needs RELEASED_BIN")
-    scene.start_brokers(binary=os.path.abspath(binary))
+    # With more groups it spreads the queues, and a full one elsewhere does not refuse a publish.
+    scene.start_brokers(1, "--groups", "1", binary=os.path.abspath(binary))
     work_without_the_new_features(scene)
 
 
