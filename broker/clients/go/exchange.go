@@ -85,6 +85,13 @@ func exchange(caller context.Context, conns *http.Transport, node string, r requ
 
 // watch ends a long poll with a half-close. Unlike a close, that lets a response on its way arrive.
 func (l *pollLine) watch(ctx context.Context, conn net.Conn) {
+	young := time.NewTimer(pollAgeMin)
+	defer young.Stop()
+	select {
+	case <-ctx.Done():
+		return
+	case <-young.C:
+	}
 	select {
 	case <-ctx.Done():
 	case <-l.hangUp:

@@ -10,6 +10,8 @@ const (
 	pollSecondsMax = 20
 	// Between the starts of two long polls that return nothing.
 	pollInterval = 500 * time.Millisecond
+	// A stop leaves a younger poll alone: the broker may be leasing, which a repetition can miss.
+	pollAgeMin = time.Second
 )
 
 type receiver struct {

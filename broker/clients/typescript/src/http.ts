@@ -5,7 +5,10 @@ import https from 'node:https'
 import type { TLSSocket } from 'node:tls'
 import { BadAddressError, CertificateError, fromProblem, UnavailableError } from './errors.js'
 import type { MillraceError, Problem } from './errors.js'
-import { milliseconds } from './time.js'
+import { milliseconds, now } from './time.js'
+
+// A stop leaves a younger poll alone: the broker may be leasing, which a repetition can miss.
+const POLL_AGE_SECONDS = 1
 
 export interface Request {
   method: string
@@ -77,14 +80,18 @@ export function exchange(agent: http.Agent, url: string, request: Request & { ti
   let isConnected = false
   let isDone = false
   let timer: NodeJS.Timeout | undefined
+  let hangUpTimer: NodeJS.Timeout | undefined
+  const began = now()
   const allow = (seconds: number) => {
     clearTimeout(timer)
     if (isDone) return
     timer = setTimeout(() => outgoing.destroy(new Error('timed out')), milliseconds(seconds))
   }
   const abort = () => outgoing.destroy(new Error('cancelled'))
-  const halfClose = () => {
-    if (!isConnected) return abort()
+  const halfClose = (): void => {
+    if (!isConnected) return void abort()
+    const early = began + POLL_AGE_SECONDS - now()
+    if (early > 0) return void (hangUpTimer = setTimeout(halfClose, milliseconds(early)))
     if (outgoing.writableFinished) outgoing.socket?.end()
     else outgoing.once('finish', () => isDone || outgoing.socket?.end())
     allow(timeout)
@@ -121,6 +128,7 @@ export function exchange(agent: http.Agent, url: string, request: Request & { ti
     if (hangUp?.aborted) abort()
   }).finally(() => {
     isDone = true
+    clearTimeout(hangUpTimer)
     clearTimeout(timer)
     signal?.removeEventListener('abort', abort)
     hangUp?.removeEventListener('abort', halfClose)

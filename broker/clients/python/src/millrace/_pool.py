@@ -18,6 +18,8 @@ from ._transport import Line, Retries, Transport, backoff
 POLL_SECONDS_MAX = 20
 # Between the starts of two long polls that return nothing.
 POLL_INTERVAL_MIN = 0.5
+# A stop leaves a younger poll alone: the broker may be leasing, which a repetition can miss.
+POLL_AGE_MIN = 1
 # How long the message of a cancelled handler stays leased, so that the handler can return first.
 WIND_DOWN_SECONDS = 5
 RELEASE: Verdict = ("release", {})
@@ -67,6 +69,7 @@ class Pool:
         self._changed, self._wake_receiver = asyncio.Event(), asyncio.Event()
         self._is_receiving = self._takes_acks = self._is_polling = False
         self._is_acking = self._is_extending = False
+        self._poll_sent = 0.0
         # The name of a receive, and whether one with that name may have leased messages.
         self._attempt, self._may_hold_leases = str(uuid.uuid4()), False
         self._grace_ends: float | None = None
@@ -76,9 +79,14 @@ class Pool:
         ends = time.monotonic() + (self._options.grace if grace is None else grace)
         self._grace_ends = min(ends, self._grace_ends or math.inf)
         if self._is_polling:
-            self._polls.hang_up()
+            delay = self._poll_sent + POLL_AGE_MIN - time.monotonic()
+            asyncio.get_running_loop().call_later(delay, self._end_poll)
         self._changed.set()
         self._wake_receiver.set()
+
+    def _end_poll(self) -> None:
+        if self._is_polling:
+            self._polls.hang_up()
 
     async def run(self) -> None:
         self._is_receiving = True
@@ -344,7 +352,8 @@ class Pool:
             fields["attempt"] = self._attempt
         if wait:
             self._leave_acks()
-        self._is_polling, sent = wait > 0, time.monotonic()
+        self._is_polling = wait > 0
+        self._poll_sent = sent = time.monotonic()
         try:
             response = await self._leases.post(
                 "receive", fields, None if is_stopping else self._polls
