@@ -242,6 +242,46 @@ class Threads(WithQueue, unittest.TestCase):
         self.client.close()
         self.assertRaises(millrace.Closed, self.queue.send, 1)
 
+    def test_json_that_was_sent_as_bytes_is_parsed(self):
+        for data in (b'{"total":40}', b"{"):
+            self.queue.send(data, content_type="application/json").result()
+        self.assertEqual([it.data for it in self.queue.receive(2).result()], [{"total": 40}, b"{"])
+
+    def test_calls_wait_for_room_in_turn(self):
+        gate, large = threading.Event(), "x" * 20_000
+        token = os.environ.get("MILLRACE_TOKEN", "none")
+        with millrace.Client(buffer_bytes=10_000, token=lambda: gate.wait() and token) as client:
+            queue, waiters = (
+                client.queue(self.queue.name),
+                client._sessions.current().producer.waiters,
+            )
+            queue.send("first")
+            threads = [threading.Thread(target=queue.send, args=[it]) for it in (large, "small")]
+            for count, thread in enumerate(threads, 1):
+                thread.start()
+                while thread.is_alive() and len(waiters) < count:
+                    time.sleep(0.01)
+            gate.set()
+            for thread in threads:
+                thread.join()
+        self.assertEqual(self.data(), ["first", large, "small"])
+
+    def test_a_handler_cannot_close_its_client(self):
+        def blocking(_):
+            worker.stop()
+            self.assertRaises(RuntimeError, self.client.close)
+
+        async def awaiting(_):
+            worker.stop()
+            with self.assertRaises(RuntimeError):
+                await self.client.aclose()
+
+        for handler in (blocking, awaiting):
+            self.queue.send("one").result()
+            worker = self.queue.work(handler, lease=600)
+            worker.run()
+            self.assertEqual(self.stored(), [])
+
     def test_bad_arguments_fail_at_once(self):
         self.assertRaises(TypeError, self.queue.send, object())
         self.assertRaises(TypeError, self.queue.send, 1, priority=3)

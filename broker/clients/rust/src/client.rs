@@ -21,7 +21,7 @@ use crate::worker::{Worker, Workers};
 
 /// A connection to a broker. Clones are cheap, and share the buffer and the connections.
 ///
-/// Its futures need a tokio runtime with time and I/O enabled.
+/// Its futures need a tokio runtime with time enabled. Each thread may have its own.
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<Transport>,
@@ -86,10 +86,13 @@ impl Client {
     }
 
     /// Stops the workers and flushes. Later calls fail with [`ErrorKind::Closed`], on all clones.
-    pub async fn close(&self) {
+    ///
+    /// It fails only in one of the client's handlers, for which it would wait.
+    pub async fn close(&self) -> Result<()> {
         // Handlers may still publish during their grace.
-        self.workers.close().await;
+        self.workers.close().await?;
         self.producer.ledger.close().await;
+        Ok(())
     }
 }
 
@@ -166,6 +169,7 @@ impl Queue {
             "max": max,
             "wait_seconds": seconds(wait),
             "visibility_seconds": lease.map(seconds),
+            "attempt": (!wait.is_zero()).then(|| uuid::Uuid::new_v4().to_string()),
         });
         let deadline = Instant::now() + self.client.transport.timeout + wait.min(FOREVER);
         let mut retries = Retries::until(deadline, false);

@@ -106,8 +106,11 @@ export class Client {
   }
 }
 
-const pathOf = (kind: string, name: string) =>
-  `/v1/${kind}/${encodeURIComponent(name).replaceAll('%3A', ':')}`
+function pathOf(kind: string, name: string): string {
+  // A URL resolves these, which would make a request one for another route.
+  if (name === '.' || name === '..') throw new RangeError('a name cannot be . or ..')
+  return `/v1/${kind}/${encodeURIComponent(name).replaceAll('%3A', ':')}`
+}
 
 async function produce(
   session: Session, kind: string, name: string, data: unknown, options: EventOptions,
@@ -165,7 +168,8 @@ export class Queue<T = unknown> {
   /** Leases messages. Nothing extends these leases. */
   async receive(options: ReceiveOptions = {}): Promise<Message<T>[]> {
     const { max = 1, waitSeconds: wait = 0, leaseSeconds, signal } = options
-    const fields = { max, wait_seconds: wait, visibility_seconds: leaseSeconds }
+    const attempt = wait ? randomUUID() : undefined
+    const fields = { max, wait_seconds: wait, visibility_seconds: leaseSeconds, attempt }
     const deadline = now() + this.#session.transport.settings.timeout + wait
     return new Retries(deadline, { signal, harmless: true }).run(async () => {
       const response = await this.#routes.post('receive', fields, { wait, signal })

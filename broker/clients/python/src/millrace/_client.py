@@ -153,6 +153,9 @@ class _Destination:
     _KIND: str
 
     def __init__(self, client: Client, name: str) -> None:
+        # A URL resolves these, which would make a request one for another route.
+        if name in (".", ".."):
+            raise ValueError("a name cannot be . or ..")
         self.name, self._client = name, client
         self._path = f"/v1/{self._KIND}/{quote(name, safe=':')}"
 
@@ -233,7 +236,8 @@ class Queue(_Destination):
         Nothing extends these leases. Cancelling the future ends the wait.
         """
         session = self._client._sessions.current()
-        fields = {"max": max, "wait_seconds": wait, "visibility_seconds": lease}
+        name = str(uuid.uuid4()) if wait else None
+        fields = {"max": max, "wait_seconds": wait, "visibility_seconds": lease, "attempt": name}
 
         async def call() -> list[Message]:
             leases = Leases(session.transport, self._path)

@@ -18,6 +18,8 @@ from ._transport import Line, Retries, Transport, backoff
 POLL_SECONDS_MAX = 20
 # Between the starts of two long polls that return nothing.
 POLL_INTERVAL_MIN = 0.5
+# A stop leaves a younger poll alone: the broker may be leasing, which a repetition can miss.
+POLL_AGE_MIN = 1
 # How long the message of a cancelled handler stays leased, so that the handler can return first.
 WIND_DOWN_SECONDS = 5
 RELEASE: Verdict = ("release", {})
@@ -67,6 +69,9 @@ class Pool:
         self._changed, self._wake_receiver = asyncio.Event(), asyncio.Event()
         self._is_receiving = self._takes_acks = self._is_polling = False
         self._is_acking = self._is_extending = False
+        self._poll_sent = 0.0
+        # The name of a receive, and whether one with that name may have leased messages.
+        self._attempt, self._may_hold_leases = str(uuid.uuid4()), False
         self._grace_ends: float | None = None
         self._error: BaseException | None = None
 
@@ -74,9 +79,14 @@ class Pool:
         ends = time.monotonic() + (self._options.grace if grace is None else grace)
         self._grace_ends = min(ends, self._grace_ends or math.inf)
         if self._is_polling:
-            self._polls.hang_up()
+            delay = self._poll_sent + POLL_AGE_MIN - time.monotonic()
+            asyncio.get_running_loop().call_later(delay, self._end_poll)
         self._changed.set()
         self._wake_receiver.set()
+
+    def _end_poll(self) -> None:
+        if self._is_polling:
+            self._polls.hang_up()
 
     async def run(self) -> None:
         self._is_receiving = True
@@ -284,7 +294,7 @@ class Pool:
                 self._lose(job, code)
 
     async def _receive_until_stopped(self) -> None:
-        attempt, failures, may_hold_leases = self._new_attempt(), 0, False
+        failures = 0
         try:
             while self._grace_ends is None:
                 self._takes_acks = True
@@ -292,49 +302,44 @@ class Pool:
                     await wait_for(self._wake_receiver)
                     continue
                 try:
-                    pause = await self._receive(attempt)
-                    attempt, failures, may_hold_leases = self._new_attempt(), 0, False
+                    pause = await self._receive()
+                    failures = 0
                 except Error as error:
                     if not error._transient:
                         raise
                     if self._grace_ends is None:
                         warn(f"retrying requests to {self._path}", error)
                     failures += 1
-                    may_hold_leases |= error._in_doubt or error.status == 503
                     asked = 0 if error.status == 503 else min(error.retry_after, 30)
                     pause = max(backoff(failures), asked)
                 if pause > 0 and self._grace_ends is None:
                     self._leave_acks()
                     await wait_for(self._wake_receiver, pause)
             self._leave_acks()
-            if attempt and may_hold_leases:
-                await self._recover(attempt)
+            if self._may_hold_leases:
+                await self._recover()
         finally:
             self._is_receiving = False
             self._leave_acks()
-
-    def _new_attempt(self) -> str | None:
-        """A name is used up by its response: after a release it would repeat a receipt."""
-        return str(uuid.uuid4()) if self._options.ordered else None
 
     def _leave_acks(self) -> None:
         """No receive leaves soon, so acks need a request of their own."""
         self._takes_acks = False
         self._changed.set()
 
-    async def _recover(self, attempt: str) -> None:
-        """At a stop, asks what a receive without a response has leased, in order to release it."""
+    async def _recover(self) -> None:
+        """At a stop, asks what the last receive has leased, in order to release it."""
         for _ in self._transport.settings.urls:
             try:
-                await self._receive(attempt)
+                await self._receive()
                 return
             except Error as error:
                 log.debug("cannot repeat the last receive of %s: %s", self._path, error)
 
-    async def _receive(self, attempt: str | None) -> float:
+    async def _receive(self) -> float:
         """Makes one attempt. Returns how long to pause before the next."""
         options, is_stopping = self._options, self._grace_ends is not None
-        fields: dict[str, Any] = {"max": max(self._free_slots(), 1), "attempt": attempt}
+        fields: dict[str, Any] = {"max": max(self._free_slots(), 1)}
         if options.ordered:
             fields["max_per_key" if self._transport.supports("max_per_key") else "max"] = 1
         acks, self._acks = self._acks, []
@@ -342,15 +347,21 @@ class Pool:
         # Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
         wait = 0 if acks or is_stopping else min(options.lease // 3, POLL_SECONDS_MAX)
         fields |= {"wait_seconds": wait, "visibility_seconds": options.lease}
+        # A name costs the acks a commit of their own, so a busy unordered worker goes without.
+        if options.ordered or wait or self._may_hold_leases:
+            fields["attempt"] = self._attempt
         if wait:
             self._leave_acks()
-        self._is_polling, sent = wait > 0, time.monotonic()
+        self._is_polling = wait > 0
+        self._poll_sent = sent = time.monotonic()
         try:
             response = await self._leases.post(
                 "receive", fields, None if is_stopping else self._polls
             )
             messages = [Message(it) for it in response.field("messages")]
         except Error as error:
+            if "attempt" in fields and (error._in_doubt or error.status == 503):
+                self._may_hold_leases = True
             if acks:
                 self._spawn(self._send(acks, ("ack", {}), in_doubt=True))
             if "max_per_key" not in fields:
@@ -362,6 +373,11 @@ class Pool:
             raise
         finally:
             self._is_polling = False
+        # An interrupted poll can come back empty although the leader has leased.
+        self._may_hold_leases = wait > 0 and not messages and self._grace_ends is not None
+        if not self._may_hold_leases:
+            # A name is used up by its response: after a release it would repeat a receipt.
+            self._attempt = str(uuid.uuid4())
         self._confirm(acks, response.body.get("failed", []))
         now = time.monotonic()
         self._jobs += [_Job(message, sent, now) for message in messages]

@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import math
 import threading
 import time
 import uuid
@@ -32,6 +33,8 @@ class _Event:
     is_bytes: bool
     since: float = field(default_factory=time.monotonic)
     future: Future[Accepted] = field(default_factory=Future)
+    entered: float = field(default_factory=time.monotonic)
+    first_refused: float = math.inf
     refusals: int = 0
     not_before: float = 0
 
@@ -56,7 +59,7 @@ class Producer:
         self.lock = threading.Condition()
         self.destinations: dict[str, _Destination] = {}
         self.unfinished: set[Future[Accepted]] = set()
-        self.waiters: set[_Waiter] = set()
+        self.waiters: list[_Waiter] = []
         self.is_closed = False
         self._bytes = 0
         self._held: Counter[str] = Counter()
@@ -69,11 +72,17 @@ class Producer:
         return not self._bytes or self._bytes + size <= limit + overdraft
 
     def _wait_for_room(self, waiter: _Waiter, size: int) -> Error | None:
-        self.waiters.add(waiter)
+        def may_enter() -> bool:
+            # In turn for each destination, so that small events cannot starve a large one.
+            first = next(it for it in self.waiters if it.path == waiter.path)
+            return first is waiter and self._has_room(waiter.path, size)
+
+        self.waiters.append(waiter)
         try:
-            self.lock.wait_for(lambda: waiter.error or self._has_room(waiter.path, size))
+            self.lock.wait_for(lambda: waiter.error or may_enter())
         finally:
             self.waiters.remove(waiter)
+            self.lock.notify_all()
         return waiter.error
 
     def add(self, path: str, body: bytes, key: str | None, is_bytes: bool) -> Future[Accepted]:
@@ -133,7 +142,7 @@ class _Destination:
         self.waiting: deque[_Event] = deque()
         self.arrived = asyncio.Event()
         self.is_resting = False
-        self._last_accepted = self._last_progress = 0.0
+        self._last_accepted = 0.0
         # The batches since the last progress.
         self._stalls = 0
         self._was_refused = False
@@ -160,7 +169,7 @@ class _Destination:
 
     def _deadline(self, event: _Event) -> float:
         """Waiting behind events that the broker accepts uses up no time."""
-        since = max(event.since, self._last_progress if event.refusals else self._last_accepted)
+        since = event.since if event.refusals else max(event.since, self._last_accepted)
         return since + self._transport.settings.timeout
 
     def _take(self, now: float) -> list[_Event]:
@@ -221,10 +230,12 @@ class _Destination:
         if accepted:
             self._last_accepted = now
         self._stalls += 1
-        # A topic's other events may go to other queues, so only a refused one shows new room.
-        is_queue = self._path.startswith("/v1/queues/")
-        if any(type(it) is Accepted and (is_queue or event.refusals) for event, it in pairs):
-            self._last_progress, self._stalls = now, 0
+        # Other events may go to other queues or partitions: only a refused one shows new room.
+        if entered := [
+            event.entered for event, it in pairs if type(it) is Accepted and event.refusals
+        ]:
+            self._stalls = 0
+            self._restart_timeouts(batch, min(entered), now)
         outcomes: list[tuple[_Event, Accepted | Error]] = []
         again = []
         # One pause for all, so that they share their next request.
@@ -242,6 +253,7 @@ class _Destination:
             ):
                 event.since = self._deadline(event) - self._transport.settings.timeout
                 event.not_before = due
+                event.first_refused = min(event.first_refused, now)
                 event.refusals += 1
                 self._was_refused = True
                 again.append(event)
@@ -250,6 +262,13 @@ class _Destination:
                 outcomes.append((event, errors.unknown(result) if is_unknown else result))
         self._put_back(again)
         return outcomes
+
+    def _restart_timeouts(self, batch: list[_Event], entered: float, now: float) -> None:
+        """Ignores an event that entered after the first refusal, so that every wait ends."""
+        with self._producer.lock:
+            for event in (*batch, *self.waiting):
+                if event.refusals and entered <= event.first_refused:
+                    event.since = now
 
     def _put_back(self, events: list[_Event]) -> None:
         with self._producer.lock:

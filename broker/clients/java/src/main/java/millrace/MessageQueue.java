@@ -6,6 +6,7 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import millrace.MillraceException.LeaseLost;
 import millrace.MillraceException.OutcomeUnknown;
@@ -22,7 +23,7 @@ public final class MessageQueue {
     MessageQueue(Client client, String name) {
         this.client = client;
         this.name = name;
-        leases = new Leases(client.transport, "/v1/queues/" + Request.escape(name),
+        leases = new Leases(client.transport, "/v1/queues/" + Request.segment(name),
             client.transport.settings.requestTimeout());
     }
 
@@ -55,11 +56,14 @@ public final class MessageQueue {
         var fields = new JsonObject();
         fields.addProperty("max", max);
         fields.addProperty("visibility_seconds", Time.whole(lease, "lease"));
+        if (!wait.isZero()) {
+            fields.addProperty("attempt", UUID.randomUUID().toString());
+        }
         var retries = new Retries(client.deadline() + seconds, false);
         return client.calls.read(() -> {
             while (true) {
                 try {
-                    return Message.listOf(leases.receive(fields, seconds).list("messages"));
+                    return Message.listOf(leases.receive(fields, seconds));
                 } catch (MillraceException error) {
                     retries.after(error);
                 }

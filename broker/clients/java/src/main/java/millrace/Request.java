@@ -33,7 +33,19 @@ public final class Request {
         return new Builder(method.toUpperCase(Locale.ROOT), path);
     }
 
+    static String segment(String name) {
+        // A proxy may resolve these, which would make a request one for another route.
+        if (name.equals(".") || name.equals("..")) {
+            throw new IllegalArgumentException("a name cannot be . or ..");
+        }
+        return escape(name);
+    }
+
     static String escape(String text) {
+        // The URL encoder would write a question mark instead.
+        if (!StandardCharsets.UTF_8.newEncoder().canEncode(text)) {
+            throw new IllegalArgumentException("a string has an unpaired surrogate");
+        }
         return URLEncoder.encode(text, StandardCharsets.UTF_8)
             .replace("+", "%20").replace("%3A", ":");
     }

@@ -232,4 +232,96 @@ public class ClientTest {
             assertTrue(nack.body(), nack.body().contains("StackOverflowError: deep"));
         }
     }
+
+    @Test
+    public void anUnpairedSurrogateIsRefusedEverywhere() {
+        String bad = "a\ud800";
+        try (Client client = builder().build()) {
+            for (var event : List.of(Event.empty().id(bad), Event.empty().key(bad),
+                    Event.empty().extension("a", bad), Event.empty().extension(bad, 1))) {
+                assertThrows(IllegalArgumentException.class,
+                    () -> client.topic("t").publish(event.build()));
+            }
+            assertThrows(IllegalArgumentException.class,
+                () -> Request.builder("GET", "/").query("key", bad));
+        }
+    }
+
+    @Test
+    public void dataIsExactAndJsonAlsoIfItCameAsBytes() throws Exception {
+        String exact = "{'a': ['\\\\', '\\'}:,'], 'n': 184467440737095516160}";
+        try (Client client = builder().build()) {
+            var received = client.queue("q").receive(2, Duration.ZERO);
+            take().answer("{'messages':[{'receipt':'a','event':{'data':" + exact + "}},"
+                + "{'receipt':'b','event':{'datacontenttype':'application/json',"
+                + "'data_base64':'eyJ0b3RhbCI6NDB9'}}]}");
+            assertEquals(exact.replace('\'', '"'), received.join().get(0).text());
+            Message bytes = received.join().get(1);
+            assertEquals(40, bytes.data(JsonObject.class).get("total").getAsInt());
+            assertEquals("{\"total\":40}", bytes.data().toString());
+        }
+    }
+
+    /** A program whose handler ends the JVM. */
+    public static final class Exiting {
+        public static void main(String[] args) throws InterruptedException {
+            Client.builder().urls(args[0]).timeout(Duration.ofMinutes(5))
+                .requestTimeout(Duration.ofSeconds(100)).build().queue("q")
+                .worker(message -> System.exit(3)).lease(Duration.ofHours(1)).run();
+        }
+    }
+
+    @Test
+    public void anExitInAHandlerIsANack() throws Exception {
+        Process process = new ProcessBuilder(System.getProperty("java.home") + "/bin/java",
+            "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
+            Exiting.class.getName(), "http://127.0.0.1:" + server.getLocalPort()).start();
+        try {
+            take().answer("{'messages':[{'receipt':'r','event':{}}]}");
+            Call nack = take();
+            nack.answer("{'failed':[]}");
+            assertTrue(nack.body(), nack.body().contains("the handler called exit"));
+            assertEquals(3, process.waitFor());
+        } finally {
+            process.destroyForcibly();
+        }
+    }
+
+    @Test
+    public void callsWaitForRoomInTurn() throws Exception {
+        try (Client client = builder().bufferBytes(10_000).build()) {
+            MessageQueue queue = client.queue("q");
+            queue.send(EVENT);
+            Call first = take();
+            for (Event event : List.of(Event.text("large".repeat(4000)).build(), EVENT)) {
+                var thread = new Thread(() -> queue.send(event));
+                thread.start();
+                while (thread.isAlive() && !(LockSupport.getBlocker(thread) instanceof Condition)) {
+                    Thread.sleep(10);
+                }
+            }
+            first.answer(ACCEPTED);
+            Call second = take();
+            second.answer(ACCEPTED);
+            take().answer(ACCEPTED);
+            assertTrue(second.body().contains("large"));
+        }
+    }
+
+    @Test
+    public void aHandlerCannotCloseItsClientOrWorker() throws Exception {
+        try (Client client = builder().build()) {
+            var worker = new CompletableFuture<Worker>();
+            worker.complete(client.queue("q").worker(message -> {
+                worker.join().stop();
+                assertThrows(IllegalStateException.class, client::close);
+                assertThrows(IllegalStateException.class, worker.join()::close);
+                throw new RejectException("both refused");
+            }).lease(Duration.ofHours(1)).start());
+            take().answer("{'messages':[{'receipt':'r','event':{}}]}");
+            Call reject = take();
+            reject.answer("{'failed':[]}");
+            assertTrue(reject.body(), reject.body().contains("both refused"));
+        }
+    }
 }
