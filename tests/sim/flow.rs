@@ -84,7 +84,7 @@ impl Leased {
     }
 }
 
-/// What the leases of an entry tell about it once the queue is empty.
+/// The history of an entry, derived from its leases after the queue has drained.
 struct Entry {
     key: u64,
     /// When its send was acknowledged.

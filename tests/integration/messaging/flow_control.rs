@@ -350,6 +350,22 @@ fn only_a_file_that_names_the_pause_ends_it() {
 }
 
 #[test]
+fn a_long_reason_is_refused_with_its_unit() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "jobs");
+    let body = json!({"receipts": [], "reason": "x".repeat(257)});
+    for verb in ["nack", "reject"] {
+        let response = client.post(&format!("/v1/queues/jobs/{verb}"), &body);
+        let problem = response.refused(422, "out_of_range");
+        assert_eq!(
+            problem["errors"][0]["detail"],
+            "must have at most 256 bytes, got 257"
+        );
+    }
+}
+
+#[test]
 fn flow_control_waits_for_the_upgrade() {
     let broker = Broker::start_with_flags(&["--format-version-max", "2"]);
     let client = broker.client();

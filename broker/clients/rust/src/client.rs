@@ -87,7 +87,7 @@ impl Client {
 
     /// Stops the workers and flushes. Later calls fail with [`ErrorKind::Closed`], on all clones.
     ///
-    /// It fails only in one of the client's handlers, for which it would wait.
+    /// Returns an error if called from one of this client's handlers, since it waits for them.
     pub async fn close(&self) -> Result<()> {
         // Handlers may still publish during their grace.
         self.workers.close().await?;

@@ -93,7 +93,7 @@ impl Answer {
         self.error.map_or(Ok(self.response), Err)
     }
 
-    /// The document that every successful response of a route has.
+    /// Parses the JSON body of a successful response, or returns the error of a failed one.
     pub(crate) fn parse<T: DeserializeOwned>(self) -> Result<T> {
         self.success()?.json().map_err(|_| not_a_broker())
     }

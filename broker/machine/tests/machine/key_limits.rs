@@ -237,7 +237,8 @@ proptest! {
                 Step::HandOver(most) => run.all.hand_over(QUEUE, most, false),
                 Step::Reopen => run.home().reopen(),
             }
-            if run.all.groups.values().any(|it| it.machine.revision() < run.all.catalog().revision) {
+            let revision = run.all.catalog().revision;
+            if run.all.groups.values().any(|it| it.machine.revision() < revision) {
                 run.adopt();
                 // A queue returns to a group only after its old rows have been swept.
                 run.all.tick();

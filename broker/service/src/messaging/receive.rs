@@ -32,7 +32,7 @@ use crate::{Attempt, Context, Messaging, Principal, ServiceError};
 pub struct ReceiveRequest {
     /// Most messages.
     pub max: u32,
-    /// Most messages with the same key; only for a FIFO queue.
+    /// The maximum number of messages with the same key. Only FIFO queues support it.
     pub max_per_key: Option<u32>,
     /// How long to wait for the first, in seconds; the queue's own time when there is none.
     pub wait_seconds: Option<u32>,

@@ -3,7 +3,9 @@
 use futures::future::join_all;
 use millrace_model::log::command::{Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::Settled;
-use millrace_model::{Feature, FormatVersion, Receipt, Refusal, limit, messaging::partition};
+use millrace_model::{
+    Feature, FormatVersion, Problem, Receipt, Refusal, limit, messaging::partition,
+};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -92,7 +94,8 @@ impl SettleAction {
         );
         if bytes > most {
             let detail = format!("must have at most {most} bytes, got {bytes}");
-            return Err(ServiceError::problem("/reason", "out_of_range", detail));
+            // A list, so that the response has `errors`, as those of other range checks do.
+            return ServiceError::check(vec![Problem::new("/reason", "out_of_range", detail)]);
         }
         match self {
             Self::Ack { .. }

@@ -97,7 +97,7 @@ impl Pool {
         });
     }
 
-    /// Extends all leases when a third of the oldest has passed.
+    /// Extends the held leases once the oldest has used a third of its duration.
     pub(super) fn extend_if_due(&mut self, now: Instant) {
         if self.extender.is_busy {
             return;

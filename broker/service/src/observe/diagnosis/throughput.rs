@@ -95,7 +95,7 @@ impl Throughput {
         same.last().map_or(0, |first| last.at - first.at)
     }
 
-    /// The seconds since an earlier sample found no ready message, if one did.
+    /// Seconds since the last earlier sample without ready messages; `None` if there is none.
     pub(super) fn ready_seconds(&self) -> Option<u64> {
         let (last, earlier) = self.0.split_last()?;
         let drained = earlier.iter().rfind(|it| it.is_drained)?;
