@@ -220,14 +220,12 @@ impl Waiting {
     }
 }
 
-/// A request that was sent. If it was sent with `cancels`, dropping it cancels the request at the
-/// peer.
+/// A request that was sent.
 #[derive(Debug)]
 pub struct Sent {
     id: u64,
     answer: oneshot::Receiver<Frame>,
     connection: Arc<Connection>,
-    cancels: bool,
 }
 
 impl Sent {
@@ -241,7 +239,6 @@ impl Sent {
         let Ok(Ok(frame)) = answer else {
             return Err(NoAnswer::Lost);
         };
-        self.cancels = false;
         match frame.kind {
             Kind::Reply => Ok(frame.body),
             Kind::Overloaded => Err(NoAnswer::Overloaded),
@@ -250,16 +247,18 @@ impl Sent {
             )),
         }
     }
+
+    /// Asks the peer to stop working on the request. If it has finished, its answer still arrives.
+    pub async fn cancel(&self) {
+        let cancel = Outgoing::new(Kind::Cancel, self.id, Bytes::new());
+        // A closed connection has ended its requests.
+        let _ = self.connection.frames.send(cancel).await;
+    }
 }
 
 impl Drop for Sent {
     fn drop(&mut self) {
-        let waited = self.connection.waiting.take(self.id).is_some();
-        if waited && self.cancels {
-            let cancel = Outgoing::new(Kind::Cancel, self.id, Bytes::new());
-            // When too much waits the peer finds out by itself, at the end of the poll.
-            let _ = self.connection.frames.try_send(cancel);
-        }
+        self.connection.waiting.take(self.id);
     }
 }
 
@@ -289,8 +288,7 @@ impl Connection {
         connection
     }
 
-    /// Sends a request whose body is `parts`, one after the other; `cancels` tells the peer when
-    /// nobody waits for the answer any more.
+    /// Sends a request whose body is `parts`, one after the other.
     ///
     /// # Errors
     /// [`NoAnswer::Unsent`] when the connection is closed, has no room before `deadline`, or the
@@ -299,7 +297,6 @@ impl Connection {
         self: &Arc<Self>,
         verb: u8,
         parts: Vec<Bytes>,
-        cancels: bool,
         deadline: Instant,
     ) -> Result<Sent, NoAnswer> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -322,7 +319,6 @@ impl Connection {
             id,
             answer,
             connection: Arc::clone(self),
-            cancels,
         })
     }
 

@@ -60,11 +60,10 @@ impl Link {
         &self,
         verb: u8,
         parts: Vec<Bytes>,
-        cancels: bool,
         deadline: Instant,
     ) -> Result<Sent, NoAnswer> {
         let connection = self.connection().ok_or(NoAnswer::Unsent)?;
-        connection.send(verb, parts, cancels, deadline).await
+        connection.send(verb, parts, deadline).await
     }
 }
 

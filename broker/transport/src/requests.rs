@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use crate::frame::{Kind, Outgoing};
 
@@ -41,8 +41,8 @@ impl Answers {
 pub struct Requests {
     answers: Answers,
     tasks: JoinSet<u64>,
-    /// The requests that the peer may cancel.
-    handles: BTreeMap<u64, AbortHandle>,
+    /// The requests that the peer may cancel. Dropping a sender cancels one.
+    handles: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl Requests {
@@ -62,12 +62,19 @@ impl Requests {
             return;
         }
         let answers = self.answers.clone();
-        let task = self.tasks.spawn(async move {
+        let (handle, cancelled) = oneshot::channel();
+        self.tasks.spawn(async move {
+            // Finished work is always answered, so that the peer can undo it.
+            let answer = tokio::select! {
+                biased;
+                answer = work => answer,
+                _ = cancelled => Err("cancelled".to_owned()),
+            };
             // The connection may be gone by now.
-            answers.send(id, work.await).await;
+            answers.send(id, answer).await;
             id
         });
-        self.handles.insert(id, task);
+        self.handles.insert(id, handle);
     }
 
     /// Runs a task that answers many requests, until the connection ends.
@@ -93,9 +100,7 @@ impl Requests {
     }
 
     pub(crate) fn cancel(&mut self, id: u64) {
-        if let Some(task) = self.handles.remove(&id) {
-            task.abort();
-        }
+        self.handles.remove(&id);
     }
 
     pub(crate) fn pong(&self) {

@@ -5,7 +5,7 @@ use millrace_model::ports::Message;
 use millrace_model::{Command, GroupId, Outcome, Proposal, Unavailable};
 
 use crate::node::Node;
-use crate::node::request::with_leader;
+use crate::node::request::{ask_for_leases, with_leader};
 use crate::routing::forward::{self, Reply, Request};
 
 type Exchanged = Result<(Outcome, Vec<Message>), Unavailable>;
@@ -25,8 +25,9 @@ pub(crate) async fn request(
             return as_leader(node, group, settle, receive, will_wait).await;
         };
         let request = Request::settle_and_receive(group, settle, receive, will_wait);
+        let asked = ask_for_leases(node, leader, group, &request, deadline).await;
         let (Reply::SettledAndReceived(outcome, leases, lengths), events) =
-            forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline).await?
+            forward::of_change(asked)?
         else {
             return Err(Unavailable::OutcomeUnknown);
         };

@@ -1,15 +1,18 @@
 //! Runs a client's request at the leader of its group, on this node or another one.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::log::command::Receive;
+use millrace_model::log::outcome::Lease;
 use millrace_model::ports::Message;
 use millrace_model::{
     Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
     Revision, Unavailable,
 };
+use millrace_transport::NoAnswer;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -18,6 +21,7 @@ use crate::raft::leadership::Leader;
 use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
 use crate::routing::forward::{self, Reply, Request};
 use crate::routing::route::Route;
+use crate::waiting::returns;
 
 /// How long a request waits for a leader, or for a new one after a refusal. A planned transfer
 /// takes a tenth of this; without a majority, clients get an error quickly.
@@ -251,7 +255,8 @@ async fn receive_at(
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     let request = Request::receive(group, receive, wait_ms);
     let deadline = until + RECEIVE_EXTRA;
-    match forward::ask_safely(node.peers(), leader, &request, deadline).await? {
+    let asked = ask_for_leases(node, leader, group, &request, deadline).await;
+    match forward::of_read(asked)? {
         (Reply::Received(leases, lengths), events) => {
             let messages = forward::messages(leases, lengths, events);
             messages.map(Ok).map_err(|_| Unavailable::NoQuorum)
@@ -259,6 +264,27 @@ async fn receive_at(
         (Reply::Refused(refusal), _) => Ok(Err(refusal)),
         _ => Err(Unavailable::NoQuorum),
     }
+}
+
+/// Forwards a receive. If the future is dropped, the leases that it would have had are returned.
+pub(super) async fn ask_for_leases(
+    node: &Node,
+    leader: u64,
+    group: GroupId,
+    request: &Request,
+    deadline: Instant,
+) -> Result<(Reply, Bytes), NoAnswer> {
+    let (relay, version) = (Arc::downgrade(node.relay()), node.catalog.load().version);
+    let timeout = node.options().commit_timeout;
+    let give_back = move |leases: Vec<Lease>| {
+        if let (Some(proposal), Some(relay)) = (returns::unseen(&leases, version), relay.upgrade())
+        {
+            let deadline = Instant::now() + timeout;
+            // If this fails, the leases expire.
+            tokio::spawn(async move { relay.commit((group, leader), &proposal, deadline).await });
+        }
+    };
+    forward::ask_for_leases(node.peers(), leader, request, deadline, give_back).await
 }
 
 /// Sends a read to the leader of `group`, and gives up when the leader changes: a leader with a

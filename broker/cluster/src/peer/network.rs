@@ -125,11 +125,7 @@ impl Peer {
     ) -> Result<Bytes, Error> {
         let deadline = Instant::now() + ttl;
         let answered = async {
-            let mut sent = self
-                .links
-                .control
-                .send(verb as u8, parts, false, deadline)
-                .await?;
+            let mut sent = self.links.control.send(verb as u8, parts, deadline).await?;
             sent.answer(deadline).await
         };
         let answered = answered.await;
@@ -281,7 +277,7 @@ where
         let deadline = Instant::now() + APPEND_MAX;
         let sent = self
             .connection
-            .send(Verb::StreamAppend as u8, parts, false, deadline)
+            .send(Verb::StreamAppend as u8, parts, deadline)
             .await
             .map_err(|_| self.peer.unreachable())?;
         self.bytes += bytes;

@@ -119,7 +119,7 @@ impl Sender {
         let deadline = Instant::now() + wait;
         let answered = async {
             let verb = verb as u8;
-            let mut sent = self.connection.send(verb, parts, false, deadline).await?;
+            let mut sent = self.connection.send(verb, parts, deadline).await?;
             sent.answer(deadline).await
         };
         answered.await.map_err(|error| match error {

@@ -199,7 +199,7 @@ impl Applicant {
         let response = async {
             let parts = vec![message::head(&application), message::head(&details)];
             let mut sent = connection
-                .send(Verb::Request as u8, parts, false, deadline)
+                .send(Verb::Request as u8, parts, deadline)
                 .await
                 .ok()?;
             Some(message::open(&sent.answer(deadline).await.ok()?).ok()?.0)

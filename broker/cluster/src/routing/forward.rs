@@ -4,8 +4,9 @@
 //! A node that does not lead refuses, and the sender looks for the leader again. A request that was
 //! not sent, or was refused before it reached the log, is retried. A request without a response has
 //! an unknown outcome, unless it changes nothing. A lost receive counts as changing nothing: its
-//! entries come back when their leases end.
+//! entries come back when their leases end. One that its caller abandons returns them at once.
 
+mod ask;
 pub(crate) mod placement;
 
 use std::collections::BTreeMap;
@@ -36,13 +37,12 @@ use millrace_model::{
     Answer, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, QueueId, Receipt, Refusal,
     Revision, SubscriptionId, Timestamp, Unavailable,
 };
-use millrace_transport::NoAnswer;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use crate::group::members::{GroupChange, GroupChangeError};
-use crate::peer::message::{self, Verb, cut};
-use crate::peer::peers::{Peers, count};
+use crate::peer::message::cut;
+
+pub(crate) use ask::{ask, ask_change, ask_for_leases, ask_safely, of_change, of_read};
 
 /// A request to another node, usually a group's leader. Variants are only ever added at the end.
 #[derive(Debug, Serialize, Deserialize)]
@@ -362,91 +362,6 @@ impl From<AnswerForm> for Answer {
             AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
         }
     }
-}
-
-/// Sends a request to node `leader`.
-///
-/// # Errors
-/// [`NoAnswer`], which shows whether the request was sent.
-pub(crate) async fn ask(
-    peers: &Peers,
-    leader: u64,
-    request: &Request,
-    follows: Vec<Bytes>,
-    deadline: Instant,
-) -> Result<(Reply, Bytes), NoAnswer> {
-    let asked = exchange(peers, leader, request, follows, deadline).await;
-    count(&peers.counters.requests, asked.is_ok());
-    asked
-}
-
-/// Sends node `leader` a request that changes state.
-///
-/// # Errors
-/// [`Unavailable`]; [`Unavailable::NoQuorum`] means that nothing was done.
-pub(crate) async fn ask_change(
-    peers: &Peers,
-    leader: u64,
-    request: &Request,
-    follows: Vec<Bytes>,
-    deadline: Instant,
-) -> Result<(Reply, Bytes), Unavailable> {
-    match ask(peers, leader, request, follows, deadline).await {
-        Ok((Reply::Unavailable(form), _)) => Err(form.into()),
-        Ok(answered) => Ok(answered),
-        Err(NoAnswer::Unsent) => Err(Unavailable::NoQuorum),
-        Err(NoAnswer::Overloaded) => Err(Unavailable::Overloaded),
-        Err(NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::OutcomeUnknown),
-    }
-}
-
-/// Sends node `leader` a request that changes nothing, so a retry is safe after any error.
-///
-/// # Errors
-/// [`Unavailable`].
-pub(crate) async fn ask_safely(
-    peers: &Peers,
-    leader: u64,
-    request: &Request,
-    deadline: Instant,
-) -> Result<(Reply, Bytes), Unavailable> {
-    match ask(peers, leader, request, Vec::new(), deadline).await {
-        Ok((Reply::Unavailable(form), _)) => Err(form.into()),
-        Ok(answered) => Ok(answered),
-        Err(NoAnswer::Overloaded) => Err(Unavailable::Overloaded),
-        Err(NoAnswer::Unsent | NoAnswer::Lost | NoAnswer::Failed(_)) => Err(Unavailable::NoQuorum),
-    }
-}
-
-async fn exchange(
-    peers: &Peers,
-    leader: u64,
-    request: &Request,
-    follows: Vec<Bytes>,
-    deadline: Instant,
-) -> Result<(Reply, Bytes), NoAnswer> {
-    let _place = peers.place().map_err(|_| NoAnswer::Overloaded)?;
-    let links = peers.member(leader).ok_or(NoAnswer::Unsent)?;
-    let mut parts = vec![message::head(request)];
-    parts.extend(follows);
-    // If the caller stops waiting, the long poll is cancelled at the leader too.
-    let cancels = matches!(
-        request,
-        Request::Receive { .. }
-            | Request::ReceivePerKey { .. }
-            | Request::SettleAndReceive { .. }
-            | Request::SettleAndReceivePerKey { .. }
-    );
-    let mut sent = links
-        .requests
-        .send(Verb::Request as u8, parts, cancels, deadline)
-        .await?;
-    let answer = sent.answer(deadline).await?;
-    message::open(&answer).map_err(|error| {
-        let reason = format!("cannot decode a response: {error}");
-        peers.membership.object(leader, &reason);
-        NoAnswer::Lost
-    })
 }
 
 /// Pairs the leases of a response with their events.

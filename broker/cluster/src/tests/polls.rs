@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::log::command::Receive;
-use millrace_model::{GroupId, QueueConfig, ReplicatedLog as _};
+use millrace_model::log::command::{Receive, Settle, SettleVerb};
+use millrace_model::{Answer, GroupId, Query, QueueConfig, ReplicatedLog as _};
 
 use super::client::send_text;
 use super::life::{events, queue, receive};
-use super::rig::{Rig, undisturbed};
+use super::rig::{Rig, pause, undisturbed};
 use crate::Cluster;
 
 /// The longest wait of a forwarded long poll.
@@ -48,6 +48,58 @@ async fn a_forwarded_long_poll_wakes_and_ends_with_its_client() {
     })
     .await;
     assert_eq!(events(&got.expect("woken").unwrap()), [b"late"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_receive_that_is_dropped_unread_returns_its_leases() {
+    let counts = undisturbed(async || {
+        let rig = Rig::formed(3).await;
+        let steps = async {
+            let follower = rig.follower().await;
+            let mut counts = Vec::new();
+            for name in ["plain", "acking"] {
+                let queue = queue(&follower, name, QueueConfig::default()).await;
+                send_text(&follower, queue, "one").await;
+                let request = Receive {
+                    queue,
+                    max: 1,
+                    visibility_ms: Some(3_600_000),
+                    nonce: 9,
+                    max_per_key: None,
+                };
+                let settle = Settle::all(queue, [], SettleVerb::Ack);
+                let mut abandoned = Box::pin(async {
+                    if name == "plain" {
+                        drop(follower.receive(GroupId::DATA, request, POLL_WAIT).await);
+                    } else {
+                        let group = GroupId::DATA;
+                        drop(
+                            follower
+                                .settle_and_receive(group, settle, request, false)
+                                .await,
+                        );
+                    }
+                });
+                assert!(futures::poll!(&mut abandoned).is_pending());
+                let start = std::time::Instant::now();
+                loop {
+                    match follower.query(GroupId::DATA, Query::Counters(queue)).await {
+                        Ok(Answer::Counters(it)) if it.leased == 1 => break,
+                        other => pause(start, other).await,
+                    }
+                }
+                drop(abandoned);
+                let again = receive(&follower, queue, 1, POLL_WAIT).await;
+                counts.extend(again.iter().map(|it| it.lease.receipt.receive_count));
+            }
+            counts
+        };
+        let counts = rig.without_election(steps).await;
+        rig.stop().await;
+        counts
+    })
+    .await;
+    assert_eq!(counts, [1, 1]);
 }
 
 /// Starts a long poll at the node that `choose` returns, and sends to it after `change`.

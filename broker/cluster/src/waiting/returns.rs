@@ -8,10 +8,18 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use millrace_model::log::command::{Settle, SettleVerb};
 use millrace_model::log::outcome::Lease;
-use millrace_model::{Catalog, Command, Outcome, Proposal, Unavailable};
+use millrace_model::{Catalog, Command, FormatVersion, Outcome, Proposal, Unavailable};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::waiting::backlog::{CommandResult, Load, Waiting};
+
+/// The command that gives back leases of one queue; `None` if there are none.
+pub(crate) fn unseen(leases: &[Lease], version: FormatVersion) -> Option<Proposal> {
+    let queue = leases.first()?.receipt.queue;
+    let receipts = leases.iter().map(|lease| lease.receipt);
+    let settle = Settle::all(queue, receipts, SettleVerb::unseen(version));
+    Some(Proposal::bare(Command::Settle(settle)))
+}
 
 /// A sender to a batcher's queue. It does not keep the batcher alive.
 #[derive(Clone)]
@@ -57,13 +65,10 @@ impl Returns {
     /// Gives back leases of one queue. If the backlog is full or the group has stopped, they expire
     /// instead.
     pub(crate) fn give_back(&self, leases: &[Lease]) {
-        let (Some(first), Some(queue)) = (leases.first(), self.0.queue.upgrade()) else {
+        let proposal = unseen(leases, self.0.catalog.load().version);
+        let (Some(proposal), Some(queue)) = (proposal, self.0.queue.upgrade()) else {
             return;
         };
-        let receipts = leases.iter().map(|lease| lease.receipt);
-        let verb = SettleVerb::unseen(self.0.catalog.load().version);
-        let settle = Settle::all(first.receipt.queue, receipts, verb);
-        let proposal = Proposal::bare(Command::Settle(settle));
         let bytes = proposal.bytes();
         if self.0.load.admit(bytes).is_err() {
             return;
