@@ -261,7 +261,8 @@ func (p *pool) isFinished() bool {
 		return false
 	}
 	leased := filter(p.jobs, func(j *job) bool { return j.leased })
-	if len(leased) == 0 && !p.receiver.busy {
+	receiving := p.receiver.busy || p.receiver.mayHoldLeases
+	if len(leased) == 0 && !receiving {
 		return true
 	}
 	if p.giveUpAt.IsZero() && len(filter(leased, func(j *job) bool { return !j.settling })) == 0 {
@@ -271,7 +272,12 @@ func (p *pool) isFinished() bool {
 	if p.giveUpAt.IsZero() || !p.reached(p.giveUpAt) {
 		return false
 	}
-	p.warn("stopped working on", fmt.Sprint(len(leased), " messages are not settled"))
+	if len(leased) > 0 {
+		p.warn("stopped working on", fmt.Sprint(len(leased), " messages are not settled"))
+	}
+	if receiving {
+		p.warnOfLeases("no node responded in time")
+	}
 	return true
 }
 

@@ -20,7 +20,7 @@ type receiver struct {
 	// The name of a receive. A response uses it up: after a release, it would repeat a receipt.
 	attempt       string
 	mayHoldLeases bool // An attempt under this name may have leased messages.
-	recoveries    int
+	recovering    bool // A stop is repeating that attempt.
 }
 
 func (p *pool) receiveIfDue() {
@@ -31,9 +31,9 @@ func (p *pool) receiveIfDue() {
 		if p.freeSlots() > 0 && p.reached(r.notBefore) {
 			p.receive()
 		}
-	case r.mayHoldLeases && r.recoveries < len(p.leases.transport.config.URLs):
-		// Asks what the last receive has leased, in order to release it.
-		r.recoveries++
+	case r.mayHoldLeases && (!r.recovering || p.reached(r.notBefore)):
+		// Asks what the last receive has leased, in order to release it, until the stop gives up.
+		r.recovering = true
 		p.receive()
 	}
 }
@@ -95,8 +95,9 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 	switch {
 	case body.MaxPerKey > 0 && p.leases.transport.dropIfUnsupported("max_per_key", err):
 		// The next attempt goes without it, under the same name.
-	case r.recoveries > 0:
-		// The leases, if there are any, end by themselves.
+	case r.recovering && !err.transient:
+		r.mayHoldLeases = false
+		p.warnOfLeases(err)
 	case err.transient:
 		if !isClosed(p.stopped) {
 			p.warn("retrying requests to", err)
@@ -114,6 +115,11 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 		r.mayHoldLeases = false
 		p.fail(err)
 	}
+}
+
+func (p *pool) warnOfLeases(cause any) {
+	subject := "the last receive of " + p.queue.path + " may have left messages leased"
+	p.leases.transport.warn(subject, cause)
 }
 
 // confirm applies the results of the acks that a receive carried.

@@ -134,6 +134,12 @@ func (t *transport) token(ctx context.Context, timeout time.Duration) (string, *
 			err.transient = true
 			return "", err
 		}
+		// A file that is rewritten in place is empty for a moment.
+		if strings.TrimSpace(token) == "" {
+			err := failure(ErrAuth, "the token is empty; check its file or function")
+			err.transient = true
+			return "", err
+		}
 	} else if token == "" {
 		return "", nil
 	}

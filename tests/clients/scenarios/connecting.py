@@ -135,6 +135,21 @@ def a_token_is_rotated_under_a_worker_that_cannot_read_its_queues_configuration(
 
 
 @scenario
+def a_token_file_that_is_empty_for_a_while_is_waited_out(scene: Scene):
+    node = start_with_tokens(scene)
+    queue, file = scene.queue(), data_folder(scene.stack) / "token"
+    file.write_text("\n")
+    client, hasty = (scene.client(token_file=str(file), timeout=it) for it in (240, 2))
+    worker, sent = scene.work(client, queue), client.publish({"queue": queue}, "a1")
+    error = hasty.publish({"queue": queue}, "b1").error("AuthError", "bad_token")
+    assert "the token is empty" in error["text"], error
+    client.until("a warning", lambda: "the token is empty" in client.log())
+    file.write_text(node.token)
+    sent.ok()
+    equal((client.call(1).id, worker.line), ("a1", None))
+
+
+@scenario
 def the_policy_consumer_allows_all_that_a_worker_does(scene: Scene):
     node = start_with_tokens(scene)
     queue = scene.queue()
@@ -173,16 +188,14 @@ def tls_works_with_a_private_authority_and_a_client_certificate(scene: Scene):
         scene.work(client, to["queue"]).error("CertificateError")
     scene.connect(client, urls=[node.url.replace("https", "http")]).ok()
     scene.work(client, to["queue"]).error("BadAddress")
-    # Some TLS libraries do not offer a certificate of an authority that the broker does not name.
+    # TLS 1.3 refuses a client after the handshake, and a reset can then hide the alert.
     scene.connect(client, **trusting, cert=f"{folder}/others/user-ann.pem").ok()
-    worker, sent = scene.work(client, to["queue"]), client.publish(to, "a3")
-    error = client.until("the refusal", lambda: worker.line)["error"]
-    assert error["code"] in ("bad_certificate", "unauthenticated"), error
-    # TLS 1.3 refuses a client after the handshake. A reset can then hide the alert, which puts
-    # that attempt in doubt (rule 5).
+    scene.work(client, to["queue"]).error("CertificateError", "bad_certificate")
+    # Without the alert, that attempt is in doubt (rule 5).
+    sent = client.publish(to, "a3")
     failure = client.until("the refusal", lambda: sent.line)["error"]
-    assert failure["kind"] in (error["kind"], "OutcomeUnknown"), failure
-    assert error["code"] in failure["text"], failure
+    assert failure["kind"] in ("CertificateError", "OutcomeUnknown"), failure
+    assert "bad_certificate" in failure["text"], failure
     equal(scene.ids(to["queue"]), ["a1"])
 
 

@@ -2,14 +2,17 @@
 
 import itertools
 import math
+import socket
 import time
 
+from harness.brokers import HOST
 from harness.driver import Call
 from harness.proxy import Exchange, problem, success
 from harness.scene import Scene, equal, scenario
 from harness.waiting import eventually
 
 LONG_REASON = "x" + "é" * 300
+LEFT_LEASED = "may have left messages leased"
 
 
 def wait_for_long_poll(scene: Scene) -> Exchange:
@@ -190,6 +193,51 @@ def a_stop_repeats_a_poll_that_comes_back_empty(scene: Scene):
         last = scene.proxy.requests("receive")[-1].json
         equal((last["attempt"], last.get("wait_seconds", 0)), (poll["attempt"], 0))
         equal((next_attempts(scene, queue), client.calls), ({"a1": 1, "b1": 1}, []))
+
+
+@scenario
+def a_stop_repeats_a_lost_receive_through_an_outage(scene: Scene):
+    queue, client = scene.queue(), scene.client()
+    scene.fill(queue, "a1")
+    lost = scene.proxy.on("receive", hold_response=True, drop=True)
+    away = scene.proxy.on("receive", times=6, answer=problem(503, "no_quorum", 1))
+    worker = scene.work(client, queue)
+    eventually("the lease", lambda: lost.wait().answer)
+    client.ask("stop").ok()
+    lost.release()
+    worker.ok()
+    equal((next_attempts(scene, queue), client.calls), ({"a1": 1}, []))
+    assert away.wait(6).at - away.wait(1).at > 0.5, "the repetitions had no pauses"
+    assert LEFT_LEASED not in client.log()
+
+
+@scenario
+def a_stop_warns_if_it_gives_up_on_a_lost_receive(scene: Scene):
+    for answer in (problem(503, "no_quorum", 1), problem(403, "forbidden")):
+        queue, client = scene.queue(), scene.client(timeout=6)
+        lost = scene.proxy.on("receive", hold_request=True, answer=answer, drop=True)
+        away = scene.proxy.on("receive", times=math.inf, answer=problem(503, "no_quorum", 1))
+        worker = scene.work(client, queue)
+        lost.wait()
+        client.ask("stop").ok()
+        away.answer = answer
+        lost.release()
+        worker.ok()
+        away.release()
+        assert LEFT_LEASED in client.log(), client.log()
+
+
+@scenario
+def a_stop_does_not_repeat_a_receive_that_reached_no_broker(scene: Scene):
+    # With https, a listener that never accepts keeps the client in the handshake.
+    silent = scene.stack.enter_context(socket.create_server((HOST, 0)))
+    for url in (scene.closed_url(), f"https://{HOST}:{silent.getsockname()[1]}"):
+        client = scene.client(urls=[url], request_timeout=3)
+        worker = scene.work(client, "any", lease=30)
+        time.sleep(1)
+        client.ask("stop").ok()
+        worker.ok()
+        assert LEFT_LEASED not in client.log(), client.log()
 
 
 @scenario

@@ -10,7 +10,7 @@ from .connecting import start_with_tokens
 def the_packages_own_tests_pass(scene: Scene):
     if not (scene.installed / "test").exists():
         raise Skipped("there are none")
-    tests = scene.program("test", MILLRACE_SERVER=scene.broker.url)
+    tests = scene.program("test", MILLRACE_SERVER=scene.broker.url, MILLRACE_BIN=scene.binary)
     equal(tests.process.wait(4 * PATIENCE), 0)
 
 

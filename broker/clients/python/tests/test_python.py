@@ -139,6 +139,24 @@ class Asyncio(WithQueue, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(ended, [True])
         self.assertEqual([it.receive_count for it in await self.queue.receive()], [1])
 
+    @unittest.skipIf(sys.version_info < (3, 11), "tasks do not count their cancellations")
+    async def test_a_cancelled_handler_releases_but_a_cancelled_child_is_a_failure(self):
+        counts = []
+
+        async def handle(message):
+            counts.append(message.receive_count)
+            if len(counts) == 3:
+                return worker.stop()
+            child = asyncio.create_task(asyncio.Event().wait())
+            victim = asyncio.current_task() if len(counts) == 1 else child
+            asyncio.get_running_loop().call_soon(victim.cancel)
+            await child
+
+        await self.queue.send("one")
+        worker = self.queue.work(handle)
+        await asyncio.wait_for(worker.arun(), PATIENCE)
+        self.assertEqual(counts, [1, 1, 2])
+
     async def test_a_handler_that_blocks_the_loop_keeps_its_lease(self):
         async def handle(message):
             time.sleep(13)  # noqa: ASYNC251 - the subject of the test
@@ -171,6 +189,28 @@ class Asyncio(WithQueue, unittest.IsolatedAsyncioTestCase):
 
 
 class Threads(WithQueue, unittest.TestCase):
+    def test_the_end_of_asyncio_run_releases_the_running_messages(self):
+        async def handle(message):
+            started.append(message)
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                if message.data == "raises":
+                    raise
+
+        async def main():
+            worker = asyncio.create_task(self.queue.work(handle, concurrency=2).arun())
+            while len(started) < 2 and not worker.done():
+                await asyncio.sleep(0.01)
+
+        for data in ("raises", "returns"):
+            self.queue.send(data).result()
+        for _ in range(10):
+            started = []
+            asyncio.run(main())
+            self.assertEqual([it.receive_count for it in started], [1, 1])
+        self.assertEqual(len(self.stored()), 2)
+
     def test_a_callback_can_publish_into_a_full_buffer_but_neither_wait_nor_exit(self):
         gate, refused = threading.Event(), []
 

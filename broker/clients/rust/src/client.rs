@@ -174,7 +174,7 @@ impl Queue {
         let deadline = Instant::now() + self.client.transport.timeout + wait.min(FOREVER);
         let mut retries = Retries::until(deadline, false);
         loop {
-            match self.leases.receive(fields.clone()).await {
+            match self.leases.receive(fields.clone(), Arc::default()).await {
                 Ok(it) => return Ok(it.messages.into_iter().map(Message::new).collect()),
                 Err(error) => retries.after(&error).await?,
             }

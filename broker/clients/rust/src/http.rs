@@ -1,6 +1,8 @@
 //! One HTTP exchange with one node, and what its failure means.
 
 use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{io, iter};
@@ -109,6 +111,7 @@ pub(crate) fn not_a_broker() -> Error {
 /// That tells a timeout while connecting, which has had no effect, from one after sending.
 struct Upload {
     rest: Bytes,
+    has_left: Arc<AtomicBool>,
     progress: mpsc::UnboundedSender<()>,
 }
 
@@ -123,6 +126,7 @@ impl Body for Upload {
         if self.progress.send(()).is_err() {
             return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
         }
+        self.has_left.store(true, Relaxed);
         let length = self.rest.len().min(CHUNK_BYTES);
         Poll::Ready((length > 0).then(|| Ok(Frame::data(self.rest.split_to(length)))))
     }
@@ -141,12 +145,14 @@ pub(crate) async fn exchange(
     node: &str,
     request: RequestBuilder,
     body: Bytes,
+    has_left: Arc<AtomicBool>,
     limit: Duration,
     wait: Duration,
 ) -> Result<Answer> {
     let (progress, mut chunks) = mpsc::unbounded_channel();
     let upload = Upload {
         rest: body,
+        has_left,
         progress,
     };
     let mut sending = pin!(request.body(reqwest::Body::wrap(upload)).send());

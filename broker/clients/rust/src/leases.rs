@@ -1,6 +1,7 @@
 //! The requests that take and settle leases, with their fallbacks for older brokers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -66,9 +67,15 @@ impl Leases {
         self.transport.warn(subject, &self.path, cause);
     }
 
-    /// Makes one attempt.
-    pub(crate) async fn receive(&self, fields: Value) -> Result<Received> {
-        self.post("receive", fields).await
+    /// Makes one attempt. `has_left` tells a caller that abandons it whether it is in doubt.
+    pub(crate) async fn receive(
+        &self,
+        fields: Value,
+        has_left: Arc<AtomicBool>,
+    ) -> Result<Received> {
+        let mut call = self.call("receive", fields);
+        call.has_left = has_left;
+        self.transport.attempt(&call).await?.parse()
     }
 
     /// Makes one attempt.
@@ -139,19 +146,23 @@ impl Leases {
         }
     }
 
+    async fn post<T: DeserializeOwned>(&self, verb: &str, fields: Value) -> Result<T> {
+        let call = self.call(verb, fields);
+        self.transport.attempt(&call).await?.parse()
+    }
+
     /// Fields that are null are left out.
-    async fn post<T: DeserializeOwned>(&self, verb: &str, mut fields: Value) -> Result<T> {
+    fn call(&self, verb: &str, mut fields: Value) -> Call {
         if let Some(fields) = fields.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }
         let call = Call::new(Method::POST, format!("{}/{verb}", self.path));
-        let call = Call {
+        Call {
             limit: self.limit,
             wait: Duration::from_secs(fields["wait_seconds"].as_u64().unwrap_or(0)),
             // Time in a queue would count against the lease.
             is_urgent: matches!(verb, "receive" | "extend"),
             ..call.with_body("application/json", fields.to_string())
-        };
-        self.transport.attempt(&call).await?.parse()
+        }
     }
 }

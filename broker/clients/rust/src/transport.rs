@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt::{self, Display};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -57,6 +57,8 @@ pub(crate) struct Call {
     pub(crate) wait: Duration,
     /// Whether it must not queue behind other requests.
     pub(crate) is_urgent: bool,
+    /// Set once a connection has taken some of the body.
+    pub(crate) has_left: Arc<AtomicBool>,
 }
 
 impl Call {
@@ -69,6 +71,7 @@ impl Call {
             limit: Duration::MAX,
             wait: Duration::ZERO,
             is_urgent: false,
+            has_left: Arc::default(),
         }
     }
 
@@ -201,11 +204,17 @@ impl Transport {
             Some(Token::Function(get)) => {
                 // In a task of its own, so that a panic is only a failure.
                 let task = AbortOnDropHandle::new(tokio::spawn(async move { get().await }));
-                let Ok(Ok(Some(token))) = timeout(limit, task).await else {
-                    let mut error = Error::new(ErrorKind::Auth, "getting the token failed");
-                    error.is_transient = true;
-                    return Err(error);
+                let retry = |detail| Error {
+                    is_transient: true,
+                    ..Error::new(ErrorKind::Auth, detail)
                 };
+                let Ok(Ok(Some(token))) = timeout(limit, task).await else {
+                    return Err(retry("getting the token failed"));
+                };
+                // A file that is rewritten in place is empty for a moment.
+                if token.trim().is_empty() {
+                    return Err(retry("the token is empty; check its file or function"));
+                }
                 token
             }
         };
@@ -229,7 +238,8 @@ impl Transport {
                 request = request.bearer_auth(token);
             }
             let (node, body, wait) = (node.clone(), call.body.clone(), call.wait);
-            let work = async move { exchange(&node, request, body, limit, wait).await };
+            let has_left = call.has_left.clone();
+            let work = async move { exchange(&node, request, body, has_left, limit, wait).await };
             let task = AbortOnDropHandle::new(self.background.spawn(work));
             let result = task
                 .await

@@ -99,6 +99,11 @@ export class Transport {
       } finally {
         clearTimeout(timer)
       }
+      // A file that is rewritten in place is empty for a moment.
+      if (typeof token === 'string' && !token.trim()) {
+        const error = new AuthError('the token is empty; check its file or function')
+        throw Object.assign(error, { transient: true })
+      }
     }
     if (typeof token === 'string' && /^[!-~]+$/.test(token.trim())) return token.trim()
     throw new AuthError('a token must be a string of visible ASCII characters')

@@ -11,7 +11,7 @@ import { Leases, type Lease } from './leases.js'
 import { check, workSettings, type WorkOptions } from './options.js'
 import { Routes, type Verdict } from './routes.js'
 import type { Session } from './session.js'
-import { askedPause, backoff, now, sleep } from './time.js'
+import { askedPause, backoff, now, Retries, sleep } from './time.js'
 import { traced } from './tracing.js'
 
 const POLL_SECONDS_MAX = 20
@@ -125,6 +125,7 @@ export class Worker<T = unknown> {
       await changed.wait(giveUp)
     }
     if (held.size) warn(`the worker of ${this.#queue} stopped`, `${held.size} unsettled`)
+    if (isReceiving) this.#warnOfLeases('no node responded in time')
     // Taken first, since the abort fails the requests that are left.
     const error = this.#error
     this.#ended.abort()
@@ -177,10 +178,16 @@ export class Worker<T = unknown> {
     }
     this.#leases.expectReceive(false)
     if (!this.#mayHoldLeases) return
-    // Asks what the last receive has leased, in order to release it.
-    for (let nodes = this.#routes.transport.settings.urls.length; nodes > 0; nodes--) {
-      if (await this.#receive().then(() => true, () => false)) return
-    }
+    // Asks what the last receive has leased, in order to release it, until `#work` gives up.
+    const { signal } = this.#ended
+    await new Retries(Infinity, { signal, harmless: true })
+      .run(() => this.#receive())
+      .catch((error: unknown) => signal.aborted || this.#warnOfLeases(error))
+  }
+
+  #warnOfLeases(cause: unknown): void {
+    const subject = `the last receive of ${this.#queue} may have left messages leased`
+    this.#routes.transport.settings.warn(subject, cause)
   }
 
   /** Makes one attempt. Returns how long to pause before the next. */

@@ -57,11 +57,12 @@ class Client:
             file = _variable("TOKEN_FILE")
             token = Path(file).read_text if file else _variable("TOKEN")
         ca_file = os.fspath(ca) if ca else _variable("CA")
-        tls = tls_context(nodes[0], ca_file, os.fspath(cert) if cert else _variable("CERT"))
+        cert_file = os.fspath(cert) if cert else _variable("CERT")
+        tls = tls_context(nodes[0], ca_file, cert_file)
         account, limit = account or _variable("ACCOUNT"), min(request_timeout, timeout / 3)
         self._timeout = timeout
         self._sessions = Sessions(
-            Settings(nodes, token, account, tls, timeout, limit, buffer_bytes)
+            Settings(nodes, token, account, tls, bool(cert_file), timeout, limit, buffer_bytes)
         )
 
     def topic(self, name: str) -> "Topic":

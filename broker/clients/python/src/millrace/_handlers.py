@@ -61,6 +61,8 @@ class Handlers:
         self._is_async = inspect.iscoroutinefunction(handler)
         self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._threads = 0
+        # Set on the application's loop when the worker's own task is cancelled.
+        self.is_abandoned = False
         self._tasks: dict[Message, asyncio.Task[None]] = {}
 
     def start(self, message: Message, running: int, report: Callable[[Verdict], None]) -> None:
@@ -111,9 +113,10 @@ class Handlers:
 
     def _on_loop(self, message: Message, begun: Any, done: Callable[[Verdict], None]) -> None:
         verdict: Verdict = ("release", {})
+        failure: BaseException | None = None
 
         async def call() -> None:
-            nonlocal verdict
+            nonlocal verdict, failure
             try:
                 if begun:
                     _check_result(await begun)
@@ -122,14 +125,16 @@ class Handlers:
                         _check_result(await self._handler(message))  # type: ignore[misc]
                 verdict = ("ack", {})
             except BaseException as error:
-                verdict = self._verdict(message, error)
+                failure = error
                 if isinstance(error, KeyboardInterrupt | GeneratorExit):
                     raise
 
         # A callback, since a task that is cancelled before its first step runs no code.
         def finish(_: object) -> None:
-            del self._tasks[message]
-            done(verdict)
+            if self._was_interrupted(self._tasks.pop(message), failure):
+                done(("release", {}))
+            else:
+                done(verdict if failure is None else self._verdict(message, failure))
 
         def start() -> None:
             self._tasks[message] = self._loop.create_task(call())
@@ -141,6 +146,13 @@ class Handlers:
             self._loop.call_soon_threadsafe(start)
         except RuntimeError:  # The application has closed its loop.
             done(verdict)
+
+    def _was_interrupted(self, task: "asyncio.Task[None]", failure: BaseException | None) -> bool:
+        """Whether a handler ended because its own task was cancelled, and not a child of it."""
+        # Python 3.10 does not count cancellations, but a shutdown cancels the worker too.
+        is_cancelled = task.cancelling() > 0 if hasattr(task, "cancelling") else self.is_abandoned
+        # Some timeouts leave the count raised, so it says too little without one of these.
+        return is_cancelled and (self.is_abandoned or isinstance(failure, asyncio.CancelledError))
 
     def _cancel_task(self, message: Message) -> None:
         if task := self._tasks.get(message):

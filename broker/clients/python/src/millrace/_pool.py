@@ -104,7 +104,10 @@ class Pool:
                     if not (leased or self._is_receiving):
                         break
                     if now >= give_up:
-                        log.warning("%s: stopped with %d unsettled", self._path, len(leased))
+                        if leased:
+                            log.warning("%s: stopped with %d unsettled", self._path, len(leased))
+                        if self._is_receiving:
+                            self._warn_of_leases("no node responded in time")
                         break
                 await wait_for(self._changed, min(due, give_up, now + 60) - now)
         finally:
@@ -316,8 +319,7 @@ class Pool:
                     self._leave_acks()
                     await wait_for(self._wake_receiver, pause)
             self._leave_acks()
-            if self._may_hold_leases:
-                await self._recover()
+            await self._recover()
         finally:
             self._is_receiving = False
             self._leave_acks()
@@ -328,13 +330,19 @@ class Pool:
         self._changed.set()
 
     async def _recover(self) -> None:
-        """At a stop, asks what the last receive has leased, in order to release it."""
-        for _ in self._transport.settings.urls:
-            try:
-                await self._receive()
-                return
-            except Error as error:
-                log.debug("cannot repeat the last receive of %s: %s", self._path, error)
+        """At a stop, asks what the last receive has leased, until `run` gives up."""
+        retries = Retries(math.inf, has_effect=False)
+        try:
+            while self._may_hold_leases:
+                try:
+                    await self._receive()
+                except Error as error:
+                    await retries.after(error)
+        except Error as error:
+            self._warn_of_leases(error)
+
+    def _warn_of_leases(self, cause: object) -> None:
+        warn(f"the last receive of {self._path} may have left messages leased", cause)
 
     async def _receive(self) -> float:
         """Makes one attempt. Returns how long to pause before the next."""

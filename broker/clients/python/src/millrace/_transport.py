@@ -23,6 +23,8 @@ FEATURE_RETRY_SECONDS = 300
 # Below the broker's 75 s, so that it never closes a connection under a request.
 IDLE_SECONDS = 50
 CONCURRENT_REQUESTS = 32
+# How long a new connection waits for the broker to accept or refuse the client's certificate.
+CERTIFICATE_WAIT_SECONDS = 1
 
 
 @dataclass(frozen=True, repr=False)
@@ -31,6 +33,7 @@ class Settings:
     token: str | Callable[[], str] | None
     account: str | None
     tls: ssl.SSLContext
+    has_cert: bool
     timeout: float
     request_timeout: float
     buffer_bytes: int
@@ -132,6 +135,7 @@ class Transport:
         self._turns = asyncio.Semaphore(CONCURRENT_REQUESTS)
         self._node = random.randrange(len(settings.urls))
         self._dropped: dict[str, float] = {}
+        self._awaits_acceptance = settings.has_cert
 
     def supports(self, feature: str) -> bool:
         return self._dropped.get(feature, 0) <= time.monotonic()
@@ -183,6 +187,11 @@ class Transport:
                 error = AuthError(f"getting the token failed with {type(cause).__name__}")
                 error._transient = True
                 raise error from None
+            # A file that is rewritten in place is empty for a moment.
+            if isinstance(token, str) and not token.strip():
+                error = AuthError("the token is empty; check its file or function")
+                error._transient = True
+                raise error
         if token is not None and not (isinstance(token, str) and re.match(r"\s*[!-~]+\s*$", token)):
             raise AuthError("a token must be a string of visible ASCII characters")
         return token and token.strip()
@@ -200,7 +209,15 @@ class Transport:
         urls, misconfigured = self.settings.urls, 0
         if token:
             headers["authorization"] = f"Bearer {token}"
-        extensions = {"timeout": timeouts} | ({"trace": line.trace} if line else {})
+
+        async def trace(event: str, info: Mapping[str, Any]) -> None:
+            if self._awaits_acceptance and event.endswith("start_tls.complete"):
+                await self._await_acceptance(info["return_value"])
+            if line:
+                await line.trace(event, info)
+
+        is_traced = line or self._awaits_acceptance
+        extensions = {"timeout": timeouts} | ({"trace": trace} if is_traced else {})
         while True:
             node = self._node
             url = urls[node] + path
@@ -225,6 +242,27 @@ class Transport:
             misconfigured += 1
             if error._transient or misconfigured >= len(urls):
                 raise error
+
+    async def _await_acceptance(self, stream: Any) -> None:
+        """Raises the alert with which TLS 1.3 refuses a certificate after the handshake.
+
+        A write would fail first, and asyncio would then discard the alert, which leaves the request
+        in doubt. A broker that accepts the certificate sends session tickets instead.
+        """
+        if stream.get_extra_info("ssl_object").version() != "TLSv1.3":
+            return
+        deadline = time.monotonic() + CERTIFICATE_WAIT_SECONDS
+        try:
+            while not stream.get_extra_info("is_readable"):
+                if time.monotonic() > deadline:
+                    self._awaits_acceptance = False  # Some proxies send no tickets.
+                    return
+                await asyncio.sleep(0.002)
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(stream.read(1), 0.005)
+        except BaseException:
+            await stream.aclose()
+            raise
 
     def _move_on(self, failed: int) -> None:
         if self._node == failed:

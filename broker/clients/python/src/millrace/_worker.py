@@ -85,6 +85,7 @@ class Worker:
         try:
             await ended
         except asyncio.CancelledError:
+            handlers.is_abandoned = True
             self.stop(0)
             with suppress(Error):
                 await ended

@@ -60,7 +60,7 @@ impl Pool {
         // A frozen node must leave time to try the others before a lease ends.
         leases.limit = options.lease / 6;
         Self {
-            receiver: Receiver::new(leases.transport.nodes.len()),
+            receiver: Receiver::new(),
             extender: Extender::default(),
             leases,
             options,
@@ -111,10 +111,13 @@ impl Pool {
                 break;
             }
             if self.is_due(*give_up.get_or_insert(now + patience), now) {
-                self.leases.warn(
-                    "stopped",
-                    format_args!("{unsettled} messages are unsettled"),
-                );
+                if unsettled > 0 {
+                    let detail = format!("{unsettled} messages are unsettled");
+                    self.leases.warn("stopped", detail);
+                }
+                if !self.receiver.is_done() {
+                    self.warn_of_leases("no node responded in time");
+                }
                 break;
             }
         }

@@ -1,5 +1,8 @@
 //! How a worker receives: one request at a time, for its free slots.
 
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::json;
@@ -39,7 +42,7 @@ pub(super) struct Receiver {
     /// Whether a receive under that name may have leased messages.
     may_hold_leases: bool,
     failures: u32,
-    recoveries_left: usize,
+    is_recovering: bool,
     hang_up: CancellationToken,
 }
 
@@ -52,13 +55,13 @@ struct Sent {
 }
 
 impl Receiver {
-    pub(super) fn new(nodes: usize) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             state: State::IdleUntil(Instant::now()),
             name: Uuid::new_v4(),
             may_hold_leases: false,
             failures: 0,
-            recoveries_left: nodes,
+            is_recovering: false,
             hang_up: CancellationToken::new(),
         }
     }
@@ -93,12 +96,17 @@ impl Pool {
                 };
                 self.receive(state, acks, now);
             }
-        } else if receiver.may_hold_leases && receiver.recoveries_left > 0 {
-            receiver.recoveries_left -= 1;
-            self.receive(State::Recovering, Vec::new(), now);
-        } else {
+        } else if !receiver.may_hold_leases {
             receiver.state = State::Done;
+        } else if !receiver.is_recovering || self.is_due(idle_until, now) {
+            self.receiver.is_recovering = true;
+            self.receive(State::Recovering, Vec::new(), now);
         }
+    }
+
+    pub(super) fn warn_of_leases(&self, cause: impl Display) {
+        let subject = "the last receive may have left messages leased";
+        self.leases.warn(subject, cause);
     }
 
     fn receive(&mut self, state: State, acks: Vec<u64>, at: Instant) {
@@ -120,6 +128,7 @@ impl Pool {
         self.receiver.state = state;
         let (leases, hang_up) = (self.leases.clone(), self.receiver.hang_up.clone());
         let request = async move {
+            let has_left = Arc::new(AtomicBool::new(false));
             let abandon = async {
                 hang_up.cancelled().await;
                 // Closing loses a response on its way, which is likely only for a new poll.
@@ -127,8 +136,11 @@ impl Pool {
             };
             tokio::select! {
                 biased;
-                result = leases.receive(fields) => result,
-                () = abandon, if is_poll => Err(Error::unanswered("the worker is stopping")),
+                result = leases.receive(fields, has_left.clone()) => result,
+                () = abandon, if is_poll => Err(Error {
+                    in_doubt: has_left.load(Relaxed),
+                    ..Error::unanswered("the worker is stopping")
+                }),
             }
         };
         let sent = Sent {
@@ -187,8 +199,11 @@ impl Pool {
             error.is_transient |= transport.drop_if_unsupported(Feature::MaxPerKey, &error);
         }
         let receiver = &mut self.receiver;
-        if !error.is_transient && receiver.state != State::Recovering {
+        if !error.is_transient {
             receiver.state = State::Done;
+            if receiver.is_recovering {
+                return self.warn_of_leases(error);
+            }
             return self.fail(error);
         }
         receiver.failures = receiver.failures.saturating_add(1);

@@ -32,6 +32,11 @@ final class Exchange implements BodySubscriber<Void> {
     private static final String NOT_HTTP =
         "(?s)Invalid status line.*|.*status line, receiving \\[[^H\\]].*";
 
+    /** Unlike other interrupts, this one leaves the outcome of the request unknown. */
+    static final class InterruptedAfterSending extends InterruptedException {
+        private static final long serialVersionUID = 1;
+    }
+
     private final BodySubscriber<byte[]> body = BodySubscribers.ofByteArray();
     private final CompletableFuture<Flow.Subscription> subscription = new CompletableFuture<>();
     private final String url;
@@ -54,6 +59,8 @@ final class Exchange implements BodySubscriber<Void> {
         } catch (IOException | ExecutionException | TimeoutException e) {
             subscription.thenAccept(Flow.Subscription::cancel);
             throw classify(e);
+        } catch (InterruptedException e) {
+            throw isSent ? new InterruptedAfterSending() : e;
         }
     }
 

@@ -71,7 +71,7 @@ final class Pool {
                         giveUp = Math.min(giveUp, Time.now() + patience);
                     }
                     if (Time.now() >= giveUp) {
-                        Log.warn("stopped " + leases.path(), leased.size() + " are unsettled");
+                        warnOfLeftovers(leased.size());
                         break;
                     }
                     due = Math.min(Math.min(due, giveUp), receiver.endPoll());
@@ -85,6 +85,15 @@ final class Pool {
         tasks.shutdownNow();
         handlers.shutdown();
         return failure;
+    }
+
+    private void warnOfLeftovers(int unsettled) {
+        if (unsettled > 0) {
+            Log.warn("stopped " + leases.path(), unsettled + " are unsettled");
+        }
+        if (!receiver.hasEnded()) {
+            receiver.warnOfLeases("no node responded in time");
+        }
     }
 
     synchronized void stop(double grace) {

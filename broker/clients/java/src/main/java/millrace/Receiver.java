@@ -1,7 +1,6 @@
 package millrace;
 
 import com.google.gson.JsonObject;
-import java.lang.System.Logger.Level;
 import java.util.List;
 import java.util.UUID;
 import millrace.MillraceException.Unavailable;
@@ -122,16 +121,24 @@ final class Receiver {
         pool.notifyAll();
     }
 
-    /** At a stop, asks what the last receive has leased, in order to release it. */
+    /** At a stop, asks what the last receive has leased, until the pool gives up. */
     private void recover() throws InterruptedException {
-        int nodes = leases.transport().settings.urls().size();
-        for (int tried = 0; tried < nodes && mayHoldLeases && !pool.hasEnded(); tried++) {
-            try {
-                receive();
-            } catch (MillraceException error) {
-                Log.LOGGER.log(Level.DEBUG, "cannot repeat the last receive", error);
+        var retries = new Retries(Time.NEVER, false);
+        try {
+            while (mayHoldLeases && !pool.hasEnded()) {
+                try {
+                    receive();
+                } catch (MillraceException error) {
+                    retries.after(error);
+                }
             }
+        } catch (MillraceException error) {
+            warnOfLeases(error.getMessage());
         }
+    }
+
+    void warnOfLeases(String cause) {
+        Log.warn("the last receive of " + leases.path() + " may have left messages leased", cause);
     }
 
     /** Makes one attempt. Returns the earliest time for the next. */
@@ -200,7 +207,7 @@ final class Receiver {
                 throw e;
             }
             var error = new Unavailable("unreachable", "the stop has ended the poll");
-            error.inDoubt = true;
+            error.inDoubt = e instanceof Exchange.InterruptedAfterSending;
             throw error;
         } finally {
             synchronized (pool) {

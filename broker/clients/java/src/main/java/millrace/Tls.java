@@ -17,7 +17,6 @@ import java.util.Base64;
 import java.util.List;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
-import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
@@ -65,12 +64,7 @@ final class Tls {
         Certificate[] chain = certificates(file);
         var key = KeyFactory.getInstance(chain[0].getPublicKey().getAlgorithm())
             .generatePrivate(new PKCS8EncodedKeySpec(blocks(file, "PRIVATE KEY").get(0)));
-        KeyStore store = emptyStore();
-        char[] password = {};
-        store.setKeyEntry("client", key, password, chain);
-        var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-        factory.init(store, password);
-        return factory.getKeyManagers();
+        return new KeyManager[] {new Identity(key, chain)};
     }
 
     private static KeyStore emptyStore() throws IOException, GeneralSecurityException {

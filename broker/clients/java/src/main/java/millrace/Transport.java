@@ -130,17 +130,25 @@ final class Transport {
             } catch (ExecutionException | TimeoutException e) {
                 // Only the class, since the text could contain the token.
                 String cause = Objects.requireNonNullElse(e.getCause(), e).getClass().getName();
-                var error = new AuthError("bad_token", "getting the token failed with " + cause);
-                error.isTransient = true;
-                throw error;
+                throw noTokenYet("getting the token failed with " + cause);
             } finally {
                 call.cancel(true);
+            }
+            // A file that is rewritten in place is empty for a moment.
+            if (token != null && token.isBlank()) {
+                throw noTokenYet("the token is empty; check its file or function");
             }
         }
         if (token != null && !VISIBLE_ASCII.matcher(token.strip()).matches()) {
             throw new AuthError("bad_token", "a token must consist of visible ASCII characters");
         }
         return token == null ? null : token.strip();
+    }
+
+    private static AuthError noTokenYet(String detail) {
+        var error = new AuthError("bad_token", detail);
+        error.isTransient = true;
+        return error;
     }
 
     private Response send(Request request, String token, double seconds)
