@@ -75,6 +75,7 @@ func (c *Client) Close(ctx context.Context) error {
 		c.workers.Wait() // Their handlers may still publish.
 		c.producer.close()
 		c.transport.closed.Store(true)
+		c.transport.endLookups()
 		c.transport.conns.CloseIdleConnections()
 	}()
 	select {

@@ -36,6 +36,9 @@ type Config struct {
 	// BufferBytes bounds the events without a result, counting 2 KiB more for each. The default
 	// is 32 MiB.
 	BufferBytes int
+	// DisableFollowLeader keeps all requests at one node until it fails. By default, those for
+	// a topic or queue go to the URL of the node that leads it.
+	DisableFollowLeader bool
 	// Logger is told what is being retried. It defaults to the standard logger.
 	Logger *log.Logger
 	// Trace returns the trace for an event that has none. It defaults to [TraceFrom].

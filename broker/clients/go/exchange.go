@@ -23,6 +23,7 @@ type response struct {
 	status     int
 	body       []byte
 	requestID  string
+	leader     string // The number of the node to which the request was forwarded.
 	retryAfter time.Duration
 	err        *Error
 }
@@ -107,6 +108,7 @@ func (l *pollLine) watch(ctx context.Context, conn net.Conn) {
 func interpret(node string, answer *http.Response, body []byte) *response {
 	status := answer.StatusCode
 	r := &response{status: status, body: body, requestID: answer.Header.Get("X-Request-Id")}
+	r.leader = answer.Header.Get("Millrace-Leader")
 	// This gives 0 for a date, and its maximum for a number that is too large.
 	seconds, _ := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 32)
 	r.retryAfter = time.Duration(seconds) * time.Second

@@ -3,6 +3,7 @@ package millrace
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -25,10 +26,13 @@ type transport struct {
 	tls     *tls.Config
 	conns   *http.Transport
 	turns   chan struct{}
-	node    atomic.Int32
+	nodes   *nodes
 	closed  atomic.Bool
 	dropped cooldowns
 	warned  cooldowns
+
+	lookups    context.Context
+	endLookups context.CancelFunc
 }
 
 type request struct {
@@ -50,7 +54,8 @@ type pollLine struct {
 func newTransport(config Config, tlsConfig *tls.Config) *transport {
 	t := &transport{config: config, tls: tlsConfig, turns: make(chan struct{}, concurrentRequests)}
 	t.conns = t.newConns()
-	t.node.Store(int32(randomBelow(len(config.URLs))))
+	t.nodes = newNodes(len(config.URLs), !config.DisableFollowLeader)
+	t.lookups, t.endLookups = context.WithCancel(context.Background())
 	return t
 }
 
@@ -85,7 +90,7 @@ func (t *transport) warn(subject string, detail any) {
 	}
 }
 
-// attempt sends a request to the current node.
+// attempt sends a request to one node.
 func (t *transport) attempt(ctx context.Context, r request) *response {
 	// A proxy may resolve these, which would make the request one for another route.
 	route, _, _ := strings.Cut(r.path, "?")
@@ -173,18 +178,39 @@ func (t *transport) send(ctx context.Context, r request, token string) *response
 	if r.poll != nil {
 		conns = r.poll.conns
 	}
+	node, tries := t.nodes.choose(r.path)
 	for tried := 1; ; tried++ {
-		node := t.node.Load()
 		answer := exchange(ctx, conns, urls[node], r)
+		if answer.err == nil {
+			for _, unknown := range t.nodes.hinted(node, r.path, answer.leader) {
+				go t.lookUp(unknown, header)
+			}
+		}
 		if answer.err == nil || ctx.Err() != nil {
 			return answer
 		}
 		if answer.status == 0 || answer.status >= 500 || answer.err.kind == ErrBadAddress {
-			t.node.CompareAndSwap(node, (node+1)%int32(len(urls)))
+			t.nodes.failed(node)
 		}
 		// One node with a bad certificate is no reason to give up on the others.
-		if answer.status != 0 || answer.err.transient || tried >= len(urls) {
+		if answer.status != 0 || answer.err.transient || tried >= tries {
 			return answer
 		}
+		node, _ = t.nodes.choose(r.path)
+	}
+}
+
+// lookUp asks a URL for its node's number, with the credentials of a request that succeeded.
+func (t *transport) lookUp(node int, sent http.Header) {
+	r := request{
+		method: http.MethodGet, path: "/v1/me", timeout: t.config.RequestTimeout,
+		header: http.Header{
+			"Authorization": sent["Authorization"], "Millrace-Account": sent["Millrace-Account"],
+		},
+	}
+	var me struct{ Node json.Number }
+	answer := exchange(t.lookups, t.conns, t.config.URLs[node], r)
+	if answer.err == nil && json.Unmarshal(answer.body, &me) == nil {
+		t.nodes.identified(node, me.Node.String())
 	}
 }

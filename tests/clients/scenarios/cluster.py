@@ -1,18 +1,18 @@
 """Real faults of real brokers (rules 1, 4, 11 and 13)."""
 
 import itertools
+import math
 import time
+from dataclasses import replace
 
 from harness.brokers import Node
-from harness.driver import Call
+from harness.driver import Call, Driver
+from harness.proxy import Exchange, success
 from harness.scene import Scene, equal, scenario
 from harness.waiting import eventually
 
 
-def lead_from_the_clients_node(scene: Scene, nodes: list[Node], verb: str) -> Node:
-    """Makes the node that the client uses the leader of all groups, so that a fault hits both."""
-    node = nodes[scene.proxy.urls.index(scene.proxy.requests(verb)[-1].url)]
-
+def make_leader(node: Node) -> None:
     def leads() -> bool:
         groups = node.call("GET", "/v1/cluster")["groups"]
         if all(it["leader"] == node.number for it in groups):
@@ -21,6 +21,12 @@ def lead_from_the_clients_node(scene: Scene, nodes: list[Node], verb: str) -> No
         return False
 
     eventually("the transfer of leadership", leads)
+
+
+def lead_from_the_clients_node(scene: Scene, nodes: list[Node], verb: str) -> Node:
+    """Makes the node that the client uses the leader of all groups, so that a fault hits both."""
+    node = nodes[scene.proxy.urls.index(scene.proxy.requests(verb)[-1].url)]
+    make_leader(node)
     scene.broker = next(it for it in nodes if it is not node)
     return node
 
@@ -129,3 +135,80 @@ def a_broker_that_is_away_for_longer_than_the_timeout_is_waited_out(scene: Scene
     scene.wait_until_empty(queue)
     equal(worker.line, None)
     equal({it.id for it in consumer.calls}, {"a1", "b0", "b1", "b2"})
+
+
+@scenario
+def requests_follow_the_leader_unless_that_is_turned_off(scene: Scene):
+    nodes = scene.start_brokers(3, "--groups", "2")
+    queue, numbers = scene.queue(), itertools.count()
+    topic = scene.topic(queue)
+
+    def publish() -> Exchange:
+        client.publish({"topic": topic}, f"a{next(numbers)}").ok()
+        return scene.proxy.requests("messages")[-1]
+
+    def receive() -> Exchange:
+        client.ask("receive", queue=queue, max=1, wait=0).ok()
+        return scene.proxy.requests("receive")[-1]
+
+    def is_forwarded(exchange: Exchange) -> bool:
+        return "millrace-leader" in exchange.answer.headers
+
+    client = scene.client(follow_leader=False)
+    make_leader(nodes[scene.proxy.urls.index(publish().url) - 1])
+    for _ in range(10):
+        publish()
+        time.sleep(0.05)
+    sent = itertools.pairwise(scene.proxy.requests("messages"))
+    equal({one.url == after.url for one, after in sent if is_forwarded(one)}, {True})
+    equal(scene.proxy.requests("me"), [])
+
+    client = scene.client(urls=[*scene.proxy.urls, scene.closed_url()])
+    for node, url in zip(nodes, scene.proxy.urls, strict=True):
+        make_leader(node)
+        for call in (publish, receive):
+            eventually("a request at the leader", lambda call=call, url=url: call().url == url)
+
+
+def hint_at_node_7(scene: Scene, urls: list[str]) -> None:
+    """Makes these URLs respond to receives as if they had forwarded them."""
+    empty = success({"messages": []})
+    hint = replace(empty, headers=empty.headers | {"millrace-leader": "7"})
+    scene.proxy.on(lambda it: it.verb == "receive" and it.url in urls, times=math.inf, answer=hint)
+
+
+def url_of_a_receive(scene: Scene, client: Driver, queue: str) -> str:
+    client.ask("receive", queue=queue, max=1, wait=0).ok()
+    return scene.proxy.requests("receive")[-1].url
+
+
+@scenario
+def a_hinted_leader_that_fails_is_avoided(scene: Scene):
+    scene.pretend_nodes(2)
+    queue, client = scene.queue(), scene.client()
+    follower = url_of_a_receive(scene, client, queue)
+    (leader,) = set(scene.proxy.urls) - {follower}
+    hint_at_node_7(scene, [follower])
+    # A lookup without a response must hold up nothing.
+    scene.proxy.on(lambda it: it.verb == "me" and it.url == follower, hold_request=True)
+    scene.proxy.on("me", times=math.inf, answer=success({"node": 7}))
+    eventually("the leader", lambda: url_of_a_receive(scene, client, queue) == leader)
+    broken = scene.proxy.on("receive", times=math.inf, drop=True)
+    for _ in range(20):
+        equal(url_of_a_receive(scene, client, queue), follower)
+    failures = [it.at for it in broken.seen]
+    assert all(after - one > 5 for one, after in itertools.pairwise(failures)), failures
+
+
+@scenario
+def hinted_load_balancers_are_looked_up_once(scene: Scene):
+    scene.pretend_nodes(2)
+    queue, client = scene.queue(), scene.client()
+    hint_at_node_7(scene, scene.proxy.urls)
+    lookups = scene.proxy.on("me", times=math.inf, answer=success({"node": 7}))
+    url_of_a_receive(scene, client, queue)
+    lookups.wait(2)
+    for _ in range(20):
+        url_of_a_receive(scene, client, queue)
+        time.sleep(0.05)
+    equal(len(lookups.seen), 2)

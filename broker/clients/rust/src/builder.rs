@@ -29,6 +29,7 @@ pub struct ClientBuilder {
     timeout: Duration,
     request_timeout: Duration,
     buffer_bytes: usize,
+    follow_leader: bool,
 }
 
 /// Shows nothing, since even a URL could contain a secret before it is checked.
@@ -61,6 +62,7 @@ impl Client {
             timeout: Duration::from_secs(60),
             request_timeout: Duration::from_secs(10),
             buffer_bytes: 32 << 20,
+            follow_leader: true,
         };
         match variable("TOKEN_FILE") {
             Some(file) => builder.token_file(file),
@@ -143,6 +145,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets whether requests for a topic or queue go to the URL of its leader. By default they do.
+    pub fn follow_leader(mut self, follows: bool) -> Self {
+        self.follow_leader = follows;
+        self
+    }
+
     /// Checks the options, and loads the certificates. This sends no request.
     pub fn build(self) -> Result<Client> {
         if self.timeout.is_zero() || self.request_timeout.is_zero() || self.buffer_bytes == 0 {
@@ -160,6 +168,7 @@ impl ClientBuilder {
             background,
             http,
             nodes,
+            self.follow_leader,
             self.token,
             self.timeout,
             self.request_timeout,

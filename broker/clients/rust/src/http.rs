@@ -91,6 +91,16 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    /// The number of the node to which a successful request was forwarded.
+    pub(crate) fn leader(&self) -> Option<u64> {
+        let hint = self.response.headers.get("millrace-leader");
+        hint.filter(|_| self.error.is_none())?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    }
+
     pub(crate) fn success(self) -> Result<Response> {
         self.error.map_or(Ok(self.response), Err)
     }

@@ -15,6 +15,7 @@ mod http;
 mod leases;
 mod ledger;
 mod message;
+mod nodes;
 mod pool;
 mod producer;
 mod request;

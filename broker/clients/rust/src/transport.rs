@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::fmt::{self, Display};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -17,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::background::Background;
 use crate::error::{Error, ErrorKind, Result};
 use crate::http::{Answer, exchange};
+use crate::nodes::Nodes;
 
 const CONCURRENT_REQUESTS: usize = 32;
 const FEATURE_RETRY: Duration = Duration::from_secs(300);
@@ -93,12 +95,12 @@ impl Call {
 
 pub(crate) struct Transport {
     pub(crate) background: Background,
-    pub(crate) nodes: Vec<String>,
+    urls: Vec<String>,
     pub(crate) timeout: Duration,
     limit: Duration,
     http: reqwest::Client,
     token: Option<Token>,
-    current: AtomicUsize,
+    nodes: Arc<Mutex<Nodes>>,
     turns: Semaphore,
     dropped: Mutex<HashMap<Feature, Instant>>,
     /// For each subject, when it may be logged again and how many reports were left out.
@@ -107,7 +109,7 @@ pub(crate) struct Transport {
 
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(&self.nodes).finish()
+        f.debug_list().entries(&self.urls).finish()
     }
 }
 
@@ -115,15 +117,16 @@ impl Transport {
     pub(crate) fn new(
         background: Background,
         http: reqwest::Client,
-        nodes: Vec<String>,
+        urls: Vec<String>,
+        follow_leader: bool,
         token: Option<Token>,
         timeout: Duration,
         request_timeout: Duration,
     ) -> Self {
         Self {
             background,
-            current: fastrand::usize(..nodes.len()).into(),
-            nodes,
+            nodes: Arc::new(Mutex::new(Nodes::new(urls.len(), follow_leader))),
+            urls,
             timeout,
             limit: request_timeout.min(timeout / 3),
             http,
@@ -172,7 +175,7 @@ impl Transport {
         tracing::warn!(target: "millrace_client", path, skipped, "{subject}: {cause}");
     }
 
-    /// Sends a request to the current node. Fails only if there is no response.
+    /// Sends a request to one node. Fails only if there is no response.
     pub(crate) async fn attempt(&self, call: &Call) -> Result<Answer> {
         // A URL resolves these, which would make the request one for another route.
         let route = call.path.split('?').next().unwrap_or_default();
@@ -227,19 +230,10 @@ impl Transport {
     }
 
     async fn send(&self, call: &Call, token: Option<&str>, limit: Duration) -> Result<Answer> {
-        let mut untried = self.nodes.len();
+        let mut untried = lock(&self.nodes).tries(&call.path);
         loop {
-            let index = self.current.load(Relaxed);
-            let node = &self.nodes[index];
-            let url = format!("{node}{}", call.path);
-            let mut request = self.http.request(call.method.clone(), url);
-            request = request.headers(call.headers.clone());
-            if let Some(token) = token {
-                request = request.bearer_auth(token);
-            }
-            let (node, body, wait) = (node.clone(), call.body.clone(), call.wait);
-            let has_left = call.has_left.clone();
-            let work = async move { exchange(&node, request, body, has_left, limit, wait).await };
+            let index = lock(&self.nodes).choose(&call.path);
+            let work = self.exchange(index, call, token, limit);
             let task = AbortOnDropHandle::new(self.background.spawn(work));
             let result = task
                 .await
@@ -252,9 +246,10 @@ impl Transport {
                 Err(_) => true,
             };
             if is_faulty {
-                // Fails if another request has moved on already.
-                let next = (index + 1) % self.nodes.len();
-                let _ = self.current.compare_exchange(index, next, Relaxed, Relaxed);
+                lock(&self.nodes).failed(index);
+            } else if let Some(leader) = result.as_ref().ok().and_then(Answer::leader) {
+                let unknown = lock(&self.nodes).hinted(index, &call.path, leader);
+                unknown.into_iter().for_each(|it| self.look_up(it, token));
             }
             untried -= 1;
             // One node with a bad certificate is no reason to give up on the others.
@@ -262,5 +257,39 @@ impl Transport {
                 return result;
             }
         }
+    }
+
+    /// Asks a URL for its node's number. If that fails, the number stays unknown.
+    fn look_up(&self, index: usize, token: Option<&str>) {
+        #[derive(Deserialize)]
+        struct Me {
+            node: u64,
+        }
+        let call = Call::new(Method::GET, "/v1/me".into());
+        let work = self.exchange(index, &call, token, self.limit);
+        let nodes = self.nodes.clone();
+        self.background.spawn(async move {
+            if let Ok(Me { node }) = work.await.and_then(Answer::parse) {
+                lock(&nodes).identified(index, node);
+            }
+        });
+    }
+
+    fn exchange(
+        &self,
+        index: usize,
+        call: &Call,
+        token: Option<&str>,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Answer>> + use<> {
+        let node = self.urls[index].clone();
+        let url = format!("{node}{}", call.path);
+        let mut request = self.http.request(call.method.clone(), url);
+        request = request.headers(call.headers.clone());
+        if let Some(token) = token {
+            request = request.bearer_auth(token);
+        }
+        let (body, has_left, wait) = (call.body.clone(), call.has_left.clone(), call.wait);
+        async move { exchange(&node, request, body, has_left, limit, wait).await }
     }
 }

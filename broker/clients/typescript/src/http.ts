@@ -24,6 +24,8 @@ export interface Request {
   hangUp?: AbortSignal
   /** Whether it may exceed the limit of concurrent requests. */
   urgent?: boolean
+  /** Whether the process may exit without its response. */
+  background?: boolean
 }
 
 export class Response {
@@ -32,11 +34,15 @@ export class Response {
   readonly text: string = ''
   readonly origin: { requestId?: string; retryAfterSeconds: number }
   readonly error?: MillraceError
+  /** The number of the node to which the request was forwarded. */
+  readonly leader?: number
 
   constructor(url: string, incoming: http.IncomingMessage, bytes: Buffer) {
     const { statusCode: status = 0, headers } = incoming
     const retryAfterSeconds = Number(/^\d+$/.exec(headers['retry-after'] ?? '')?.[0] ?? 0)
     this.origin = { requestId: headers['x-request-id']?.toString(), retryAfterSeconds }
+    const leader = headers['millrace-leader']?.toString()
+    if (leader && /^\d+$/.test(leader)) this.leader = Number(leader)
     this.body = bytes.length ? bytes : undefined
     try {
       if (headers['content-type']?.includes('json')) {
@@ -86,6 +92,7 @@ export function exchange(agent: http.Agent, url: string, request: Request & { ti
     clearTimeout(timer)
     if (isDone) return
     timer = setTimeout(() => outgoing.destroy(new Error('timed out')), milliseconds(seconds))
+    if (request.background) timer.unref()
   }
   const abort = () => outgoing.destroy(new Error('cancelled'))
   const halfClose = (): void => {
@@ -106,6 +113,7 @@ export function exchange(agent: http.Agent, url: string, request: Request & { ti
       allow(timeout + wait)
     }
     outgoing.on('error', fail).on('socket', (socket) => {
+      if (request.background) socket.unref()
       if (outgoing.reusedSocket) connected()
       else socket.once(isTls ? 'secureConnect' : 'connect', connected)
     })

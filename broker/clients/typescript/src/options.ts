@@ -25,6 +25,8 @@ export interface ClientOptions {
   requestTimeoutSeconds?: number
   /** The room for events that have no result yet: 32 MiB. */
   bufferBytes?: number
+  /** Whether requests for a topic or queue go to the URL of the node that leads it: true. */
+  followLeader?: boolean
   /** By default `console`. */
   logger?: Logger
 }
@@ -57,7 +59,7 @@ export function clientSettings(options: ClientOptions) {
     throw new TypeError('the options must be an object, such as { urls }')
   }
   const { timeoutSeconds: timeout = 60, requestTimeoutSeconds = 10 } = options
-  const { bufferBytes = 32 << 20, account = variable('ACCOUNT') } = options
+  const { bufferBytes = 32 << 20, followLeader = true, account = variable('ACCOUNT') } = options
   check(timeout > 0 && requestTimeoutSeconds > 0, 'the timeouts must be positive')
   check(bufferBytes > 0, 'bufferBytes must be positive')
   if (account) validateHeaderValue('millrace-account', account)
@@ -68,7 +70,7 @@ export function clientSettings(options: ClientOptions) {
   const token = options.token ?? (file ? () => readFile(file, 'utf8') : variable('TOKEN'))
   const requestTimeout = Math.min(requestTimeoutSeconds, timeout / 3)
   const warn = throttled(options.logger ?? console)
-  return { urls, tls, token, account, timeout, requestTimeout, bufferBytes, warn }
+  return { urls, tls, token, account, timeout, requestTimeout, bufferBytes, followLeader, warn }
 }
 
 /** @internal */

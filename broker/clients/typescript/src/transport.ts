@@ -1,10 +1,10 @@
 // Requests to the nodes of a broker: failover, tokens and optional features.
 
-import { randomInt } from 'node:crypto'
 import http from 'node:http'
 import https from 'node:https'
 import { assertOurs, AuthError, BadAddressError, ClosedError, MillraceError } from './errors.js'
 import { exchange, type Request, type Response } from './http.js'
+import { Nodes } from './nodes.js'
 import type { Settings } from './options.js'
 import { milliseconds, now } from './time.js'
 
@@ -22,8 +22,8 @@ export class Transport {
   readonly #agent: http.Agent
   readonly #droppedUntil = new Map<Feature, number>()
   readonly #queued: (() => void)[] = []
+  readonly #nodes: Nodes
   #active = 0
-  #node: number
   #isClosed = false
 
   constructor(settings: Settings) {
@@ -32,7 +32,7 @@ export class Transport {
     const { Agent } = settings.tls ? https : http
     const timeout = milliseconds(IDLE_SECONDS)
     this.#agent = new Agent({ keepAlive: true, timeout, secureContext: settings.tls })
-    this.#node = randomInt(settings.urls.length)
+    this.#nodes = new Nodes(settings.urls.length, settings.followLeader)
   }
 
   get settings(): Settings {
@@ -55,7 +55,7 @@ export class Transport {
     this.#agent.destroy()
   }
 
-  /** Sends a request to the current node. Rejects if there is no response. */
+  /** Sends a request to one node. Rejects if there is no response. */
   async attempt(request: Request): Promise<Response> {
     if (request.urgent || request.wait) return this.#authorized(request)
     // Not the agent's `maxSockets`, whose queue would tie a request to a node that has failed.
@@ -111,7 +111,8 @@ export class Transport {
 
   async #send(request: Request & { timeout: number }, token?: string): Promise<Response> {
     const { urls, account } = this.#settings
-    const { body, signal } = request
+    const { path, body, signal } = request
+    const tries = this.#nodes.tries(path)
     const headers = {
       ...(body && { 'content-type': 'application/json', 'content-length': `${body.length}` }),
       ...(account && { 'millrace-account': account }),
@@ -121,22 +122,37 @@ export class Transport {
     for (let tried = 1; ; tried++) {
       signal?.throwIfAborted()
       if (this.#isClosed) throw new ClosedError('the client is closed')
-      const node = this.#node
-      const moveOn = () => {
-        if (this.#node === node) this.#node = (node + 1) % urls.length
-      }
+      const node = this.#nodes.choose(path)
       try {
         const response = await exchange(this.#agent, urls[node], { ...request, headers })
-        const { error } = response
-        if (error instanceof BadAddressError || (error?.status ?? 0) >= 500) moveOn()
+        const { error, leader } = response
+        if (error instanceof BadAddressError || (error?.status ?? 0) >= 500) {
+          this.#nodes.failed(node)
+        } else if (!error && leader !== undefined && !this.#isClosed) {
+          for (const it of this.#nodes.hinted(node, path, leader)) this.#lookUp(it, token)
+        }
         return response
       } catch (error) {
         signal?.throwIfAborted()
         assertOurs(error)
-        moveOn()
+        this.#nodes.failed(node)
         // One node with a bad certificate is no reason to give up on the others.
-        if (error.transient || tried >= urls.length) throw error
+        if (error.transient || tried >= tries) throw error
       }
     }
+  }
+
+  /** Asks a URL for its node's number. If that fails, the number stays unknown. */
+  #lookUp(node: number, token?: string): void {
+    const { urls, account, requestTimeout: timeout } = this.#settings
+    const headers = {
+      ...(account && { 'millrace-account': account }),
+      ...(token && { authorization: `Bearer ${token}` }),
+    }
+    const request = { method: 'GET', path: '/v1/me', headers, timeout, background: true }
+    exchange(this.#agent, urls[node], request).then(
+      (response) => this.#nodes.identified(node, response.member('node')),
+      () => {},
+    )
   }
 }

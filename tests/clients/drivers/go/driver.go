@@ -31,6 +31,7 @@ type command struct {
 	RequestTimeout                                  seconds `json:"request_timeout"`
 	HandlerTimeout                                  seconds `json:"handler_timeout"`
 	BufferBytes                                     int     `json:"buffer_bytes"`
+	FollowLeader                                    *bool   `json:"follow_leader"`
 	Body                                            json.RawMessage
 	Event                                           struct {
 		ID, Type, Source, Subject, Key, Traceparent, Tracestate string
@@ -150,6 +151,7 @@ func connect(c command) (err error) {
 	config := millrace.Config{
 		URLs: c.URLs, Token: c.Token, CAFile: c.CA, CertFile: c.Cert, BufferBytes: c.BufferBytes,
 		Timeout: c.Timeout.duration(), RequestTimeout: c.RequestTimeout.duration(),
+		DisableFollowLeader: c.FollowLeader != nil && !*c.FollowLeader,
 	}
 	if c.TokenFile != "" {
 		config.TokenFunc = func(context.Context) (string, error) {

@@ -163,6 +163,7 @@ public final class Driver {
         it.time("timeout").ifPresent(builder::timeout);
         it.time("request_timeout").ifPresent(builder::requestTimeout);
         it.number("buffer_bytes").ifPresent(builder::bufferBytes);
+        it.flag("follow_leader").ifPresent(builder::followLeader);
         client = builder.build();
     }
 

@@ -14,7 +14,7 @@ type Command = Record<'op' | 'queue' | 'method' | 'path' | 'outcome', string> &
   Partial<Record<'topic' | 'token' | 'token_file' | 'ca' | 'cert' | 'reason', string>> &
   Partial<Record<'timeout' | 'request_timeout' | 'buffer_bytes' | 'max' | 'wait', number>> &
   Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay', number>> &
-  Partial<Record<'ordered' | 'idempotent', boolean>> & {
+  Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> & {
     urls: string[]
     receipts: string[]
     event: Event
@@ -76,6 +76,7 @@ const operations: Record<string, (it: Command) => unknown> = {
       timeoutSeconds: it.timeout,
       requestTimeoutSeconds: it.request_timeout,
       bufferBytes: it.buffer_bytes,
+      followLeader: it.follow_leader,
     })
   },
   ping() {},

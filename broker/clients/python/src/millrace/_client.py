@@ -33,7 +33,8 @@ class Client:
     default to the variables of the CLI.
 
     A call is retried for `timeout`, which must stay well below `deduplication_seconds`. A node
-    that is silent for `request_timeout`, or a third of `timeout`, is left for the next.
+    that is silent for `request_timeout`, or a third of `timeout`, is left for the next. With
+    `follow_leader`, requests for a topic or queue go to the URL of the node that leads it.
     """
 
     def __init__(
@@ -47,6 +48,7 @@ class Client:
         timeout: float = 60,
         request_timeout: float = 10,
         buffer_bytes: int = 32 << 20,
+        follow_leader: bool = True,
     ) -> None:
         if not (timeout > 0 and 0 < request_timeout < math.inf and buffer_bytes > 0):
             raise ValueError("timeout, request_timeout and buffer_bytes must be positive")
@@ -62,7 +64,17 @@ class Client:
         account, limit = account or _variable("ACCOUNT"), min(request_timeout, timeout / 3)
         self._timeout = timeout
         self._sessions = Sessions(
-            Settings(nodes, token, account, tls, bool(cert_file), timeout, limit, buffer_bytes)
+            Settings(
+                nodes,
+                token,
+                account,
+                tls,
+                bool(cert_file),
+                timeout,
+                limit,
+                buffer_bytes,
+                follow_leader,
+            )
         )
 
     def topic(self, name: str) -> "Topic":

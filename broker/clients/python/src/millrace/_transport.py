@@ -18,6 +18,7 @@ import httpx
 
 from . import _errors as errors
 from ._errors import AuthError, BadAddress, CertificateError, Error, Unavailable
+from ._nodes import Nodes
 
 FEATURE_RETRY_SECONDS = 300
 # Below the broker's 75 s, so that it never closes a connection under a request.
@@ -37,6 +38,7 @@ class Settings:
     timeout: float
     request_timeout: float
     buffer_bytes: int
+    follow_leader: bool
 
 
 def check_urls(urls: Sequence[str]) -> list[str]:
@@ -87,6 +89,7 @@ class Response:
     request_id: str | None
     retry_after: float
     error: Error | None
+    leader: str = ""
 
     def checked(self) -> Any:
         if self.error:
@@ -133,7 +136,8 @@ class Transport:
         self.settings = settings
         self.line = Line(settings.tls)
         self._turns = asyncio.Semaphore(CONCURRENT_REQUESTS)
-        self._node = random.randrange(len(settings.urls))
+        self._nodes = Nodes(len(settings.urls), settings.follow_leader)
+        self._lookups: set[asyncio.Task[None]] = set()
         self._dropped: dict[str, float] = {}
         self._awaits_acceptance = settings.has_cert
 
@@ -158,7 +162,7 @@ class Transport:
         wait: float = 0,
         line: Line | None = None,
     ) -> Response:
-        """Sends a request to the current node. Raises if there is no response from a broker.
+        """Sends a request to one node. Raises if there is no response from a broker.
 
         `wait` is the time that the broker may take on purpose.
         """
@@ -206,42 +210,70 @@ class Transport:
         timeouts: Mapping[str, float],
         line: Line | None,
     ) -> Response:
-        urls, misconfigured = self.settings.urls, 0
         if token:
             headers["authorization"] = f"Bearer {token}"
+        untried = self._nodes.tries(path)
+        while True:
+            node = self._nodes.choose(path)
+            try:
+                response = await self._exchange(node, method, path, body, headers, timeouts, line)
+            except Error as error:
+                self._nodes.failed(node)
+                # One node with a bad certificate is no reason to give up on the others.
+                untried -= 1
+                if error._transient or not untried:
+                    raise
+                continue
+            failure = response.error
+            if failure and ((failure.status or 0) >= 500 or isinstance(failure, BadAddress)):
+                self._nodes.failed(node)
+            elif not failure:
+                for unknown in self._nodes.hinted(node, path, response.leader):
+                    self._lookups.add(task := asyncio.create_task(self._look_up(unknown, headers)))
+                    task.add_done_callback(self._lookups.discard)
+            return response
 
+    async def _look_up(self, node: int, sent: httpx.Headers) -> None:
+        """Asks a URL for its node's number, with the credentials of a request that succeeded."""
+        headers = {it: sent[it] for it in ("authorization", "millrace-account") if it in sent}
+        timeouts = dict.fromkeys(("connect", "write", "read"), self.settings.request_timeout)
+        with suppress(Error):
+            response = await self._exchange(node, "GET", "/v1/me", None, headers, timeouts, None)
+            self._nodes.identified(node, response.field("node"))
+
+    async def _exchange(
+        self,
+        node: int,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        timeouts: Mapping[str, float],
+        line: Line | None,
+    ) -> Response:
         async def trace(event: str, info: Mapping[str, Any]) -> None:
             if self._awaits_acceptance and event.endswith("start_tls.complete"):
                 await self._await_acceptance(info["return_value"])
             if line:
                 await line.trace(event, info)
 
-        is_traced = line or self._awaits_acceptance
+        url, is_traced = self.settings.urls[node], line or self._awaits_acceptance
         extensions = {"timeout": timeouts} | ({"trace": trace} if is_traced else {})
-        while True:
-            node = self._node
-            url = urls[node] + path
-            request = httpx.Request(
-                method, url, content=body, headers=headers, extensions=extensions
-            )
+        request = httpx.Request(
+            method, url + path, content=body, headers=headers, extensions=extensions
+        )
+        try:
+            answer = await (line or self.line).pool.handle_async_request(request)
             try:
-                answer = await (line or self.line).pool.handle_async_request(request)
-                try:
-                    await answer.aread()
-                finally:
-                    await answer.aclose()
-            except (httpx.RequestError, OSError) as cause:
-                error = _connection_error(urls[node], cause)
-            else:
-                response = _read(urls[node], answer)
-                if answer.status_code >= 500 or isinstance(response.error, BadAddress):
-                    self._move_on(node)
-                return response
-            self._move_on(node)
-            # One node with a bad certificate is no reason to give up on the others.
-            misconfigured += 1
-            if error._transient or misconfigured >= len(urls):
-                raise error
+                await answer.aread()
+            finally:
+                await answer.aclose()
+        except (httpx.RequestError, OSError) as cause:
+            error = _connection_error(url, cause)
+        else:
+            return _read(url, answer)
+        # Outside the handler, since a parser's error holds raw bytes, which may echo the token.
+        raise error
 
     async def _await_acceptance(self, stream: Any) -> None:
         """Raises the alert with which TLS 1.3 refuses a certificate after the handshake.
@@ -264,10 +296,6 @@ class Transport:
             await stream.aclose()
             raise
 
-    def _move_on(self, failed: int) -> None:
-        if self._node == failed:
-            self._node = (failed + 1) % len(self.settings.urls)
-
 
 def _read(url: str, answer: httpx.Response) -> Response:
     status, request_id = answer.status_code, answer.headers.get("x-request-id")
@@ -288,7 +316,7 @@ def _read(url: str, answer: httpx.Response) -> Response:
     elif status >= 300 and status != 304:
         detail = f"{url} answers {status}, and not as a Millrace broker; check the URL"
         error = BadAddress(detail, status=status)
-    return Response(body, request_id, retry_after, error)
+    return Response(body, request_id, retry_after, error, answer.headers.get("millrace-leader", ""))
 
 
 def _connection_error(url: str, failure: BaseException) -> Error:

@@ -24,6 +24,7 @@ pub struct Command {
     pub timeout: Option<u64>,
     pub request_timeout: Option<u64>,
     pub buffer_bytes: Option<usize>,
+    pub follow_leader: Option<bool>,
     pub topic: Option<String>,
     pub queue: String,
     pub event: Map<String, Value>,

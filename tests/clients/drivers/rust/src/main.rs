@@ -77,6 +77,7 @@ fn connect(it: Command) -> Result<Client, Error> {
     builder = set(builder, it.request_timeout, |b, s| {
         b.request_timeout(Duration::from_secs(s))
     });
+    builder = set(builder, it.follow_leader, |b, it| b.follow_leader(it));
     set(builder, it.buffer_bytes, |b, bytes| b.buffer_bytes(bytes)).build()
 }
 

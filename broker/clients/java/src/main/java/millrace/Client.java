@@ -134,6 +134,7 @@ public final class Client implements AutoCloseable {
         private double timeout = 60;
         private double requestTimeout = 10;
         private long bufferBytes = 32 << 20;
+        private boolean followLeader = true;
         private Tracing tracing = new Tracing() { };
 
         private Builder() { }
@@ -206,6 +207,12 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
+        /** Whether requests for a topic or queue go to the URL of the node that leads it: true. */
+        public Builder followLeader(boolean value) {
+            followLeader = value;
+            return this;
+        }
+
         /** Creates the spans of events and handlers. */
         public Builder tracing(Tracing hook) {
             tracing = Objects.requireNonNull(hook);
@@ -221,7 +228,8 @@ public final class Client implements AutoCloseable {
             SSLContext context = tls != null ? tls
                 : nodes.get(0).startsWith("https:") ? Tls.context(ca, cert) : Tls.unused();
             double limit = Math.min(requestTimeout, timeout / 3);
-            var settings = new Transport.Settings(nodes, token, account, context, timeout, limit);
+            var settings = new Transport.Settings(
+                nodes, token, account, context, timeout, limit, followLeader);
             return new Client(settings, tracing, bufferBytes);
         }
 

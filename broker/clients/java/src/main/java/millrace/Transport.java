@@ -1,5 +1,7 @@
 package millrace;
 
+import com.google.gson.JsonObject;
+import com.google.gson.JsonPrimitive;
 import java.net.URI;
 import java.net.URISyntaxException;
 import java.net.http.HttpClient;
@@ -15,10 +17,8 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
-import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 import millrace.MillraceException.AuthError;
@@ -33,7 +33,7 @@ final class Transport {
 
     /** What the client's builder has decided. */
     record Settings(List<String> urls, Token token, String account, SSLContext tls,
-        double timeout, double requestTimeout) { }
+        double timeout, double requestTimeout, boolean followLeader) { }
 
     /** A fixed token, a function, or neither. */
     record Token(String fixed, Callable<String> source) {
@@ -44,14 +44,15 @@ final class Transport {
     }
 
     final Settings settings;
-    private final AtomicInteger node;
+    private final Nodes nodes;
     private final Map<String, Double> droppedUntil = new ConcurrentHashMap<>();
     private final ExecutorService tokenCalls = Threads.growing("token", true);
+    private final ExecutorService lookups = Threads.growing("lookup", true);
     private volatile HttpClient http;
 
     Transport(Settings settings) {
         this.settings = settings;
-        node = new AtomicInteger(ThreadLocalRandom.current().nextInt(settings.urls.size()));
+        nodes = new Nodes(settings.urls.size(), settings.followLeader);
         long millis = (long) Math.ceil(Math.min(settings.requestTimeout, 1e9) * 1000);
         http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1)
             .sslContext(settings.tls).connectTimeout(Duration.ofMillis(millis)).build();
@@ -100,7 +101,7 @@ final class Transport {
     }
 
     /**
-     * Sends a request to the current node, and throws if there is no response. {@code wait} is the
+     * Sends a request to one node, and throws if there is no response. {@code wait} is the
      * time that the broker may take on purpose, beyond {@code limit}.
      */
     Response attempt(Request request, double limit, double wait) throws InterruptedException {
@@ -157,7 +158,49 @@ final class Transport {
         if (client == null) {
             throw new MillraceException.Closed();
         }
-        HttpRequest.Builder builder = HttpRequest.newBuilder();
+        int tries = nodes.tries(request.path);
+        for (int tried = 1; ; tried++) {
+            int node = nodes.choose(request.path);
+            try {
+                Response response = exchange(client, node, request, token, seconds);
+                if (response.status() >= 500 || response.error instanceof BadAddress) {
+                    nodes.failed(node);
+                } else if (response.error == null) {
+                    response.headers().firstValue("millrace-leader").ifPresent(leader -> {
+                        for (int unknown : nodes.hinted(node, request.path, leader)) {
+                            lookups.execute(() -> lookUp(client, unknown, token));
+                        }
+                    });
+                }
+                return response;
+            } catch (MillraceException e) {
+                nodes.failed(node);
+                // One node with a bad certificate is no reason to give up on the others.
+                if (e.isTransient || tried >= tries) {
+                    throw e;
+                }
+            }
+        }
+    }
+
+    /** Asks a URL for its node's number. */
+    private void lookUp(HttpClient client, int node, String token) {
+        try {
+            Request request = Request.builder("GET", "/v1/me").build();
+            Response response = exchange(client, node, request, token, settings.requestTimeout);
+            if (response.checked().json() instanceof JsonObject me
+                    && me.get("node") instanceof JsonPrimitive number) {
+                nodes.identified(node, number.getAsString());
+            }
+        } catch (MillraceException | InterruptedException e) {
+            // The number stays unknown.
+        }
+    }
+
+    private Response exchange(HttpClient client, int node, Request request, String token,
+            double seconds) throws InterruptedException {
+        String url = settings.urls.get(node);
+        HttpRequest.Builder builder = HttpRequest.newBuilder(URI.create(url + request.path));
         if (request.body.length > 0) {
             builder.setHeader("content-type", "application/json");
         }
@@ -168,27 +211,6 @@ final class Transport {
         if (token != null) {
             builder.setHeader("authorization", "Bearer " + token);
         }
-        for (int tried = 1; ; tried++) {
-            int current = node.get();
-            String url = settings.urls.get(current);
-            builder.uri(URI.create(url + request.path));
-            try {
-                Response response = new Exchange(url).run(client, builder, request, seconds);
-                if (response.status() >= 500 || response.error instanceof BadAddress) {
-                    moveOn(current);
-                }
-                return response;
-            } catch (MillraceException e) {
-                moveOn(current);
-                // One node with a bad certificate is no reason to give up on the others.
-                if (e.isTransient || tried >= settings.urls.size()) {
-                    throw e;
-                }
-            }
-        }
-    }
-
-    private void moveOn(int failed) {
-        node.compareAndSet(failed, (failed + 1) % settings.urls.size());
+        return new Exchange(url).run(client, builder, request, seconds);
     }
 }
