@@ -188,6 +188,19 @@ fn a_steady_backlog_that_nobody_consumes_is_not_healthy() {
         causes(&facts(&standard, 20, 20, expiring)),
         [Cause::MessagesExpire]
     );
+    for (paused, max_leased, advice) in [(true, None, "Resume"), (false, Some(1), "`max_leased`")] {
+        let limited = queue(QueueConfig {
+            paused,
+            max_leased,
+            ..QueueConfig::default()
+        });
+        let findings = facts(&limited, 0, 0, expiring).findings();
+        assert_eq!(findings[0].code, Cause::MessagesExpire);
+        assert!(
+            format!("{:?}", findings[0].fix).contains(advice),
+            "{findings:?}"
+        );
+    }
 
     let mut held = facts(&standard, 400, 80, Point::default());
     held.counters.leased = 100;

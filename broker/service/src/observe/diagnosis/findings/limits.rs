@@ -11,6 +11,24 @@ impl Facts<'_> {
         self.queue_paused().or_else(|| self.limited())
     }
 
+    /// The start of an advice. It holds even if the backlog has expired, and so meets no limit now.
+    pub(super) fn way_to_consume_more(&self) -> String {
+        let config = &self.queue.settings.config;
+        if config.paused {
+            return format!(
+                "Resume it with {}",
+                self.command("resume", &self.queue.name)
+            );
+        }
+        let limits = match (config.max_leased, config.max_leased_per_key) {
+            (None, None) => return "Run more consumers".to_owned(),
+            (Some(_), None) => "`max_leased`",
+            (None, Some(_)) => "`max_leased_per_key`",
+            (Some(_), Some(_)) => "`max_leased` and `max_leased_per_key`",
+        };
+        format!("Run more consumers and allow them more leases with {limits}")
+    }
+
     fn queue_paused(&self) -> Option<Finding> {
         let ready = self.counters.ready;
         let severity = if ready > 0 {

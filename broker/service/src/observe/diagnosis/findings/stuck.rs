@@ -19,7 +19,10 @@ impl Facts<'_> {
             seconds: Some(seconds),
             ..counted(expired)
         };
-        let fix = "Run more consumers, or raise the queue's `ttl_seconds` or `retention_seconds`.";
+        let fix = format!(
+            "{}, or raise the queue's `ttl_seconds` or `retention_seconds`.",
+            self.way_to_consume_more()
+        );
         Some(finding(Cause::MessagesExpire, Severity::Warn, text, evidence).with(fix))
     }
 
