@@ -146,7 +146,7 @@ impl Client {
         let Ok((settled, received)) = self
             .service
             .messaging()
-            .ack_before_receive(CLIENT, queue, asked, request, true)
+            .ack_before_receive(CLIENT, queue, asked, request, true, std::future::pending())
             .await
         else {
             return Vec::new();

@@ -232,7 +232,14 @@ impl Client {
         let mut poll = Poll::begin(&self.scene);
         let asked = receipts.iter().copied().map(Some).collect();
         let (messaging, request) = (self.service.messaging(), self.job_request(1));
-        let exchanged = messaging.ack_before_receive(CLIENT, JOBS, asked, request, true);
+        let exchanged = messaging.ack_before_receive(
+            CLIENT,
+            JOBS,
+            asked,
+            request,
+            true,
+            std::future::pending(),
+        );
         let Ok((settled, received)) = exchanged.await else {
             return Vec::new();
         };

@@ -1,12 +1,14 @@
 //! Receives that carry the acknowledgements of the previous one.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
 use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{counter, queue, queue_with, receive, send};
+use crate::scene::{counter, queue, queue_with, receive, receive_with, send};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 
@@ -195,4 +197,35 @@ fn a_long_poll_frees_a_full_queue_and_follows_its_move_in_another_account() {
         message = response["messages"][0].take();
         assert_eq!(message["event"]["data"], group);
     }
+}
+
+#[test]
+fn a_long_poll_whose_client_leaves_during_the_commit_acks_and_costs_no_attempt() {
+    let mut cluster = Cluster::start(3);
+    let client = cluster.client(1);
+    queue_with(&client, "jobs", &json!({"visibility_seconds": 3_600}));
+    send_keyed(&client, "jobs", 2);
+    let first = receive(&client, "jobs", 1).remove(0);
+    let body = json!({"ack": [first["receipt"]], "wait_seconds": 20}).to_string();
+    let mut stream = TcpStream::connect(cluster.node(1).address()).unwrap();
+    for node in [2, 3] {
+        cluster.node(node).signal("STOP");
+    }
+    let head = "POST /v1/queues/jobs/receive HTTP/1.1\r\nhost: localhost\r\n\
+        content-type: application/json";
+    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes()).unwrap();
+    drop(stream);
+    thread::sleep(Duration::from_millis(400));
+    for node in [2, 3] {
+        cluster.node(node).signal("CONT");
+    }
+    eventually("no lease is left", PATIENCE, || {
+        counter(&client, "jobs", "leased") == 0
+    });
+    let second = receive_with(&client, "jobs", &json!({"wait_seconds": 30}));
+    assert_eq!(
+        (&second[0]["event"]["data"], &second[0]["receive_count"]),
+        (&json!(1), &json!(1))
+    );
 }

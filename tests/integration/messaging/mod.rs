@@ -10,6 +10,7 @@ pub(crate) mod flow_control;
 pub(crate) mod idempotency;
 pub(crate) mod intake;
 pub(crate) mod kinds;
+pub(crate) mod leader_hint;
 pub(crate) mod life;
 pub(crate) mod ordering;
 pub(crate) mod queue_edges;

@@ -121,6 +121,10 @@ impl ReplicatedLog for Cluster {
         ))
     }
 
+    fn remote_leader(&self, group: GroupId) -> Option<u64> {
+        self.node.route(group).ok()?.leader().place().ok()?
+    }
+
     fn demand(&self, group: GroupId, queue: QueueId) -> u32 {
         self.node
             .waiters()

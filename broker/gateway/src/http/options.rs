@@ -16,8 +16,9 @@ const WEBHOOK_ALLOWED_ORIGIN: HeaderName = HeaderName::from_static("webhook-allo
 const WEBHOOK_ALLOWED_RATE: HeaderName = HeaderName::from_static("webhook-allowed-rate");
 
 /// Headers of answers that a web page may read beside the few that it always may.
-const EXPOSED: HeaderValue =
-    HeaderValue::from_static("ETag, Retry-After, X-Request-Id, Allow, Accept-Encoding");
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "ETag, Retry-After, X-Request-Id, Allow, Accept-Encoding, Millrace-Leader",
+);
 
 /// How long a browser may remember the answer to a preflight request, in seconds.
 const PREFLIGHT_SECONDS: u32 = 600;

@@ -196,6 +196,11 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         None
     }
 
+    /// The leader of `group`, if that is known to be another node. Views of the log lack it.
+    fn remote_leader(&self, _group: GroupId) -> Option<u64> {
+        None
+    }
+
     /// The number of messages that waiting consumers request from an empty queue led by this node.
     fn demand(&self, _group: GroupId, _queue: QueueId) -> u32 {
         0

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use millrace_model::catalog::Topic;
 use millrace_model::config::link::ClusterTag;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::ByNode;
@@ -218,6 +219,25 @@ impl Context {
     /// `no_quorum` before the cluster has formed.
     pub fn cluster_tag(&self) -> Result<ClusterTag, ServiceError> {
         Ok(self.node().log.cluster_tag().ok_or(Unavailable::NoQuorum)?)
+    }
+
+    /// The number of this node.
+    #[must_use]
+    pub fn node_number(&self) -> u64 {
+        self.node().log.status().node
+    }
+
+    /// The node that this one forwards the topic's publishes to, if any.
+    #[must_use]
+    pub fn topic_leader(&self, topic: &Topic) -> Option<u64> {
+        self.node().log.remote_leader(topic.group)
+    }
+
+    /// The node that this one forwards the queue's requests to. Partitions have several.
+    #[must_use]
+    pub fn queue_leader(&self, name: &str) -> Option<u64> {
+        let queue = self.known_queue(name).filter(|it| !it.is_partitioned())?;
+        self.node().log.remote_leader(queue.group)
     }
 
     /// The version of the link with this full name, as far as this node knows.

@@ -362,9 +362,6 @@ impl ReceiveRequest {
 
     /// The command for a queue, and how long to wait.
     fn of(&self, queue: &Queue, nonce: u64) -> (Receive, Duration) {
-        let wait = self
-            .wait_seconds
-            .unwrap_or(queue.settings.config.wait_seconds);
         let visibility = self.visibility_seconds;
         let receive = Receive {
             queue: queue.id,
@@ -373,7 +370,12 @@ impl ReceiveRequest {
             nonce,
             max_per_key: self.max_per_key,
         };
-        (receive, Duration::from_secs(wait.into()))
+        (receive, self.wait(queue))
+    }
+
+    fn wait(&self, queue: &Queue) -> Duration {
+        let default = queue.settings.config.wait_seconds;
+        Duration::from_secs(self.wait_seconds.unwrap_or(default).into())
     }
 }
 

@@ -44,6 +44,8 @@ impl Endpoint for Team {
 pub(crate) struct MeView<'a> {
     /// Identifies the cluster to links; null before it has formed.
     cluster: Option<ClusterTag>,
+    /// The node that responded, as `Millrace-Leader` names it.
+    node: u64,
     /// The caller's account.
     account: String,
     /// The user identified by the token or certificate; null if no token is required or the token
@@ -155,6 +157,7 @@ pub(crate) async fn me(call: Call) -> Reply {
     let user = me.user.as_deref();
     let view = MeView {
         cluster: call.service().context().cluster_tag().ok(),
+        node: call.service().context().node_number(),
         account: me.account.to_string(),
         user: user.map(|user| View::new(&user.name, &user.settings)),
         key: me.key.as_deref().map(KeyView::new),

@@ -3,6 +3,7 @@
 pub(crate) mod dead_letter;
 pub(crate) mod decode;
 mod import;
+mod leader;
 mod link;
 mod maintenance;
 pub(crate) mod peek;

@@ -2,7 +2,7 @@
 
 mod answer;
 
-use crate::api::messaging::decode;
+use crate::api::messaging::{decode, leader};
 use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
@@ -28,5 +28,9 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let published = service
         .messaging()
         .redact_published(call.principal, &topic, published.await?);
-    respond(&published, decoded.is_batch, answer::of_topic)
+    let response = respond(&published, decoded.is_batch, answer::of_topic)?;
+    Ok(leader::name(
+        service.context().topic_leader(&topic),
+        response,
+    ))
 }

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::dead_letter::LetterView;
+use super::leader;
 use super::settle::{self, FailedReceipt, ReceiptText};
 use crate::http::call::Call;
 use crate::http::exchange::{Exchange, LOOK_MAX};
@@ -112,7 +113,7 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     call.keep_path_only();
     // Boxed, like all that a waiting long poll does not need.
     let rest = match Box::pin(begin(&mut call, body)).await? {
-        ControlFlow::Break(response) => return Ok(response),
+        ControlFlow::Break(response) => return Ok(leader::of_queue(&call, response)),
         ControlFlow::Continue(rest) => rest,
     };
     let left = || left(&call.exchange, rest.begun);
@@ -129,12 +130,12 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
             ))),
         }
     };
-    match received.await {
-        Ok(received) => Ok(respond(received, &rest.report)),
+    let received = match received.await {
         // Report the committed acks. If the error persists, the next receive returns it.
-        Err(_) if rest.has_acked => Ok(respond(Received::default(), &rest.report)),
-        Err(error) => Err(error.into()),
-    }
+        Err(_) if rest.has_acked => Received::default(),
+        received => received?,
+    };
+    Ok(leader::of_queue(&call, respond(received, &rest.report)))
 }
 
 /// A receive that has no messages yet.
@@ -160,6 +161,7 @@ async fn begin(
         visibility_seconds: body.visibility_seconds,
     };
     let attempt = body.attempt.as_deref().map(Attempt::new).transpose()?;
+    let begun = Instant::now();
     let (mut report, mut has_acked) = (Vec::new(), false);
     if let Some(ack) = &body.ack {
         let (settled, received) = if ack.is_empty() {
@@ -173,6 +175,7 @@ async fn begin(
                     settle::parse(ack),
                     request,
                     attempt.is_none(),
+                    left(&call.exchange, begun),
                 )
                 .await?
         };
@@ -190,7 +193,7 @@ async fn begin(
     Ok(ControlFlow::Continue(Box::new(Waiting {
         request,
         attempt,
-        begun: Instant::now(),
+        begun,
         report,
         has_acked,
     })))

@@ -1,7 +1,7 @@
 //! `POST /v1/queues/{queue}/messages`.
 
-use crate::api::messaging::decode;
 use crate::api::messaging::publish::{of_queue, respond};
+use crate::api::messaging::{decode, leader};
 use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
@@ -21,5 +21,6 @@ pub(crate) async fn send(mut call: Call) -> Result<Response, Failure> {
         .messaging()
         .send(&queue, decoded.events, decoded.options)
         .await?;
-    respond(&sent, decoded.is_batch, of_queue)
+    let response = respond(&sent, decoded.is_batch, of_queue)?;
+    Ok(leader::of_queue(&call, response))
 }

@@ -10,6 +10,7 @@ use millrace_service::SettleAction;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::leader;
 use crate::http::call::Call;
 use crate::http::json;
 use crate::problem::Failure;
@@ -153,7 +154,8 @@ pub(crate) async fn ack(mut call: Call) -> Result<Response, Failure> {
     let body: AckBody<'_> = json::parse(&text)?;
     let settling = SettleAction::Ack { is_late: body.late };
     let (acked, failed) = settle(&call, &body.receipts, settling).await?;
-    Ok(json::answer(StatusCode::OK, &AckAnswer { acked, failed }))
+    let response = json::answer(StatusCode::OK, &AckAnswer { acked, failed });
+    Ok(leader::of_queue(&call, response))
 }
 
 /// Ends leases: the messages are ready again, now or later.

@@ -1,5 +1,7 @@
 //! A receive that carries the acknowledgements of the previous one.
 
+use std::future::pending;
+
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::Settle;
 use millrace_model::log::outcome::Settled;
@@ -12,7 +14,8 @@ use crate::{Messaging, Principal, ServiceError, SettleAction};
 impl Messaging<'_> {
     /// Acknowledges `receipts` as [`Self::settle`] does. With `may_lease`, the same commit leases
     /// what is ready, if the queue allows that. A caller that gets no messages goes on with
-    /// [`Self::receive`].
+    /// [`Self::receive`]. If `left` is ready before the commit of a long poll, its leases are
+    /// returned.
     ///
     /// # Errors
     /// Those of both operations. An invalid or unauthorized request acknowledges nothing.
@@ -23,6 +26,7 @@ impl Messaging<'_> {
         receipts: Vec<Option<Receipt>>,
         request: ReceiveRequest,
         may_lease: bool,
+        left: impl Future<Output = ()>,
     ) -> Result<(Settled, Received), ServiceError> {
         for action in [Action::Receive, Action::Ack] {
             self.auth()
@@ -41,23 +45,45 @@ impl Messaging<'_> {
         let valid: Option<Vec<_>> = receipts.iter().copied().collect();
         if let Some(valid) = valid.filter(|_| may_lease && self.context.responses().check().is_ok())
             && let Some(queue) = self.context.known_queue(name)
-            && let Some((settled, leased)) = self
-                .settle_and_lease(&queue, &valid, &SettleAction::ACK, request)
-                .await?
         {
-            if leased.messages.is_empty() {
-                return Ok((settled, Received::default()));
-            }
-            let withdrawn = async { Box::pin(self.auth().withdrawn(principal, name)).await };
-            let received = tokio::select! {
-                biased;
-                () = withdrawn, if principal.who.is_revocable() => Received::default(),
-                received = self.hand_out(leased, None) => received.unwrap_or_default(),
+            let mut has_left = false;
+            let watch = async {
+                left.await;
+                has_left = true;
+                pending().await
             };
-            return Ok((settled, received));
+            let exchanged = tokio::select! {
+                biased;
+                it = self.settle_and_lease(&queue, &valid, &SettleAction::ACK, request) => it?,
+                never = watch, if !request.wait(&queue).is_zero() => never,
+            };
+            match exchanged {
+                None => {}
+                Some((settled, leased)) if has_left || leased.messages.is_empty() => {
+                    return Ok((settled, Received::default()));
+                }
+                Some((settled, leased)) => {
+                    let received = self.hand_out_unless_withdrawn(principal, name, leased);
+                    return Ok((settled, received.await));
+                }
+            }
         }
         let settled = self.settle(principal, name, receipts, SettleAction::ACK);
         Ok((Box::pin(settled).await?, Received::default()))
+    }
+
+    async fn hand_out_unless_withdrawn(
+        self,
+        principal: Principal,
+        name: &str,
+        leased: Leased,
+    ) -> Received {
+        let withdrawn = async { Box::pin(self.auth().withdrawn(principal, name)).await };
+        tokio::select! {
+            biased;
+            () = withdrawn, if principal.who.is_revocable() => Received::default(),
+            received = self.hand_out(leased, None) => received.unwrap_or_default(),
+        }
     }
 
     /// Settles and leases in one commit. `None` means that nothing was done, because the queue
