@@ -2,6 +2,7 @@
 
 mod gather;
 
+use std::collections::VecDeque;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +22,7 @@ use crate::waiting::backlog::{CommandResult, Load, Waiting};
 use crate::waiting::piggyback;
 use crate::waiting::returns::{PendingResult, Returns};
 use crate::waiting::waiters::WaitersByQueue;
-use gather::gather;
+use gather::{gather, may_be_followed};
 
 /// The interval between leadership checks while a batch is in flight.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,9 +36,10 @@ const LOOKS_WITHOUT_LEAD: u32 = 7;
 /// A batch is proposed as soon as no other is in flight, with all commands that have arrived
 /// meanwhile, unless all of them are deferrable. So an idle broker responds at once, and a busy one
 /// makes large batches. With 64 clients a batch has 24 commands. Two batches in flight would have
-/// 14 each; four would have 8 each and need three times the syncs.
+/// 14 each; four would have 8 each and need three times the syncs. So a second batch
+/// follows at once only in the cases of [`may_be_followed`].
 ///
-/// Every submitted command gets a result: one task with one timer watches the batch in flight.
+/// Every submitted command gets a result: one task with one timer watches the oldest batch.
 pub(crate) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
     load: Arc<Load>,
@@ -154,7 +156,7 @@ fn too_large(bytes: usize, limit: usize) -> Unavailable {
     }
 }
 
-/// The callers that wait for the batch in flight. The log's callback or the task that watches the
+/// The callers that wait for a batch in flight. The log's callback or the task that watches the
 /// batch replies to them, whichever is first.
 #[derive(Clone)]
 struct Replies(Arc<Mutex<Vec<oneshot::Sender<CommandResult>>>>);
@@ -165,13 +167,17 @@ impl Replies {
     }
 }
 
-/// The batch in flight.
+/// A batch in flight.
 struct UnderWay {
     replies: Replies,
     /// Resolves when the log returns a result.
     done: oneshot::Receiver<()>,
     /// The count of disk stalls before this batch.
     hangs: u64,
+    deadline: Instant,
+    /// The checks in a row that found this node without the leadership.
+    looks: u32,
+    may_be_followed: bool,
 }
 
 /// The task that proposes batches.
@@ -188,26 +194,31 @@ struct Proposer {
 
 impl Proposer {
     async fn run(self, mut queue: mpsc::UnboundedReceiver<Waiting>) {
-        let mut left_over = None;
+        let (mut in_flight, mut left_over) = (VecDeque::<UnderWay>::new(), None);
         // Postponing a timer is much cheaper than registering one for each batch.
         let mut timer = pin!(tokio::time::sleep(POLL_INTERVAL));
         loop {
-            let first = match left_over.take() {
-                Some(first) => first,
-                None => match queue.recv().await {
-                    Some(first) => first,
-                    None => return,
+            let may_overlap = in_flight.len() == 1 && in_flight[0].may_be_followed;
+            let first = match in_flight.front_mut() {
+                None => next(&mut left_over, &mut queue).await,
+                Some(oldest) => tokio::select! {
+                    biased;
+                    is_done = self.watch(oldest, timer.as_mut()) => {
+                        if is_done {
+                            in_flight.pop_front();
+                        } else {
+                            self.give_up(&mut in_flight, left_over.take(), &mut queue).await;
+                        }
+                        continue;
+                    }
+                    Some(first) = next(&mut left_over, &mut queue), if may_overlap => Some(first),
                 },
             };
-            let (batch, next) = gather(first, &mut queue, self.load.waiting()).await;
-            left_over = next;
-            let mut under_way = self.send(batch).await;
-            if !self.watch(&mut under_way, timer.as_mut()).await {
-                if let Some(waiting) = left_over.take() {
-                    self.refuse(waiting);
-                }
-                self.refuse_all(&mut queue, under_way.done).await;
-            }
+            let Some(first) = first else { return };
+            let batch;
+            (batch, left_over) = gather(first, &mut queue, self.load.waiting()).await;
+            let may_be_followed = left_over.is_some() || may_be_followed(&batch);
+            in_flight.push_back(self.send(batch, may_be_followed).await);
         }
     }
 
@@ -233,7 +244,7 @@ impl Proposer {
         }));
     }
 
-    async fn send(&self, mut batch: Vec<Waiting>) -> UnderWay {
+    async fn send(&self, mut batch: Vec<Waiting>, may_be_followed: bool) -> UnderWay {
         let count = |batch: &[Waiting]| batch.iter().map(|waiting| waiting.bytes).sum::<usize>();
         self.load.leave(batch.len(), count(&batch));
         self.piggyback(&mut batch);
@@ -245,26 +256,29 @@ impl Proposer {
         let replies = batch.into_iter().map(|waiting| waiting.reply).collect();
         let replies = Replies(Arc::new(Mutex::new(replies)));
         let (answered, done) = oneshot::channel();
-        let hangs = self.leadership.hangs();
+        let began = Instant::now();
+        let under_way = UnderWay {
+            replies: replies.clone(),
+            done,
+            hangs: self.leadership.hangs(),
+            deadline: began + self.patience,
+            looks: 0,
+            may_be_followed,
+        };
         if body.len() > self.body_bytes_max {
             // Raft would treat the log's refusal as a disk failure, and shut down.
             let refused = too_large(body.len(), self.body_bytes_max);
             tracing::error!(%refused, "could not propose a batch");
             answer_all(replies.take(), &refused);
             let _ = answered.send(());
-            return UnderWay {
-                replies,
-                done,
-                hangs,
-            };
+            return under_way;
         }
-        let (waiting, returns) = (replies.clone(), self.returns.clone());
-        let (load, began) = (Arc::clone(&self.load), Instant::now());
+        let (load, returns) = (Arc::clone(&self.load), self.returns.clone());
         let callback = Callback::new(move |result: WriteResult| {
             if result.is_ok() {
                 load.commits.observe(began.elapsed());
             }
-            answer(result, waiting.take(), &returns);
+            answer(result, replies.take(), &returns);
             // The watching task may have stopped.
             let _ = answered.send(());
         });
@@ -272,38 +286,50 @@ impl Proposer {
         if let Err(fatal) = proposed {
             tracing::error!(%fatal, "the group no longer accepts commands");
         }
-        UnderWay {
-            replies,
-            done,
-            hangs,
-        }
+        under_way
     }
 
-    /// Waits for the batch's result, and returns whether it arrived. After a timeout or a loss of
-    /// the leadership, the callers get an unknown outcome.
+    /// Waits for the batch's result. Returns false after a timeout or a loss of the leadership.
     async fn watch(&self, under_way: &mut UnderWay, mut timer: Pin<&mut Sleep>) -> bool {
-        let deadline = Instant::now() + self.patience;
-        let mut looks = 0;
-        while looks < LOOKS_WITHOUT_LEAD && Instant::now() < deadline {
-            let look_at = deadline.min(Instant::now() + POLL_INTERVAL);
+        loop {
+            let look_at = under_way.deadline.min(Instant::now() + POLL_INTERVAL);
             timer.as_mut().reset(look_at);
             tokio::select! {
                 biased;
                 _ = &mut under_way.done => return true,
                 () = &mut timer => {}
             }
-            // The batch cannot be applied here while the disk is stalled, whichever node leads.
-            if self.leadership.hangs() != under_way.hangs {
-                break;
-            }
-            looks = if self.leadership.is_here() {
+            under_way.looks = if self.leadership.is_here() {
                 0
             } else {
-                looks + 1
+                under_way.looks + 1
             };
+            // The batch cannot be applied here while the disk is stalled, whichever node leads.
+            if self.leadership.hangs() != under_way.hangs
+                || under_way.looks == LOOKS_WITHOUT_LEAD
+                || look_at == under_way.deadline
+            {
+                return false;
+            }
         }
-        answer_all(under_way.replies.take(), &Unavailable::OutcomeUnknown);
-        false
+    }
+
+    /// Reports an unknown outcome for all batches in flight, and waits until the log responds.
+    async fn give_up(
+        &self,
+        in_flight: &mut VecDeque<UnderWay>,
+        left_over: Option<Waiting>,
+        queue: &mut mpsc::UnboundedReceiver<Waiting>,
+    ) {
+        for batch in &*in_flight {
+            answer_all(batch.replies.take(), &Unavailable::OutcomeUnknown);
+        }
+        if let Some(waiting) = left_over {
+            self.refuse(waiting);
+        }
+        for batch in in_flight.drain(..) {
+            self.refuse_all(queue, batch.done).await;
+        }
     }
 
     /// Refuses new commands until the log responds: they would wait behind a batch that may never
@@ -335,6 +361,17 @@ impl Proposer {
             _ => Unavailable::NoQuorum,
         };
         let _ = waiting.reply.send(Err(unavailable));
+    }
+}
+
+/// The first command of the next batch; `None` when the group has stopped.
+async fn next(
+    left_over: &mut Option<Waiting>,
+    queue: &mut mpsc::UnboundedReceiver<Waiting>,
+) -> Option<Waiting> {
+    match left_over.take() {
+        None => queue.recv().await,
+        first => first,
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::log::command::{EventOptions, Receive, Send};
+use millrace_model::log::command::{EventOptions, Receive, Send, Settle, SettleVerb};
 
 use millrace_model::{
     Batch, Command, GroupId, Outcome, Proposal, QueueConfig, QueueId, ReplicatedLog as _,
@@ -169,4 +169,40 @@ async fn leases_that_nobody_took_are_given_back() {
         assert_eq!(events(&next), [text.as_bytes()]);
     }
     cluster.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_full_batch_or_an_ack_is_followed_by_a_second_and_all_get_a_result() {
+    let missing = QueueId(99);
+    let ack = Proposal::bare(Command::Settle(Settle::all(missing, [], SettleVerb::Ack)));
+    let (full, small) = (to(missing, limit::BATCH_BYTES_MAX), to(missing, 100));
+    for (first, in_flight) in [(&full, 2), (&ack, 2), (&small, 1)] {
+        let unknown = undisturbed(async || {
+            let mut rig = Rig::formed(3).await;
+            let leader = rig.leader().await;
+            let group = rig.running[&leader].node.group(GroupId::DATA).unwrap();
+            let batches = || group.batcher().load().batches.load(Ordering::Relaxed);
+            for follower in (1..=3).filter(|it| *it != leader) {
+                rig.kill(follower).await;
+            }
+            let (before, mut results) = (batches(), vec![group.propose(first.clone())]);
+            rig.wait("a batch", || batches() > before || !group.is_leader())
+                .await;
+            results.extend([&full; 2].map(|it| group.propose(it.clone())));
+            let is_leader = group.is_leader();
+            let results = futures::future::join_all(results).await;
+            let unknown = results.iter().map(|it| match it {
+                Err(Unavailable::OutcomeUnknown) => 1,
+                Err(Unavailable::NoQuorum) => 0,
+                other => panic!("{other:?}"),
+            });
+            let unknown: usize = unknown.sum();
+            drop(group);
+            rig.stop().await;
+            // A stall can cost the leadership before the proposals.
+            (is_leader && unknown > 0).then_some(unknown)
+        })
+        .await;
+        assert_eq!(unknown, in_flight, "after {:?}", first.command);
+    }
 }

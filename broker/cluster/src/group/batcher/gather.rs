@@ -11,6 +11,9 @@ use crate::waiting::backlog::Waiting;
 /// How long a batch of only deferrable commands waits for another command.
 const DEFER_MAX: Duration = Duration::from_millis(2);
 
+/// A batch with more settlements means a busy group, which gains more from large batches.
+const FEW_SETTLES: usize = 2;
+
 /// Takes waiting commands, up to the limits of a batch. Also returns the command that did not fit.
 pub(super) async fn gather(
     first: Waiting,
@@ -40,6 +43,15 @@ pub(super) async fn gather(
     let receives: Vec<_> = batch.extract_if(.., is_receive).collect();
     batch.extend(receives);
     (batch, left_over)
+}
+
+/// Whether a second batch may be in flight behind this one. A full batch limits the rate to one for
+/// each round trip. A few acks would delay the next event, and then its receive, by a commit.
+pub(super) fn may_be_followed(batch: &[Waiting]) -> bool {
+    let is_settle = |it: &Waiting| matches!(it.proposal.command, Command::Settle(_));
+    batch.len() == limit::BATCH_COMMANDS_MAX
+        || batch.iter().map(|it| it.bytes).sum::<usize>() >= limit::BATCH_BYTES_MAX
+        || (batch.len() <= FEW_SETTLES && batch.iter().all(is_settle))
 }
 
 #[cfg(test)]
