@@ -15,11 +15,16 @@ use tokio::runtime::{Builder, Runtime};
 ///
 /// # Errors
 /// When the operating system refuses the threads.
-pub(crate) fn start(workers: Option<usize>) -> io::Result<Runtime> {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+pub(crate) fn start(threads: Option<usize>) -> io::Result<Runtime> {
     Builder::new_multi_thread()
-        .worker_threads(workers.unwrap_or((cores - 1).max(1)))
+        .worker_threads(workers(threads))
         .thread_name("millrace")
         .enable_all()
         .build()
+}
+
+/// The number of request threads, given the setting `threads`.
+pub(crate) fn workers(threads: Option<usize>) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    threads.unwrap_or((cores - 1).max(1))
 }

@@ -94,6 +94,18 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// The defaults for a node with this many request threads. One busy subscription can use all of
+    /// them, but at most an eighth of the instances.
+    #[must_use]
+    pub fn for_threads(threads: usize) -> Self {
+        let limits = Self::default();
+        let most = limits.instances_max as usize / 8;
+        Self {
+            binding_runs_max: threads.clamp(limits.binding_runs_max, most),
+            ..limits
+        }
+    }
+
     /// Bytes of log after which the further lines of a call are not even decoded.
     pub(crate) fn log_bytes_max(&self) -> usize {
         usize::try_from(self.log_lines_max)
@@ -143,5 +155,16 @@ impl Default for Limits {
             log_lines_max: 100,
             log_line_bytes_max: 4096,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_calls_follow_the_threads_within_bounds() {
+        let runs = [1, 15, 200].map(|threads| Limits::for_threads(threads).binding_runs_max);
+        assert_eq!(runs, [4, 15, 32]);
     }
 }

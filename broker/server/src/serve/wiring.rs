@@ -186,7 +186,7 @@ fn sandbox(
     let components = Arc::new(Catalog(ledger));
     let limits = Limits {
         node_memory_bytes_max: config.plugin_memory_bytes_max,
-        ..Limits::default()
+        ..Limits::for_threads(crate::runtime::workers(config.threads))
     };
     Ok(Host::new(limits, components, &compilation, log, scores)?)
 }
