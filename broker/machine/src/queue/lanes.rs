@@ -10,15 +10,16 @@
 //! as one whose delay has ended, waits as well (from format 2).
 //!
 //! Rows tell everything: which entries wait in each lane, which were taken out, and the turns.
-//! Memory has only the lanes with held entries, or in a fair queue with leases.
+//! Memory has only the lanes with held entries, or in a fair queue with leases, and a cache.
 
 mod after;
 mod audit;
 mod dormant;
 mod key_limit;
 mod receive;
+mod upcoming;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::{Fault, Feature, Lane, Tables, base::row};
@@ -29,6 +30,7 @@ use super::entry::Entry;
 use crate::keys;
 use crate::scan::{damaged, each_row};
 use key_limit::LaneLeases;
+use upcoming::Upcoming;
 
 pub(super) use audit::Found;
 pub(super) use key_limit::Review;
@@ -47,6 +49,7 @@ pub(super) struct Lanes {
     /// No open lane has an earlier turn. Only a hint, which keeps scans off the tombstones of
     /// turns: [`Turns::first`] stays behind once a lane has closed out of turn.
     turns_from: Cell<u64>,
+    upcoming: RefCell<Upcoming>,
 }
 
 /// The held entries of one lane.
@@ -157,6 +160,7 @@ impl Queue {
         sequence: u64,
     ) -> Result<(), Fault> {
         tables.insert(&keys::waiting(self.id, lane, sequence), Vec::new());
+        self.lanes.upcoming.get_mut().note_insert(lane, sequence);
         if self.row.timers.review.is_some() && self.is_full(lane) {
             // It may still be open, with a row that would skip this entry.
             self.review_lane(tables, lane)?;
@@ -248,11 +252,29 @@ impl Queue {
         if from >= until {
             return Ok(Vec::new());
         }
-        let from = keys::waiting(self.id, lane, from);
-        let rows = tables.scan(&from, &keys::waiting(self.id, lane, until), limit)?;
-        let sequences = rows.iter().map(|(key, _)| keys::sequence(key));
-        let sequences = sequences.collect::<Option<Vec<_>>>();
-        sequences.ok_or_else(|| damaged("a waiting entry"))
+        let scan = |limit| {
+            let from = keys::waiting(self.id, lane, from);
+            let rows = tables.scan(&from, &keys::waiting(self.id, lane, until), limit)?;
+            let sequences = rows.iter().map(|(key, _)| keys::sequence(key));
+            let sequences = sequences.collect::<Option<Vec<_>>>();
+            sequences.ok_or_else(|| damaged("a waiting entry"))
+        };
+        let mut upcoming = self.lanes.upcoming.borrow_mut();
+        if let Some(known) = upcoming.get(lane, from, until, limit) {
+            debug_assert!(scan(limit).map_or(true, |it| it == known), "a stale cache");
+            return Ok(known);
+        }
+        let mut sequences = scan(upcoming.scan_limit(lane, limit))?;
+        if sequences.len() > limit {
+            upcoming.set(lane, from, &sequences);
+            sequences.truncate(limit);
+        }
+        Ok(sequences)
+    }
+
+    fn stop_waiting(&mut self, tables: &mut dyn Tables, lane: Lane, sequence: u64) {
+        tables.remove(&keys::waiting(self.id, lane, sequence));
+        self.lanes.upcoming.get_mut().note_remove(lane, sequence);
     }
 
     /// Gives a lane its turn behind all others, unless it has one. Its first entry that can be
@@ -312,7 +334,7 @@ impl Queue {
         lane: Lane,
         sequence: u64,
     ) -> Result<(), Fault> {
-        tables.remove(&keys::waiting(self.id, lane, sequence));
+        self.stop_waiting(tables, lane, sequence);
         self.review_lane(tables, lane)
     }
 

@@ -32,7 +32,7 @@ impl Queue {
             if !self.can_take(handful, &entry) {
                 break;
             }
-            tables.remove(&keys::waiting(self.id, lane, sequence));
+            self.stop_waiting(tables, lane, sequence);
             self.lease_or_expire(tables, handful, (sequence, entry), term);
             if let Some(lock) = self.lanes.locks.get_mut(&lane) {
                 lock.waiting_from = sequence + 1;

@@ -55,7 +55,7 @@ impl Queue {
                 if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
                     break;
                 }
-                tables.remove(&keys::waiting(self.id, lane, sequence));
+                self.stop_waiting(tables, lane, sequence);
                 self.lease_or_expire(tables, handful, (sequence, entry), term);
                 last = Some(sequence);
             }

@@ -1,0 +1,96 @@
+//! The next waiting entries of lanes with a backlog, read ahead from their rows.
+//!
+//! A consumer that takes one entry of each key would otherwise cost two scans for each, a third of
+//! all its work. This is only a cache: no outcome depends on it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use millrace_model::Lane;
+
+/// The entries of a lane that one scan reads.
+const ENTRIES: usize = 16;
+
+/// Bounds the memory to about 400 KiB. Further lanes are scanned each time.
+const LANES_MAX: usize = 2_048;
+
+#[derive(Debug, Default)]
+pub(super) struct Upcoming(BTreeMap<Lane, Run>);
+
+/// All entries of a lane that wait from `from` up to the last of `sequences`, which is never empty.
+#[derive(Debug)]
+struct Run {
+    from: u64,
+    sequences: VecDeque<u64>,
+}
+
+impl Upcoming {
+    /// The first `limit` entries from `from` to before `until`, if all of them are known.
+    pub(super) fn get(&self, lane: Lane, from: u64, until: u64, limit: usize) -> Option<Vec<u64>> {
+        let run = self.0.get(&lane).filter(|it| it.from <= from)?;
+        let sequences = run.sequences.iter().copied();
+        let within = sequences.filter(|it| (from..until).contains(it));
+        let found: Vec<_> = within.take(limit).collect();
+        (found.len() == limit || run.sequences.back() >= Some(&until)).then_some(found)
+    }
+
+    /// How many entries to scan when `limit` are needed.
+    pub(super) fn scan_limit(&self, lane: Lane, limit: usize) -> usize {
+        let has_space = self.0.len() < LANES_MAX || self.0.contains_key(&lane);
+        if has_space { limit.max(ENTRIES) } else { limit }
+    }
+
+    /// Keeps the result of a scan that began at `from`.
+    pub(super) fn set(&mut self, lane: Lane, from: u64, sequences: &[u64]) {
+        let sequences = sequences.iter().copied().collect();
+        self.0.insert(lane, Run { from, sequences });
+    }
+
+    pub(super) fn note_insert(&mut self, lane: Lane, sequence: u64) {
+        let run = self.0.get(&lane);
+        if run.is_some_and(|it| it.sequences.back() > Some(&sequence)) {
+            self.0.remove(&lane);
+        }
+    }
+
+    pub(super) fn note_remove(&mut self, lane: Lane, sequence: u64) {
+        let Some(run) = self.0.get_mut(&lane) else {
+            return;
+        };
+        if let Some(at) = run.sequences.iter().position(|it| *it == sequence) {
+            run.sequences.remove(at);
+        }
+        if run.sequences.is_empty() {
+            self.0.remove(&lane);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_complete_results_are_returned() {
+        let (mut upcoming, lane) = (Upcoming::default(), Lane(1));
+        upcoming.set(lane, 5, &[10, 20, 30]);
+        assert_eq!(upcoming.get(lane, 11, u64::MAX, 2), Some(vec![20, 30]));
+        assert_eq!(upcoming.get(lane, 5, 30, 9), Some(vec![10, 20]));
+        assert_eq!(upcoming.get(lane, 11, u64::MAX, 3), None);
+        assert_eq!(upcoming.get(lane, 4, u64::MAX, 1), None);
+        upcoming.note_remove(lane, 10);
+        upcoming.note_insert(lane, 40);
+        assert_eq!(upcoming.get(lane, 5, u64::MAX, 1), Some(vec![20]));
+        upcoming.note_insert(lane, 10);
+        assert_eq!(upcoming.get(lane, 5, u64::MAX, 1), None);
+    }
+
+    #[test]
+    fn lanes_beyond_the_bound_are_not_read_ahead() {
+        let mut upcoming = Upcoming::default();
+        (0..LANES_MAX as u64).for_each(|it| upcoming.set(Lane(it), 0, &[it]));
+        let limits = |it: &Upcoming| [1, u64::MAX].map(|lane| it.scan_limit(Lane(lane), 1));
+        assert_eq!(limits(&upcoming), [ENTRIES, 1]);
+        upcoming.note_remove(Lane(0), 0);
+        assert_eq!(limits(&upcoming), [ENTRIES, ENTRIES]);
+    }
+}
