@@ -15,12 +15,15 @@ pub(super) struct RecentPages {
     /// later are in an overlay until this number changes.
     written: u64,
     pages: Cache<PageKey, Option<Box<Indexed<Value>>>>,
+    /// The last unpaged key that was not found. A new idempotency key is looked up twice.
+    missing: Vec<u8>,
 }
 
 impl RecentPages {
     pub(super) fn new() -> Self {
         Self {
             written: 0,
+            missing: Vec::new(),
             pages: Cache::with_options(
                 crate::read_cache::options(PAGES_MAX),
                 Default::default(),
@@ -37,12 +40,13 @@ impl RecentPages {
         written: u64,
         key: &[u8],
     ) -> Result<Option<Vec<u8>>, Fault> {
-        let Some((key, place)) = PageKey::of(key) else {
-            return Ok(home.get(key)?.map(|value| value.to_vec()));
-        };
         if std::mem::replace(&mut self.written, written) != written {
             self.pages.clear();
+            self.missing.clear();
         }
+        let Some((key, place)) = PageKey::of(key) else {
+            return self.get_unpaged(home, key);
+        };
         let find =
             |page: &Option<Box<Indexed<Value>>>| Ok(page.as_ref().and_then(|it| it.row(place)));
         if let Some(page) = self.pages.get(&key) {
@@ -56,5 +60,16 @@ impl RecentPages {
         let row = find(&page);
         self.pages.insert(key, page);
         row
+    }
+
+    fn get_unpaged(&mut self, home: &Home, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
+        if self.missing == key {
+            return Ok(None);
+        }
+        let value = home.get(key)?;
+        if value.is_none() {
+            key.clone_into(&mut self.missing);
+        }
+        Ok(value.map(|value| value.to_vec()))
     }
 }

@@ -14,8 +14,6 @@ use crate::problem::Failure;
 /// What the headers of a publish or send ask for.
 #[derive(Debug, Default)]
 pub(super) struct Instructions {
-    /// `Idempotency-Key`.
-    pub(super) key: Option<String>,
     /// The digests of the key and the request, and `Millrace-Delay-Seconds`.
     pub(super) options: Options,
     /// The trace that the request belongs to.
@@ -30,20 +28,19 @@ impl Instructions {
     pub(super) fn read(call: &Call, place: &str, body: &Bytes) -> Result<Self, Failure> {
         let headers = &call.head.headers;
         let key = idempotency_key(headers)?;
-        let digested = |key: &String| deduplication(place, key, headers, body);
+        let digested = |key| deduplication(place, key, headers, body);
         Ok(Self {
             options: Options {
-                deduplication: key.as_ref().map(digested),
+                deduplication: key.map(digested),
                 delay_ms: delay_ms(headers)?,
                 ..Options::default()
             },
-            key,
             trace: Trace::read(headers),
         })
     }
 }
 
-fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Failure> {
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Failure> {
     const NAME: HeaderName = HeaderName::from_static("idempotency-key");
     let Some(value) = headers.get(NAME) else {
         return Ok(None);
@@ -56,12 +53,12 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Failure> {
             &format!("must be 1 to {most} visible ASCII characters"),
         ));
     }
-    Ok(Some(text.to_owned()))
+    Ok(Some(text))
 }
 
 /// Digests of the key, and of the request's `Content-Type`, `ce-` headers and body.
 fn deduplication(place: &str, key: &str, headers: &HeaderMap, body: &Bytes) -> DeduplicationKey {
-    let key = digest::of(format!("{place}\n{key}").as_bytes()).0;
+    let key = digest::of([place, "\n", key].concat().as_bytes()).0;
     let mut request = digest::Digester::default();
     let mut parts: Vec<_> = headers
         .iter()

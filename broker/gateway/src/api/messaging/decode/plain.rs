@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::event::media_type;
-use millrace_model::{Data, Event, base::digest, limit};
+use millrace_model::{Data, Event, limit};
 use millrace_service::ServiceError;
 use uuid::Uuid;
 
@@ -36,10 +36,11 @@ pub(super) fn read(
         Data::None => content_type,
         _ => content_type.or_else(|| Some(UNKNOWN.to_owned())),
     };
-    let id = match &instructions.key {
-        Some(key) => id_of_key(place, key),
-        None => text_of(call.service().context().entropy().uuid(now)),
-    };
+    let id = text_of(match instructions.options.deduplication {
+        // A retry must get the id of the first attempt.
+        Some(digests) => uuid::Builder::from_custom_bytes(digests.key).into_uuid(),
+        None => call.service().context().entropy().uuid(now),
+    });
     Ok(Event {
         id,
         source: place.to_owned(),
@@ -49,14 +50,6 @@ pub(super) fn read(
         data,
         ..Event::default()
     })
-}
-
-/// The id of an event that was sent with an `Idempotency-Key`: a retry must get the id of the first
-/// attempt.
-fn id_of_key(place: &str, key: &str) -> String {
-    let digest = digest::of(format!("{place}\n{key}").as_bytes());
-    let bytes = std::array::from_fn(|at| digest.0[at]);
-    text_of(uuid::Builder::from_custom_bytes(bytes).into_uuid())
 }
 
 fn text_of(id: Uuid) -> String {
