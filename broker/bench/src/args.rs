@@ -8,6 +8,7 @@ use serde::Serialize;
 use millrace_cli::JsonArg;
 use millrace_cli::output::OutputForm;
 
+use crate::consumer::Wanted;
 use crate::request::Events;
 
 /// Threads that make the load: two keep a two-core machine busy, and a fixed number keeps figures
@@ -102,6 +103,13 @@ pub struct BenchArgs {
     /// With --keys, use fair queues instead
     #[arg(long, requires = "keys")]
     pub(crate) fair: bool,
+    /// With --keys, the maximum events of one key per receive; the client libraries ask for 1
+    #[arg(long, value_name = "N", requires = "keys", conflicts_with_all = ["fair", "door"])]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    max_per_key: Option<u32>,
+    /// Accept gzip in the responses to receives
+    #[arg(long)]
+    gzip: bool,
     /// Send a new Idempotency-Key with each publish
     #[arg(long, conflicts_with = "door")]
     idempotency_key: bool,
@@ -223,6 +231,15 @@ impl BenchArgs {
         };
         let max = self.max.map(|max| max as usize);
         max.unwrap_or(RECEIVE_MAX.max(self.batch())).min(most)
+    }
+
+    pub(crate) fn wanted(&self, wait_seconds: u64) -> Wanted {
+        Wanted {
+            max: self.max(),
+            max_per_key: self.max_per_key,
+            wait_seconds,
+            accepts_gzip: self.gzip,
+        }
     }
 
     /// The same arguments with half the duration.

@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::answer;
 use crate::api::Api;
 use crate::door;
-use crate::request::write_post;
+use crate::request::{add_header, write_post};
 use crate::tally::Tally;
 use crate::wire::Wire;
 
@@ -73,17 +73,27 @@ fn name(queue_path: &str) -> &str {
     queue_path.rsplit('/').next().unwrap_or_default()
 }
 
-/// The request for up to `max` events, which waits so long for the first.
-fn receive(
-    api: Api,
-    authority: &str,
-    queue_path: &str,
-    (max, wait_seconds): (usize, u64),
-) -> Vec<u8> {
+/// What each receive asks for.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Wanted {
+    pub(crate) max: usize,
+    pub(crate) max_per_key: Option<u32>,
+    pub(crate) wait_seconds: u64,
+    pub(crate) accepts_gzip: bool,
+}
+
+fn receive(api: Api, authority: &str, queue_path: &str, wanted: Wanted) -> Vec<u8> {
+    let (max, wait_seconds) = (wanted.max, wanted.wait_seconds);
     let queue = name(queue_path);
     let (path, kind) = route(api, queue_path, ("receive", "ReceiveMessage"));
     let body = match api {
-        Api::Own => format!("{{\"max\":{max},\"wait_seconds\":{wait_seconds}}}"),
+        Api::Own => {
+            let per_key = wanted
+                .max_per_key
+                .map(|it| format!(",\"max_per_key\":{it}"));
+            let per_key = per_key.unwrap_or_default();
+            format!("{{\"max\":{max},\"wait_seconds\":{wait_seconds}{per_key}}}")
+        }
         Api::Sqs => {
             let url = door::queue_url(authority, queue);
             format!(
@@ -98,6 +108,9 @@ fn receive(
     };
     let mut request = Vec::new();
     write_post(&mut request, authority, &path, &kind, body.as_bytes());
+    if wanted.accepts_gzip {
+        add_header(&mut request, "\r\naccept-encoding: gzip");
+    }
     request
 }
 
@@ -115,9 +128,8 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    /// A receiver of the queue at this path. `wanted` is the most events of one receive, and the
-    /// seconds to wait for the first.
-    pub(crate) fn new(api: Api, authority: &str, queue_path: &str, wanted: (usize, u64)) -> Self {
+    /// A receiver of the queue at this path.
+    pub(crate) fn new(api: Api, authority: &str, queue_path: &str, wanted: Wanted) -> Self {
         Self {
             receive: receive(api, authority, queue_path, wanted),
             authority: authority.to_owned(),

@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
 use crate::api::Api;
-use crate::consumer::{Consumer, take_timed};
+use crate::consumer::{Consumer, Wanted, take_timed};
 use crate::tally::Tally;
 use crate::wire::Wire;
 
@@ -27,8 +27,7 @@ pub(crate) struct Drain {
     /// Drained in this order.
     pub(crate) queue_paths: Vec<String>,
     pub(crate) connections: usize,
-    /// Most events of one receive.
-    pub(crate) max: usize,
+    pub(crate) wanted: Wanted,
     /// In which API to ask.
     pub(crate) api: Api,
     /// When to stop, entries left or not.
@@ -70,7 +69,7 @@ impl Drain {
     async fn consume(self, mut wire: Wire, left: Arc<[AtomicI64]>) -> Result<Tally> {
         let mut tally = Tally::new()?;
         for (queue_path, left) in self.queue_paths.iter().zip(left.iter()) {
-            let consumer = Consumer::new(self.api, &self.authority, queue_path, (self.max, 0));
+            let consumer = Consumer::new(self.api, &self.authority, queue_path, self.wanted);
             if let Err(error) = self
                 .consume_one(&mut wire, consumer, left, &mut tally)
                 .await
@@ -91,7 +90,7 @@ impl Drain {
         left: &AtomicI64,
         tally: &mut Tally,
     ) -> io::Result<()> {
-        let max = i64::try_from(self.max).unwrap_or(i64::MAX);
+        let max = i64::try_from(self.wanted.max).unwrap_or(i64::MAX);
         let mut empty = 0;
         while self.until.is_none_or(|until| Instant::now() < until) && empty < EMPTY_MAX {
             if left.fetch_sub(max, Ordering::Relaxed) <= 0 {

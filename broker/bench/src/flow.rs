@@ -190,7 +190,7 @@ async fn start_receivers(
             wire: Wire::connect(&authority).await?,
             consumers: mine
                 .iter()
-                .map(|path| Consumer::new(Api::Own, &authority, path, (args.max(), wait)))
+                .map(|path| Consumer::new(Api::Own, &authority, path, args.wanted(wait)))
                 .collect(),
             progress: progress.clone(),
             counts_from: progress.stamp(window.from),

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::Api;
 use crate::args::BenchArgs;
-use crate::consumer::Consumer;
+use crate::consumer::{Consumer, Wanted};
 use crate::measure::Meter;
 use crate::report::Report;
 use crate::request::Request;
@@ -72,9 +72,14 @@ async fn open_polls(
     let mut polls = JoinSet::new();
     for _ in 0..args.connections() {
         let wire = Wire::connect(&authority).await?;
+        let wanted = Wanted {
+            max: 1,
+            wait_seconds,
+            ..Wanted::default()
+        };
         polls.spawn(poll(
             wire,
-            Consumer::new(api, &authority, &queue_path, (1, wait_seconds)),
+            Consumer::new(api, &authority, &queue_path, wanted),
             woken.clone(),
         ));
         bar.inc(1);

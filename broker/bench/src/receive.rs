@@ -78,7 +78,7 @@ pub(crate) fn drain(args: &BenchArgs, target: &Target, stage: &Stage, entries: u
         authority: target.authority(),
         queue_paths: stage.queue_paths(),
         connections: args.connections(),
-        max: args.max(),
+        wanted: args.wanted(0),
         api: Api::Own,
         until: None,
         progress: progress(entries, "events", "draining"),

@@ -83,8 +83,7 @@ impl Request {
         let mut request = Self::with_events(authority, path, events);
         if events.has_idempotency_key {
             let header = format!("\r\nidempotency-key: {:0STAMP_DIGITS$}", 0);
-            let at = memmem::find(&request.bytes, b"\r\n").expect("a request line");
-            request.bytes.splice(at..at, header.bytes());
+            let at = add_header(&mut request.bytes, &header);
             let places = request.stamps.iter_mut().chain(&mut request.keyed);
             places.for_each(|it| *it += header.len());
             request.idempotency_key = Some(at + header.len() - STAMP_DIGITS);
@@ -170,6 +169,13 @@ pub(crate) fn write_post(
     );
     bytes.extend_from_slice(head.as_bytes());
     bytes.extend_from_slice(body);
+}
+
+/// Inserts a header, which starts with a line break, after the request line. Returns its position.
+pub(crate) fn add_header(request: &mut Vec<u8>, header: &str) -> usize {
+    let at = memmem::find(request, b"\r\n").expect("a request line");
+    request.splice(at..at, header.bytes());
+    at
 }
 
 /// The members of a structured event, as far as they fit.

@@ -2,8 +2,9 @@
 //! HTTP/1.1 allows.
 
 use std::fmt::Debug;
-use std::io;
+use std::io::{self, Read as _};
 
+use flate2::bufread::GzDecoder;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -21,6 +22,8 @@ const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub(crate) struct Wire {
     stream: Stream,
     buffer: Vec<u8>,
+    /// The body of the last response, if that was compressed.
+    decoded: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -59,6 +62,7 @@ impl Wire {
         Ok(Self {
             stream,
             buffer: Vec::with_capacity(BUFFER_BYTES),
+            decoded: Vec::new(),
         })
     }
 
@@ -86,9 +90,16 @@ impl Wire {
         while self.buffer.len() < end {
             self.read().await?;
         }
+        let mut body = &self.buffer[head.bytes..end];
+        if head.is_compressed {
+            self.decoded.clear();
+            let mut decoder = GzDecoder::new(body).take(ANSWER_BYTES_MAX as u64);
+            decoder.read_to_end(&mut self.decoded)?;
+            body = &self.decoded;
+        }
         Ok(Reply {
             status: head.status,
-            body: &self.buffer[head.bytes..end],
+            body,
         })
     }
 
@@ -116,6 +127,7 @@ struct Head {
     status: u16,
     bytes: usize,
     body_bytes: usize,
+    is_compressed: bool,
 }
 
 impl Head {
@@ -134,7 +146,9 @@ impl Head {
         } else {
             content_length(response.headers)?
         };
+        let mut names = response.headers.iter().map(|it| it.name);
         Ok(Some(Self {
+            is_compressed: names.any(|it| it.eq_ignore_ascii_case("content-encoding")),
             status,
             bytes,
             body_bytes,

@@ -1,6 +1,7 @@
 //! Content codings (RFC 9110, 8.4): request bodies may use gzip or zstd, and large responses are
 //! compressed with gzip if the client accepts it.
 
+mod budget;
 mod input;
 mod zstd;
 
@@ -21,6 +22,7 @@ use tokio::sync::Semaphore;
 
 use crate::problem::Failure;
 use crate::response::{Response, WASM};
+use budget::Budget;
 use input::{Input, RATION_BYTES};
 use zstd::ZstdReader;
 
@@ -48,6 +50,9 @@ const ENCODED_HERE_BYTES_MAX: usize = 32 * 1024;
 /// Limits how many responses are compressed on blocking threads at once. Further responses are sent
 /// uncompressed instead of waiting.
 static ELSEWHERE: Semaphore = Semaphore::const_new(2);
+
+/// Limits the CPU time for compressing responses. Further responses are sent uncompressed.
+static BUDGET: LazyLock<Budget> = LazyLock::new(Budget::for_this_machine);
 
 /// The content coding of a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -267,19 +272,29 @@ pub(crate) async fn encoded(
     response.map(|_| charge.hold(text).into())
 }
 
-/// The text in gzip, or `None` if all slots for compression are busy.
+/// The text in gzip, or `None` if the budget is spent or all slots for compression are busy.
 async fn gzip(text: &Bytes) -> Option<Vec<u8>> {
+    if BUDGET.is_spent(Instant::now()) {
+        return None;
+    }
     if text.len() <= ENCODED_HERE_BYTES_MAX {
-        return Some(gzip_now(text, Compression::fast()));
+        return Some(gzip_fast(text));
     }
     let place = ELSEWHERE.try_acquire().ok()?;
     let text = text.clone();
     let encode = move || {
-        let encoded = gzip_now(&text, Compression::fast());
+        let encoded = gzip_fast(&text);
         drop(place);
         encoded
     };
     tokio::task::spawn_blocking(encode).await.ok()
+}
+
+fn gzip_fast(text: &[u8]) -> Vec<u8> {
+    let began = Instant::now();
+    let encoded = gzip_now(text, Compression::fast());
+    BUDGET.spend(began, began.elapsed());
+    encoded
 }
 
 /// Compresses at the highest gzip level, for content that is compressed once and sent often.

@@ -1,0 +1,77 @@
+//! The share of the CPU that compressing responses may take.
+//!
+//! Most HTTP clients accept gzip by default, also on fast networks, and compressing a message costs
+//! about as much as leasing it. A slow network takes few bytes, so its clients stay within the share.
+
+use std::num::NonZero;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Compression may take one part in this many of each core.
+const PARTS: u32 = 40;
+
+/// A burst may use the budget of this period at once.
+const BURST: Duration = Duration::from_secs(4);
+
+pub(super) struct Budget {
+    cores: u32,
+    /// When the time spent so far will have been earned.
+    paid_at: Mutex<Option<Instant>>,
+}
+
+impl Budget {
+    pub(super) fn for_this_machine() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        Self::new(u32::try_from(cores).unwrap_or(u32::MAX))
+    }
+
+    fn new(cores: u32) -> Self {
+        let paid_at = Mutex::default();
+        Self { cores, paid_at }
+    }
+
+    pub(super) fn is_spent(&self, now: Instant) -> bool {
+        self.lock().is_some_and(|it| it > now + BURST)
+    }
+
+    pub(super) fn spend(&self, now: Instant, time: Duration) {
+        // A stalled thread has not used the time, and must not stop compression for long.
+        let cost = (time * PARTS / self.cores).min(BURST);
+        let mut paid_at = self.lock();
+        *paid_at = Some(paid_at.map_or(now, |it| it.max(now)) + cost);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.paid_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(1);
+
+    /// Of `count` responses that take `STEP` each, one every `period`: how many are compressed.
+    fn compressed(budget: &Budget, from: Instant, period: Duration, count: u32) -> usize {
+        let times = (0..count).map(|at| from + period * at);
+        let allowed = times.filter(|now| !budget.is_spent(*now));
+        allowed.map(|now| budget.spend(now, STEP)).count()
+    }
+
+    #[test]
+    fn constant_demand_gets_a_burst_and_then_its_share() {
+        let (budget, start) = (Budget::new(2), Instant::now());
+        // 200 ms of burst, and a twentieth of ten seconds.
+        assert_eq!(compressed(&budget, start, STEP, 10_000), 700);
+        let later = start + Duration::from_secs(60);
+        assert_eq!(compressed(&budget, later, STEP * 20, 1_000), 1_000);
+    }
+
+    #[test]
+    fn one_stall_does_not_spend_the_budget() {
+        let (budget, now) = (Budget::new(2), Instant::now());
+        budget.spend(now, Duration::from_secs(60));
+        assert!(!budget.is_spent(now));
+    }
+}
