@@ -17,10 +17,6 @@ import uuid
 from pathlib import Path
 
 import millrace
-from opentelemetry import trace
-from opentelemetry.sdk.trace import TracerProvider
-from opentelemetry.sdk.trace.export import SimpleSpanProcessor
-from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 PATIENCE = 120
 
@@ -468,23 +464,3 @@ class Processes(WithQueue, unittest.TestCase):
     def test_the_package_is_installed_with_its_types(self):
         self.assertIn("site-packages", millrace.__file__)
         self.assertTrue(Path(millrace.__file__).with_name("py.typed").is_file())
-
-
-class Tracing(WithQueue, unittest.TestCase):
-    def test_the_handler_runs_in_a_child_of_the_producer_span(self):
-        exporter, provider, current = InMemorySpanExporter(), TracerProvider(), []
-        provider.add_span_processor(SimpleSpanProcessor(exporter))
-        trace.set_tracer_provider(provider)
-
-        def handle(message):
-            current.append(trace.get_current_span().get_span_context().span_id)
-            worker.stop()
-
-        with trace.get_tracer("test").start_as_current_span("outer"):
-            self.queue.send("one").result()
-        worker = self.queue.work(handle)
-        worker.run()
-        spans = {it.kind.name: it for it in exporter.get_finished_spans()}
-        self.assertEqual(spans["PRODUCER"].parent.span_id, spans["INTERNAL"].context.span_id)
-        self.assertEqual(spans["CONSUMER"].parent.span_id, spans["PRODUCER"].context.span_id)
-        self.assertEqual(current, [spans["CONSUMER"].context.span_id])

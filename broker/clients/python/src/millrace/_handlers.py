@@ -14,7 +14,7 @@ from typing import Any
 from ._events import Message
 from ._leases import cut
 from ._runtime import warn
-from ._tracing import processing
+from ._tracing import Processing
 
 Handler = Callable[[Message], object]
 # The route that settles a message, and the fields of its request.
@@ -69,19 +69,23 @@ class Handlers:
         """Calls the handler, and then `report` on any thread. `running` includes this call."""
         context, owners = self._context.copy(), [self._owner]
         context.run(_owners.set, owners)
+        span = Processing(self._queue_name, message)
 
         def done(verdict: Verdict) -> None:
             owners.clear()
-            report(verdict)
+            try:
+                span.end()
+            finally:
+                report(verdict)
 
         if self._is_async:
-            context.run(self._on_loop, message, None, done)
+            context.run(self._on_loop, message, span, None, done)
             return
         # Daemons, unlike the threads of an executor: a handler that hangs must not block the exit.
         if running > self._threads:
             self._threads += 1
             threading.Thread(target=self._serve, name="millrace-handler", daemon=True).start()
-        self._calls.put(lambda: context.run(self._call, message, done))
+        self._calls.put(lambda: context.run(self._call, message, span, done))
 
     def cancel(self, message: Message) -> None:
         message.cancelled.set()
@@ -97,13 +101,13 @@ class Handlers:
             call()
             del call
 
-    def _call(self, message: Message, done: Callable[[Verdict], None]) -> None:
+    def _call(self, message: Message, span: Processing, done: Callable[[Verdict], None]) -> None:
         try:
-            with processing(self._queue_name, message):
+            with span.current():
                 result = self._handler(message)
                 # Such as a lambda around an `async def`, whose work has not begun yet.
                 if inspect.isawaitable(result):
-                    self._on_loop(message, result, done)
+                    self._on_loop(message, span, result, done)
                     return
                 _check_result(result)
         except BaseException as error:  # noqa: BLE001 - any failure must settle the message
@@ -111,18 +115,18 @@ class Handlers:
         else:
             done(("ack", {}))
 
-    def _on_loop(self, message: Message, begun: Any, done: Callable[[Verdict], None]) -> None:
+    def _on_loop(
+        self, message: Message, span: Processing, begun: Any, done: Callable[[Verdict], None]
+    ) -> None:
         verdict: Verdict = ("release", {})
         failure: BaseException | None = None
 
         async def call() -> None:
             nonlocal verdict, failure
             try:
-                if begun:
-                    _check_result(await begun)
-                else:
-                    with processing(self._queue_name, message):
-                        _check_result(await self._handler(message))  # type: ignore[misc]
+                with span.current():
+                    work: Any = begun or self._handler(message)
+                    _check_result(await work)
                 verdict = ("ack", {})
             except BaseException as error:
                 failure = error

@@ -43,14 +43,29 @@ def start_send(destination: str, event: dict[str, Any]) -> Callable[[BaseExcepti
     return end
 
 
-def processing(queue: str, message: Message) -> AbstractContextManager[object]:
-    """Makes a child of the event's span the current span."""
-    if not _is_installed:
-        return nullcontext()
-    headers = {"traceparent": message.traceparent, "tracestate": message.tracestate}
-    parent = _propagator.extract({k: str(v) for k, v in headers.items() if v}, context.Context())
-    attributes = _attributes(queue, "process", message.id)
-    span: AbstractContextManager[object] = _tracer.start_as_current_span(
-        f"process {queue}", parent, trace.SpanKind.CONSUMER, attributes
-    )
-    return span
+class Processing:
+    """The span of a handler's call, which may begin on a thread and go on in a task."""
+
+    def __init__(self, queue: str, message: Message) -> None:
+        self._queue, self._message = queue, message
+        self._span: Any = None
+
+    def current(self) -> AbstractContextManager[object]:
+        """Makes it the current span, and records an exception. The first call starts it."""
+        if not _is_installed:
+            return nullcontext()
+        if self._span is None:
+            queue, message = self._queue, self._message
+            headers = {"traceparent": message.traceparent, "tracestate": message.tracestate}
+            carrier = {name: str(value) for name, value in headers.items() if value}
+            parent = _propagator.extract(carrier, context.Context())
+            attributes = _attributes(queue, "process", message.id)
+            self._span = _tracer.start_span(
+                f"process {queue}", parent, trace.SpanKind.CONSUMER, attributes
+            )
+        scope: AbstractContextManager[object] = trace.use_span(self._span)
+        return scope
+
+    def end(self) -> None:
+        if self._span is not None:
+            self._span.end()
