@@ -108,7 +108,7 @@ func isClosed(signal <-chan struct{}) bool {
 	}
 }
 
-// Request is a call of any route of the broker's API.
+// Request is a call of any route of the broker's API, except a stream.
 type Request struct {
 	Method string // By default GET.
 	Path   string // Such as "/v1/queues". It may have a query.
@@ -118,16 +118,43 @@ type Request struct {
 	// Idempotent allows repeating a POST or PATCH whose outcome is unknown. All attempts of a
 	// POST have the same Idempotency-Key.
 	Idempotent bool
+	// Wait extends the timeouts by the time that the broker may take on purpose, as in a long poll.
+	Wait time.Duration
 }
 
 var headerLine = regexp.MustCompile(`^[\w.-]+\n[^\x00-\x08\x0a-\x1f\x7f]*$`)
 
+var (
+	malformedPath = regexp.MustCompile(`^([^/]|//|$)|[^!-~]|[#\\]`)
+	dotSegment    = regexp.MustCompile(`/\.\.?(/|$)`)
+	streamRoute   = regexp.MustCompile(`^/v1/queues/[^/]+/stream$`)
+)
+
+// refusal says why a request would reach another route, never end, or have an effect as a read.
+func (r request) refusal() string {
+	target, err := url.ParseRequestURI(r.path)
+	accept := strings.ToLower(strings.Join(r.header.Values("Accept"), ","))
+	switch {
+	case err != nil || malformedPath.MatchString(r.path):
+		return "the path must start with one / and be percent-encoded, as in /v1/queues"
+	case dotSegment.MatchString(target.Path):
+		return "a path cannot have the segment . or .."
+	case streamRoute.MatchString(target.Path) || strings.Contains(accept, "text/event-stream"):
+		return "a stream has no end; use receive or a worker, or poll the route"
+	case r.method != http.MethodPost && !strings.HasPrefix(target.Path, "/v1/") &&
+		target.Query().Has("Action"):
+		return "an Action of the AWS or CMQ API may have an effect; use POST"
+	}
+	return ""
+}
+
 func (r Request) prepare() (request, *Error) {
-	if !strings.HasPrefix(r.Path, "/") {
-		return request{}, failure(ErrInvalidArgument, "the path must start with /")
+	if r.Wait < 0 {
+		return request{}, failure(ErrInvalidArgument, "Wait cannot be negative")
 	}
 	setDefault(&r.Method, http.MethodGet)
 	prepared := request{method: strings.ToUpper(r.Method), path: r.Path, header: http.Header{}}
+	prepared.wait = r.Wait
 	if len(r.Query) > 0 {
 		separator := "?"
 		if strings.Contains(r.Path, "?") {
@@ -141,6 +168,9 @@ func (r Request) prepare() (request, *Error) {
 			return request{}, failure(ErrInvalidArgument, "the header %q is malformed", name)
 		}
 		prepared.header[http.CanonicalHeaderKey(name)] = values
+	}
+	if reason := prepared.refusal(); reason != "" {
+		return request{}, failure(ErrInvalidArgument, "%s", reason)
 	}
 	if prepared.method == http.MethodPost && prepared.header.Get("Idempotency-Key") == "" {
 		prepared.header.Set("Idempotency-Key", newUUID())
@@ -161,7 +191,7 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 	if err != nil {
 		return err
 	}
-	tries := c.retries(0)
+	tries := c.retries(r.Wait)
 	switch prepared.method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		tries.readOnly, r.Idempotent = true, true

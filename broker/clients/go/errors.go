@@ -48,6 +48,7 @@ var (
 type Error struct {
 	Code       string // The broker's error code, or one of the library's.
 	Detail     string
+	Pointer    string        // The field, header or parameter that the broker refused, if any.
 	Status     int           // Zero if there was no response.
 	RequestID  string        // Empty if there was no response.
 	RetryAfter time.Duration // How long the broker asked to wait.
@@ -118,8 +119,20 @@ func unknown(last *Error) *Error {
 
 // problem is the broker's error document, for a request or for one event of it.
 type problem struct {
-	Code, Detail string
-	Status       int
+	Code, Detail, Pointer string
+	Status                int
+	Errors                []problem // All problems, of which the first is this one.
+}
+
+func (p problem) text() string {
+	text := p.Detail
+	if p.Pointer != "" {
+		text += " (at " + p.Pointer + ")"
+	}
+	for i := 1; i < len(p.Errors); i++ {
+		text += "; " + p.Errors[i].text()
+	}
+	return text
 }
 
 func (p problem) toError(from *response) *Error {
@@ -139,7 +152,7 @@ func (p problem) toError(from *response) *Error {
 		kind = ErrUnavailable
 	}
 	return &Error{
-		Code: p.Code, Detail: p.Detail, Status: p.Status,
+		Code: p.Code, Detail: p.text(), Pointer: p.Pointer, Status: p.Status,
 		RequestID: from.requestID, RetryAfter: from.retryAfter, kind: kind,
 		transient: kind != ErrAuth && (p.Status == 408 || p.Status == 429 || p.Status >= 500),
 		inDoubt:   p.Status >= 500 && p.Status != 503 && p.Status != 507,

@@ -69,7 +69,7 @@ func exchange(caller context.Context, conns *http.Transport, node string, r requ
 			_, err = io.CopyN(&body, answer.Body, 32<<10)
 		}
 		if err == io.EOF {
-			return interpret(node, answer, body.Bytes())
+			return interpret(node, r.method, answer, body.Bytes())
 		}
 	}
 	if caller.Err() != nil {
@@ -105,22 +105,27 @@ func (l *pollLine) watch(ctx context.Context, conn net.Conn) {
 	}
 }
 
-func interpret(node string, answer *http.Response, body []byte) *response {
+func interpret(node, method string, answer *http.Response, body []byte) *response {
 	status := answer.StatusCode
 	r := &response{status: status, body: body, requestID: answer.Header.Get("X-Request-Id")}
 	r.leader = answer.Header.Get("Millrace-Leader")
 	// This gives 0 for a date, and its maximum for a number that is too large.
 	seconds, _ := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 32)
 	r.retryAfter = time.Duration(seconds) * time.Second
+	bare := func(detail string) *Error {
+		return problem{Code: fmt.Sprint("http_", status), Detail: detail, Status: status}.toError(r)
+	}
 	var document problem
 	switch {
 	case status < 300 || status == 304:
 	case status >= 400 && json.Unmarshal(body, &document) == nil && document.Code != "":
 		document.Status = status
 		r.err = document.toError(r)
+	case status >= 400 && method == http.MethodHead:
+		const detail = "a response to HEAD has no details; use GET to see them"
+		r.err = bare(detail)
 	case status >= 500, status == 401, status == 403, status == 408, status == 413, status == 429:
-		detail := "a proxy at " + node + " failed"
-		r.err = problem{fmt.Sprint("http_", status), detail, status}.toError(r)
+		r.err = bare("a proxy at " + node + " failed")
 		// Only the broker's own 503 promises that nothing has happened.
 		r.err.inDoubt = status >= 500
 	default:

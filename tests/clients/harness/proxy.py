@@ -177,7 +177,7 @@ class _Connection(BaseHTTPRequestHandler):
         else:
             self.wfile.write(_encode(f"HTTP/1.1 {answer.status} -", answer.headers, answer.body))
 
-    do_GET = do_POST = do_PUT = do_DELETE = relay
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = relay
 
     def _read_body(self) -> bytes:
         if "chunked" not in self.headers.get("transfer-encoding", ""):

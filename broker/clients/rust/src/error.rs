@@ -51,6 +51,7 @@ pub struct Error {
     pub(crate) kind: ErrorKind,
     pub(crate) code: Box<str>,
     pub(crate) detail: String,
+    pub(crate) pointer: Option<Box<str>>,
     pub(crate) status: Option<u16>,
     pub(crate) request_id: Option<Box<str>>,
     pub(crate) retry_after: Duration,
@@ -76,6 +77,11 @@ impl Error {
     /// The broker's error code, or one of the library's.
     pub fn code(&self) -> &str {
         &self.code
+    }
+
+    /// The field, header or parameter that the broker refused, such as `/delay_seconds`.
+    pub fn pointer(&self) -> Option<&str> {
+        self.pointer.as_deref()
     }
 
     /// The HTTP status, if there was a response.
@@ -115,6 +121,7 @@ impl Error {
             kind,
             code: code.into(),
             detail: detail.into(),
+            pointer: None,
             status: None,
             request_id: None,
             retry_after: Duration::ZERO,
@@ -161,18 +168,34 @@ impl Error {
 }
 
 /// The error of a response, or of one event in it.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(crate) struct Problem {
     pub(crate) code: String,
     #[serde(default)]
     pub(crate) status: u16,
     #[serde(default)]
     pub(crate) detail: String,
+    pub(crate) pointer: Option<Box<str>>,
+    /// All problems, of which the first is this one.
+    pub(crate) errors: Option<Vec<Problem>>,
+}
+
+impl Problem {
+    fn text(&self) -> String {
+        let mut text = match self.pointer.as_deref() {
+            None | Some("") => self.detail.clone(),
+            Some(pointer) => format!("{} (at {pointer})", self.detail),
+        };
+        for other in self.errors.iter().flatten().skip(1) {
+            text += &format!("; {}", other.text());
+        }
+        text
+    }
 }
 
 impl From<Problem> for Error {
     fn from(problem: Problem) -> Self {
-        let status = problem.status;
+        let (status, detail) = (problem.status, problem.text());
         let kind = match (problem.code.as_str(), status) {
             ("queue_full", _) => ErrorKind::QueueFull,
             ("too_many_wrong_tokens", _) | (_, 401 | 403) => ErrorKind::Auth,
@@ -184,10 +207,11 @@ impl From<Problem> for Error {
         };
         Self {
             code: problem.code.into(),
+            pointer: problem.pointer.filter(|it| !it.is_empty()),
             status: Some(status),
             is_transient: kind != ErrorKind::Auth && matches!(status, 408 | 429 | 500..),
             in_doubt: status >= 500 && !matches!(status, 503 | 507),
-            ..Self::new(kind, problem.detail)
+            ..Self::new(kind, detail)
         }
     }
 }

@@ -9,8 +9,8 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use reqwest::RequestBuilder;
 use reqwest::header::HeaderMap;
+use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -54,7 +54,7 @@ impl Response {
         }
     }
 
-    fn failure(&self, node: &str) -> Option<Error> {
+    fn failure(&self, node: &str, method: &Method) -> Option<Error> {
         let status = self.status;
         if status < 300 || status == 304 {
             return None;
@@ -62,16 +62,21 @@ impl Response {
         if let (400.., Ok(problem)) = (status, self.json::<Problem>()) {
             return Some(self.error(Problem { status, ..problem }));
         }
-        if matches!(status, 401 | 403 | 408 | 413 | 429 | 500..) {
-            let (code, detail) = (
-                format!("http_{status}"),
-                format!("a proxy at {node} failed"),
-            );
-            let mut error = self.error(Problem {
-                code,
+        let bare = |detail| {
+            self.error(Problem {
+                code: format!("http_{status}"),
                 status,
                 detail,
-            });
+                ..Problem::default()
+            })
+        };
+        if status >= 400 && method == Method::HEAD {
+            return Some(bare(
+                "a response to HEAD has no details; use GET to see them".into(),
+            ));
+        }
+        if matches!(status, 401 | 403 | 408 | 413 | 429 | 500..) {
+            let mut error = bare(format!("a proxy at {node} failed"));
             // Only the broker's own 503 promises that nothing has happened.
             error.in_doubt = status >= 500;
             return Some(error);
@@ -153,6 +158,7 @@ impl Body for Upload {
 /// Sends a request. The node may be silent for `limit`, and for `wait` more before it responds.
 pub(crate) async fn exchange(
     node: &str,
+    method: &Method,
     request: RequestBuilder,
     body: Bytes,
     has_left: Arc<AtomicBool>,
@@ -191,7 +197,7 @@ pub(crate) async fn exchange(
             Err(_) => return Err(broken(node, true, "timed out")),
         }
     }
-    let error = response.failure(node);
+    let error = response.failure(node, method);
     Ok(Answer { response, error })
 }
 

@@ -2,10 +2,11 @@
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
+use std::time::Duration;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use reqwest::Method;
-use reqwest::header::{HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -13,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::event::not_json;
 use crate::http::{Answer, Response};
 use crate::ledger::Ledger;
-use crate::retry::Retries;
+use crate::retry::{FOREVER, Retries};
 use crate::transport::{Call, Transport};
 
 /// Encodes a segment of a path, or a name or value of a query.
@@ -26,7 +27,35 @@ pub(crate) fn escape(text: &str) -> impl Display {
     utf8_percent_encode(text, SET)
 }
 
-/// A call of any route. [`Client::request`](crate::Client::request) makes one.
+/// Refuses what would reach another route, never end, or have an effect as a read.
+fn check(call: &Call) -> Result<(), &'static str> {
+    let path = &call.path;
+    let is_plain = |it: u8| it.is_ascii_graphic() && !b"#\\".contains(&it);
+    if !path.starts_with('/') || path.starts_with("//") || !path.bytes().all(is_plain) {
+        return Err("the path must start with one / and be percent-encoded, as in /v1/queues");
+    }
+    let (route, query) = path.split_once('?').unwrap_or((path, ""));
+    let [route, query] = [route, query].map(|it| percent_decode_str(it).decode_utf8_lossy());
+    let segments: Vec<_> = route.split('/').collect();
+    if segments.iter().any(|it| matches!(*it, "." | "..")) {
+        return Err("a path cannot have the segment . or ..");
+    }
+    let accept = call.headers.get(ACCEPT).and_then(|it| it.to_str().ok());
+    if matches!(segments[..], ["", "v1", "queues", _, "stream"])
+        || accept.is_some_and(|it| it.to_lowercase().contains("text/event-stream"))
+    {
+        return Err("a stream has no end; use receive or a worker, or poll the route");
+    }
+    let has_action = query.split('&').any(|it| it.starts_with("Action="));
+    if call.method != Method::POST && !route.starts_with("/v1/") && has_action {
+        return Err("an Action of the AWS or CMQ API may have an effect; use POST");
+    }
+    Ok(())
+}
+
+/// A call of any route except a stream.
+///
+/// [`Client::request`](crate::Client::request) makes one.
 #[must_use = "a request does nothing until it is sent"]
 pub struct Request {
     transport: Arc<Transport>,
@@ -50,14 +79,13 @@ impl Request {
     ) -> Self {
         let is_idempotent = method.is_idempotent();
         let call = match Call::new(method, path.to_owned()) {
-            _ if !path.starts_with('/') => Err(Error::invalid("the path must start with /")),
-            call if call.method == Method::POST => Ok(call.with_new_key()),
-            call => Ok(call),
+            call if call.method == Method::POST => call.with_new_key(),
+            call => call,
         };
         Self {
             transport,
             ledger,
-            call,
+            call: Ok(call),
             is_idempotent,
         }
     }
@@ -104,11 +132,22 @@ impl Request {
         self
     }
 
+    /// Extends the timeouts by the time that the broker may take on purpose, as in a long poll.
+    pub fn wait(self, wait: Duration) -> Self {
+        self.change(|mut call| {
+            call.wait = wait.min(FOREVER);
+            // Long polls must not take the turns of other requests.
+            call.is_urgent = !wait.is_zero();
+            Ok(call)
+        })
+    }
+
     /// Sends the request, with retries. A status that is not a success is an error.
     pub async fn send(self) -> Result<Response> {
         self.ledger.check_open()?;
         let call = self.call?;
-        let deadline = Instant::now() + self.transport.timeout;
+        check(&call).map_err(Error::invalid)?;
+        let deadline = Instant::now() + self.transport.timeout + call.wait;
         let mut retries = Retries::until(deadline, !call.method.is_safe());
         loop {
             match self

@@ -290,6 +290,7 @@ impl Transport {
             request = request.bearer_auth(token);
         }
         let (body, has_left, wait) = (call.body.clone(), call.has_left.clone(), call.wait);
-        async move { exchange(&node, request, body, has_left, limit, wait).await }
+        let method = call.method.clone();
+        async move { exchange(&node, &method, request, body, has_left, limit, wait).await }
     }
 }

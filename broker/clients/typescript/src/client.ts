@@ -1,6 +1,7 @@
 // The client, and its topics and queues.
 
 import { randomUUID } from 'node:crypto'
+import { unescape } from 'node:querystring'
 import { LeaseLostError, outcomeUnknown, TooLargeError, withBase64Hint } from './errors.js'
 import type { MillraceError } from './errors.js'
 import { bytesOf, encodeEvent, newEvent, readMessages } from './events.js'
@@ -21,6 +22,8 @@ export interface RequestOptions {
   headers?: Readonly<Record<string, string>>
   /** Whether an attempt with an unknown outcome is repeated. By default not for POST and PATCH. */
   idempotent?: boolean
+  /** Extends the timeouts by the time that the broker may take on purpose, as in a long poll. */
+  waitSeconds?: number
   /** An aborted request may still take effect. */
   signal?: AbortSignal
 }
@@ -56,9 +59,10 @@ export class Client {
     return new Queue(this.#session, name)
   }
 
-  /** Calls any route, and resolves to the response's JSON, or else its bytes. */
+  /** Calls any route except a stream, and resolves to the response's JSON, or else its bytes. */
   async request<T = unknown>(method: string, path: string, options: RequestOptions = {}) {
-    if (!path.startsWith('/')) throw new TypeError('the path must start with /, as in /v1/queues')
+    const { waitSeconds: wait = 0 } = options
+    if (!(wait >= 0)) throw new RangeError('waitSeconds cannot be negative')
     for (const [name, value] of Object.entries(options.query ?? {})) {
       if (value === undefined) continue
       path += (path.includes('?') ? '&' : '?') + [name, value].map(encodeURIComponent).join('=')
@@ -71,11 +75,13 @@ export class Client {
     const headers: Record<string, string> = {}
     if (method === 'POST') headers['idempotency-key'] = randomUUID()
     for (const [name, it] of Object.entries(options.headers ?? {})) headers[name.toLowerCase()] = it
+    checkRequest(method, path, headers.accept)
     const { transport } = this.#session
-    const retries = new Retries(now() + transport.settings.timeout, { signal, harmless: isRead })
+    const deadline = now() + transport.settings.timeout + wait
+    const retries = new Retries(deadline, { signal, harmless: isRead })
     const attempt = async () => {
       try {
-        const response = await transport.attempt({ method, path, body, headers, signal })
+        const response = await transport.attempt({ method, path, body, headers, wait, signal })
         if (response.error) throw response.error
         return response.body as T
       } catch (error) {
@@ -103,6 +109,21 @@ export class Client {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+}
+
+/** Refuses what would reach another route, never end, or have an effect as a read. */
+function checkRequest(method: string, path: string, accept = ''): void {
+  const route = unescape(path.split('?')[0])
+  if (!/^\/(?!\/)[!-~]*$/.test(path) || /[#\\]/.test(path)) {
+    throw new RangeError('the path must start with one / and be percent-encoded, as in /v1/queues')
+  }
+  if (/\/\.\.?(\/|$)/.test(route)) throw new RangeError('a path cannot have the segment . or ..')
+  if (/^\/v1\/queues\/[^/]+\/stream$/.test(route) || /text\/event-stream/i.test(accept)) {
+    throw new RangeError('a stream has no end; use receive or a worker, or poll the route')
+  }
+  if (method !== 'POST' && !route.startsWith('/v1/') && /[?&]Action=/.test(unescape(path))) {
+    throw new RangeError('an Action of the AWS or CMQ API may have an effect; use POST')
   }
 }
 

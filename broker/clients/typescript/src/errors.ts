@@ -2,6 +2,7 @@
 
 interface Details {
   code?: string
+  pointer?: string
   status?: number
   requestId?: string
   retryAfterSeconds?: number
@@ -13,6 +14,8 @@ export class MillraceError extends Error {
   protected static readonly code: string = 'error'
   /** The broker's error code, or one of the library's. */
   readonly code: string
+  /** The field, header or parameter that the broker refused, such as `/delay_seconds`. */
+  readonly pointer?: string
   readonly status?: number
   readonly requestId?: string
   /** How long the broker asked to wait. */
@@ -27,9 +30,12 @@ export class MillraceError extends Error {
     super(`${code}: ${detail}${requestId ? ` (request ${requestId})` : ''}`, cause ? { cause } : {})
     this.name = new.target.name
     this.code = code
+    this.pointer = details.pointer
     this.status = details.status
     this.requestId = requestId
     this.retryAfterSeconds = details.retryAfterSeconds ?? 0
+    // Until the stack is read, V8 keeps its functions, whose closures hold a request's bytes.
+    void this.stack
   }
 }
 
@@ -90,6 +96,9 @@ export interface Problem {
   code: string
   status: number
   detail?: string
+  pointer?: string
+  /** All problems, of which the first is this one. */
+  errors?: Pick<Problem, 'detail' | 'pointer'>[]
 }
 
 const KINDS = new Map<string | number, typeof MillraceError>([
@@ -103,10 +112,14 @@ const KINDS = new Map<string | number, typeof MillraceError>([
 ])
 
 /** The error of a response, or of one event in it. */
-export function fromProblem({ code, status, detail = '' }: Problem, from: Details): MillraceError {
+export function fromProblem(problem: Problem, from: Details): MillraceError {
+  const { code, status, pointer, errors } = problem
+  const detail = [problem, ...(Array.isArray(errors) ? errors.slice(1) : [])]
+    .map((it) => (it.detail ?? '') + (it.pointer ? ` (at ${it.pointer})` : ''))
+    .join('; ')
   const Other = status >= 500 ? UnavailableError : RefusedError
   const Kind = KINDS.get(code) ?? KINDS.get(status) ?? Other
-  const error = new Kind(detail, { ...from, code, status })
+  const error = new Kind(detail, { ...from, code, status, pointer: pointer || undefined })
   error.transient = Kind !== AuthError && (status === 408 || status === 429 || status >= 500)
   error.inDoubt = status >= 500 && status !== 503 && status !== 507
   return error
@@ -122,10 +135,10 @@ export function outcomeUnknown(cause: MillraceError): OutcomeUnknownError {
 
 /** A new error, since the events of a request may share one. */
 export function withBase64Hint(original: TooLargeError): TooLargeError {
-  const { code, status, requestId, message } = original
+  const { code, status, pointer, requestId, message } = original
   const hint = 'bytes travel as base64, so about 768 KiB of them fill 1 MiB'
   const error = new TooLargeError(`${message.slice(code.length + 2)}; ${hint}`, { code, status })
-  return Object.assign(error, { requestId })
+  return Object.assign(error, { pointer, requestId })
 }
 
 /** Narrows what was caught, and passes on anything else, such as the reason of an abort. */

@@ -37,7 +37,7 @@ export class Response {
   /** The number of the node to which the request was forwarded. */
   readonly leader?: number
 
-  constructor(url: string, incoming: http.IncomingMessage, bytes: Buffer) {
+  constructor(url: string, method: string, incoming: http.IncomingMessage, bytes: Buffer) {
     const { statusCode: status = 0, headers } = incoming
     const retryAfterSeconds = Number(/^\d+$/.exec(headers['retry-after'] ?? '')?.[0] ?? 0)
     this.origin = { requestId: headers['x-request-id']?.toString(), retryAfterSeconds }
@@ -54,6 +54,9 @@ export class Response {
     }
     if (status >= 400 && typeof this.member('code') === 'string') {
       this.error = fromProblem({ ...(this.body as Problem), status }, this.origin)
+    } else if (status >= 400 && method === 'HEAD') {
+      const detail = 'a response to HEAD has no details; use GET to see them'
+      this.error = fromProblem({ code: `http_${status}`, status, detail }, this.origin)
     } else if (status >= 500 || [401, 403, 408, 413, 429].includes(status)) {
       const detail = `a proxy at ${url} failed`
       this.error = fromProblem({ code: `http_${status}`, status, detail }, this.origin)
@@ -124,7 +127,7 @@ export function exchange(agent: http.Agent, url: string, request: Request & { ti
         timer?.refresh()
       })
       incoming.on('end', () => {
-        resolve(new Response(url, incoming, Buffer.concat(chunks)))
+        resolve(new Response(url, method, incoming, Buffer.concat(chunks)))
         // After an early refusal, the rest of the upload would keep the process alive.
         if (!outgoing.writableFinished) outgoing.destroy()
       })

@@ -188,3 +188,22 @@ test('a handler cannot close its client', async () => {
   await worker.run()
   assert.match(String(outcome), /a handler cannot close/)
 })
+
+test('errors do not keep the bytes of their events', async () => {
+  const program = `
+    import { createServer } from 'node:net'
+    import { setTimeout } from 'node:timers/promises'
+    import { Client } from 'millrace'
+    const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1')
+    await new Promise((resolve) => server.on('listening', resolve))
+    const urls = ['http://127.0.0.1:' + server.address().port]
+    const client = new Client({ urls, timeoutSeconds: 1, logger: { warn() {} } })
+    const send = (_, at) => client.queue('q' + at).send('x'.repeat(900_000)).catch((it) => it)
+    const errors = await Promise.all(Array.from({ length: 20 }, send))
+    await client.close()
+    server.close()
+    for (let round = 0; round < 3; round++) await setTimeout(100).then(gc)
+    console.log(errors.length, Math.floor(process.memoryUsage().arrayBuffers / 900_000))`
+  const flags = ['--expose-gc', '--input-type=module', '--eval', program]
+  assert.equal((await promisify(execFile)(process.execPath, flags)).stdout, '20 0\n')
+})

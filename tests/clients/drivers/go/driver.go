@@ -25,6 +25,7 @@ type command struct {
 	Token, CA, Cert                                 string
 	URLs, Receipts                                  []string
 	Ordered, Idempotent                             bool
+	Accept                                          string
 	Timeout, Lease, Wait                            seconds
 	Grace, Delay                                    *seconds
 	TokenFile                                       string  `json:"token_file"`
@@ -104,6 +105,7 @@ func (c command) reply(result any, err error) {
 	if details := new(millrace.Error); errors.As(err, &details) {
 		shown["code"], shown["status"] = details.Code, optional(details.Status)
 		shown["request_id"] = optional(details.RequestID)
+		shown["pointer"] = optional(details.Pointer)
 	}
 	for _, kind := range kinds {
 		if errors.Is(err, kind.err) {
@@ -249,6 +251,10 @@ func block(client *millrace.Client, c command) (any, error) {
 		return nil, queue.Release(ctx, c.Receipts...)
 	case "request":
 		request := millrace.Request{Method: c.Method, Path: c.Path, Idempotent: c.Idempotent}
+		request.Wait = c.Wait.duration()
+		if c.Accept != "" {
+			request.Header = map[string][]string{"accept": {c.Accept}}
+		}
 		if c.Body != nil {
 			request.Body = c.Body
 		}

@@ -179,6 +179,8 @@ public final class Driver {
         Request.Builder builder = Request.builder(it.orNull("method"), it.orNull("path"));
         it.get("body").ifPresent(builder::json);
         it.flag("idempotent").ifPresent(builder::idempotent);
+        it.time("wait").ifPresent(builder::waitTime);
+        it.text("accept").ifPresent(type -> builder.header("Accept", type));
         return client.request(builder.build()).thenApply(Response::json);
     }
 
@@ -269,6 +271,7 @@ public final class Driver {
         if (error instanceof MillraceException it) {
             return object("kind", it.getClass().getSimpleName(), "text", it.getMessage(),
                 "code", it.code(), "request_id", it.requestId().orElse(null),
+                "pointer", it.pointer().orElse(null),
                 "status", it.status().isPresent() ? it.status().getAsInt() : null);
         }
         String kind = error instanceof IllegalArgumentException ? "InvalidArgument" : "Unexpected";

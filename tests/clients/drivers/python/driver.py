@@ -32,6 +32,7 @@ def reply(ref: int, get: Callable[[], object]) -> None:
         emit(ref=ref, ok=get())
     except millrace.Error as it:
         fields = {"code": it.code, "status": it.status, "request_id": it.request_id}
+        fields["pointer"] = it.pointer
         emit(ref=ref, error={"kind": type(it).__name__, "text": str(it), **fields})
     except ValueError as it:
         emit(ref=ref, error={"kind": "InvalidArgument", "text": str(it)})
@@ -112,7 +113,8 @@ def begin(op: str, fields: dict[str, Any]) -> Future[Any] | Callable[[], object]
             settled: Future[None] = settle(*fields.pop("receipts"), **fields)
             return settled
         case "request":
-            return client.request(**fields)
+            headers = {"Accept": fields.pop("accept")} if "accept" in fields else None
+            return client.request(**fields, headers=headers)
     return None
 
 

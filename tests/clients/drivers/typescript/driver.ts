@@ -12,6 +12,7 @@ type Event = EventOptions &
 type Command = Record<'op' | 'queue' | 'method' | 'path' | 'outcome', string> &
   Record<'ref' | 'call' | 'lease', number> &
   Partial<Record<'topic' | 'token' | 'token_file' | 'ca' | 'cert' | 'reason', string>> &
+  { accept?: string } &
   Partial<Record<'timeout' | 'request_timeout' | 'buffer_bytes' | 'max' | 'wait', number>> &
   Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay', number>> &
   Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> & {
@@ -45,8 +46,8 @@ function describe(error: Error) {
   if (error instanceof RangeError) return { kind: 'InvalidArgument', text: error.message }
   if (!(error instanceof MillraceError)) throw error
   const kind = error.name.replace(/(?<!Auth|Certificate)Error$/, '')
-  const { code, status, requestId, message } = error
-  return { kind, code, status, request_id: requestId, text: message }
+  const { code, status, pointer, requestId, message } = error
+  return { kind, code, status, pointer, request_id: requestId, text: message }
 }
 
 async function handle(message: Message, signal: AbortSignal) {
@@ -105,7 +106,10 @@ const operations: Record<string, (it: Command) => unknown> = {
     client.queue(queue).nack(receipts, { delaySeconds: delay, reason }),
   reject: (it) => client.queue(it.queue).reject(it.receipts, { reason: it.reason }),
   extend: (it) => client.queue(it.queue).extend(it.receipts, { leaseSeconds: it.lease }),
-  request: (it) => client.request(it.method, it.path, { body: it.body, idempotent: it.idempotent }),
+  request({ method, path, body, idempotent, wait, accept }) {
+    const headers = accept ? { Accept: accept } : undefined
+    return client.request(method, path, { body, idempotent, headers, waitSeconds: wait })
+  },
 }
 
 async function obey(command: Command) {

@@ -3,11 +3,12 @@
 import inspect
 import math
 import os
+import re
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, unquote, urlencode
 
 from . import _errors as errors
 from ._errors import Error, LeaseLost
@@ -92,14 +93,16 @@ class Client:
         query: Mapping[str, str | int | bool] | None = None,
         headers: Mapping[str, str] | None = None,
         idempotent: bool | None = None,
+        wait: float = 0,
     ) -> Future[Any]:
-        """Calls any route. `body` and the result are JSON values, or else bytes.
+        """Calls any route except a stream. `body` and the result are JSON values, or else bytes.
 
         A POST whose outcome is unknown fails with `OutcomeUnknown`, unless you declare it
-        `idempotent`. All its attempts have the same `Idempotency-Key`.
+        `idempotent`. All its attempts have the same `Idempotency-Key`. `wait` extends the timeouts
+        by the seconds that the broker may take on purpose, as in a long poll.
         """
-        if not path.startswith("/"):
-            raise ValueError("the path must start with /, as in /v1/queues")
+        if not 0 <= wait < math.inf:
+            raise ValueError("wait must be finite, and cannot be negative")
         if query:
             pairs = {k: str(v).lower() if isinstance(v, bool) else v for k, v in query.items()}
             path += ("&" if "?" in path else "?") + urlencode(pairs)
@@ -107,16 +110,17 @@ class Client:
         content = body if body is None or isinstance(body, bytes) else encode(body)
         fields = {"idempotency-key": str(uuid.uuid4())} if method == "POST" else {}
         fields |= {name.lower(): value for name, value in (headers or {}).items()}
+        _check_request(method, path, fields)
         is_read = method in ("GET", "HEAD", "OPTIONS")
         if idempotent is None:
             idempotent = is_read or method in ("PUT", "DELETE")
 
         async def call() -> Any:
-            retries = Retries(self._timeout, has_effect=not is_read)
+            retries = Retries(self._timeout + wait, has_effect=not is_read)
             while True:
                 try:
                     return (
-                        await session.transport.attempt(method, path, content, fields)
+                        await session.transport.attempt(method, path, content, fields, wait=wait)
                     ).checked()
                 except Error as error:
                     if error._in_doubt and not idempotent:
@@ -156,6 +160,28 @@ class Client:
     def _flush(self) -> Future[None]:
         session = self._sessions.current()
         return session.runtime.submit(all_done(session.unfinished()))
+
+
+def _check_request(method: str, path: str, headers: Mapping[str, str]) -> None:
+    """Refuses what would reach another route, never end, or have an effect as a read."""
+    route = unquote(path.partition("?")[0])
+    if not re.fullmatch(r"/(?!/)[!-~]*", path) or re.search(r"[#\\]", path):
+        raise ValueError("the path must start with one / and be percent-encoded, as in /v1/queues")
+    if {".", ".."} & set(route.split("/")):
+        raise ValueError("a path cannot have the segment . or ..")
+    accept = headers.get("accept", "").lower()
+    if re.fullmatch("/v1/queues/[^/]+/stream", route) or "text/event-stream" in accept:
+        raise ValueError("a stream has no end; use receive or a worker, or poll the route")
+    if (
+        method != "POST"
+        and not route.startswith("/v1/")
+        and re.search("[?&]Action=", unquote(path))
+    ):
+        raise ValueError("an Action of the AWS or CMQ API may have an effect; use POST")
+    # httpx would refuse it with an error that looks like a broken connection.
+    for name, value in headers.items():
+        if not re.fullmatch(r"[\w.-]+\n([!-~]([\t -~]*[!-~])?)?", f"{name}\n{value}", re.ASCII):
+            raise ValueError(f"the header {name!r} is malformed")
 
 
 def _variable(name: str) -> str | None:

@@ -9,6 +9,8 @@ class Error(Exception):
 
     code = "error"
     """The broker's error code, or one of the library's."""
+    pointer: str | None = None
+    """The field, header or parameter that the broker refused, such as `/delay_seconds`."""
     retry_after = 0.0
     """The seconds that the broker asked to wait."""
     _transient = False
@@ -117,8 +119,12 @@ def from_problem(problem: Mapping[str, Any], request_id: str | None, retry_after
     kinds = {401: AuthError, 403: AuthError, 404: NotFound, 413: TooLarge, 429: RateLimited}
     by_code = {"queue_full": QueueFull, "too_many_wrong_tokens": AuthError}
     kind = by_code.get(code) or kinds.get(status) or (Unavailable if status >= 500 else Refused)
-    error = kind(problem.get("detail", ""), code, status, request_id)
-    error.retry_after = retry_after
+    detail = "; ".join(
+        it.get("detail", "") + (f" (at {it['pointer']})" if it.get("pointer") else "")
+        for it in (problem, *(problem.get("errors") or [])[1:])
+    )
+    error = kind(detail, code, status, request_id)
+    error.pointer, error.retry_after = problem.get("pointer") or None, retry_after
     error._transient = kind is not AuthError and (status in (408, 429) or status >= 500)
     error._in_doubt = status >= 500 and status not in (503, 507)
     return error
@@ -130,3 +136,10 @@ def unknown(last: Error) -> OutcomeUnknown:
     error = OutcomeUnknown(detail, status=last.status, request_id=last.request_id)
     error.__cause__ = last
     return error
+
+
+def drop_tracebacks(error: BaseException | None) -> None:
+    """Their frames hold a request's bytes, in cycles that only a full collection would free."""
+    while error:
+        error.__traceback__ = None
+        error = error.__cause__ or error.__context__

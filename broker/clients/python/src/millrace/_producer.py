@@ -121,6 +121,7 @@ class Producer:
                 del self._held[path]
             self.lock.notify_all()
         for event, outcome in outcomes:
+            event.body = b""  # The batch outlives this result.
             if isinstance(outcome, Error):
                 # A copy each, since raising an exception adds to its traceback.
                 error = copy.copy(outcome)
@@ -210,6 +211,7 @@ class _Destination:
                 results = _results(response, retries.in_doubt)
                 return self._judge(batch, results, retries.in_doubt)
             except Error as error:
+                errors.drop_tracebacks(error)
                 if query and self._transport.drop_if_unsupported("ordered", error):
                     if not retries.in_doubt:
                         self._put_back(batch)
@@ -220,6 +222,7 @@ class _Destination:
                 try:
                     await retries.after(error)
                 except Error as final:
+                    errors.drop_tracebacks(final)
                     return [(event, final) for event in batch] + self._take_expired(error)
 
     def _judge(

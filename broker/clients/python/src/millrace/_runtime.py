@@ -68,9 +68,10 @@ class Future(concurrent.futures.Future[T]):
         return super().result(timeout)
 
     def add_done_callback(self, fn: Callable[["Future[T]"], object]) -> None:
-        def call(_: object) -> None:
+        # It gets the future as an argument, since `self` would make a reference cycle.
+        def call(future: Any) -> None:
             try:
-                fn(self)
+                fn(future)
             except SystemExit as error:  # It would end only the I/O thread.
                 raise RuntimeError("a callback cannot exit the process") from error
 

@@ -270,8 +270,9 @@ class Transport:
                 await answer.aclose()
         except (httpx.RequestError, OSError) as cause:
             error = _connection_error(url, cause)
+            errors.drop_tracebacks(cause)
         else:
-            return _read(url, answer)
+            return _read(url, method, answer)
         # Outside the handler, since a parser's error holds raw bytes, which may echo the token.
         raise error
 
@@ -297,7 +298,7 @@ class Transport:
             raise
 
 
-def _read(url: str, answer: httpx.Response) -> Response:
+def _read(url: str, method: str, answer: httpx.Response) -> Response:
     status, request_id = answer.status_code, answer.headers.get("x-request-id")
     after = answer.headers.get("retry-after", "")
     retry_after = float(after) if after.isdecimal() else 0.0
@@ -308,6 +309,10 @@ def _read(url: str, answer: httpx.Response) -> Response:
     error = None
     if status >= 400 and isinstance(body, dict) and isinstance(body.get("code"), str):
         error = errors.from_problem(body | {"status": status}, request_id, retry_after)
+    elif status >= 400 and method == "HEAD":
+        detail = "a response to HEAD has no details; use GET to see them"
+        problem = {"code": f"http_{status}", "status": status, "detail": detail}
+        error = errors.from_problem(problem, request_id, retry_after)
     elif status >= 500 or status in (401, 403, 408, 413, 429):
         problem = {"code": f"http_{status}", "status": status, "detail": f"a proxy at {url} failed"}
         error = errors.from_problem(problem, request_id, retry_after)

@@ -39,6 +39,7 @@ pub struct Command {
     pub delay: Option<u64>,
     pub max: usize,
     pub wait: u64,
+    pub accept: Option<String>,
     pub receipts: Vec<String>,
     pub method: String,
     pub path: String,
@@ -108,6 +109,7 @@ pub fn describe(error: &Error) -> Value {
         "kind": kind,
         "code": error.code(),
         "status": error.status(),
+        "pointer": error.pointer(),
         "request_id": error.request_id(),
         "text": error.to_string(),
     })

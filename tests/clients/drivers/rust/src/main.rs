@@ -120,6 +120,8 @@ impl Driver {
                 let mut request = client?.request(it.method.parse()?, &it.path);
                 request = set(request, it.body, |r, body| r.json(&body));
                 request = set(request, it.idempotent, |r, is| r.idempotent(is));
+                request = set(request, it.accept, |r, media| r.header("Accept", &media));
+                request = request.wait(Duration::from_secs(it.wait));
                 return Ok(Box::pin(async { request.send().await?.json() }));
             }
             _ => return Ok(Box::pin(plain_call(client?, it))),

@@ -93,9 +93,9 @@ final class Calls {
         return result;
     }
 
-    synchronized <T> CompletableFuture<T> change(Callable<T> call) {
+    synchronized <T> CompletableFuture<T> change(Callable<T> call, boolean isLongPoll) {
         Result<T> result = begin();
-        requests.execute(() -> run(call, result));
+        (isLongPoll ? threads : requests).execute(() -> run(call, result));
         return result.future;
     }
 

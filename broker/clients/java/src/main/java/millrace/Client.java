@@ -63,11 +63,12 @@ public final class Client implements AutoCloseable {
         }
         var keyed = new Request(
             request.method, request.path, headers, request.body, request.isIdempotent);
-        var retries = new Retries(deadline(), !request.isRead());
+        double wait = request.waitSeconds;
+        var retries = new Retries(deadline() + wait, !request.isRead());
         Callable<Response> call = () -> {
             while (true) {
                 try {
-                    return transport.attempt(keyed, transport.settings.requestTimeout(), 0)
+                    return transport.attempt(keyed, transport.settings.requestTimeout(), wait)
                         .checked();
                 } catch (MillraceException error) {
                     if (error.inDoubt && !request.isIdempotent) {
@@ -77,7 +78,7 @@ public final class Client implements AutoCloseable {
                 }
             }
         };
-        return request.isRead() ? calls.read(call, false) : calls.change(call);
+        return request.isRead() ? calls.read(call, wait > 0) : calls.change(call, wait > 0);
     }
 
     /** Waits until the events and changes submitted so far have their results. */

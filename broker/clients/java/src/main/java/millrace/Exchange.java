@@ -55,7 +55,8 @@ final class Exchange implements BodySubscriber<Void> {
         try {
             var head = http.send(builder.build(), info -> this);
             isSent = true;
-            return new Response(url, head.statusCode(), head.headers(), awaitBody(deadline));
+            return new Response(
+                url, request.method, head.statusCode(), head.headers(), awaitBody(deadline));
         } catch (IOException | ExecutionException | TimeoutException e) {
             subscription.thenAccept(Flow.Subscription::cancel);
             throw classify(e);

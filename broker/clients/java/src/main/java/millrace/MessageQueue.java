@@ -115,6 +115,6 @@ public final class MessageQueue {
             // An attempt without a response may be what ended the leases.
             boolean isUnknown = retries.inDoubt && !Set.of("ack", "extend").contains(how.verb());
             throw isUnknown ? new OutcomeUnknown(error) : error;
-        });
+        }, false);
     }
 }

@@ -17,6 +17,7 @@ public abstract class MillraceException extends RuntimeException {
     String requestId;
     long retryAfter;
     String detail;
+    String pointer;
     private final String code;
 
     private MillraceException(String code, String detail) {
@@ -46,6 +47,11 @@ public abstract class MillraceException extends RuntimeException {
     /** The broker's error code, or one of the library's. */
     public String code() {
         return code;
+    }
+
+    /** The field, header or parameter that the broker refused, such as {@code /subject}. */
+    public Optional<String> pointer() {
+        return Optional.ofNullable(pointer).filter(it -> !it.isEmpty());
     }
 
     /** The HTTP status, if there was a response. */
@@ -162,6 +168,7 @@ public abstract class MillraceException extends RuntimeException {
             var error = new TooLarge(code(),
                 detail + "; bytes travel as base64, so about 768 KiB of them fill 1 MiB");
             error.status = status;
+            error.pointer = pointer;
             error.requestId = requestId;
             return error;
         }

@@ -1,15 +1,17 @@
 package millrace;
 
 import java.net.URI;
+import java.net.URLDecoder;
 import java.net.URLEncoder;
 import java.net.http.HttpRequest;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 
-/** A call of any route, for {@link Client#request}. Immutable. */
+/** A call of any route except a stream, for {@link Client#request}. Immutable. */
 public final class Request {
     private static final Set<String> READS = Set.of("GET", "HEAD", "OPTIONS");
 
@@ -18,14 +20,21 @@ public final class Request {
     final Map<String, String> headers;
     final byte[] body;
     final boolean isIdempotent;
+    final double waitSeconds;
 
     Request(String method, String path, Map<String, String> headers, byte[] body,
             boolean isIdempotent) {
+        this(method, path, headers, body, isIdempotent, 0);
+    }
+
+    Request(String method, String path, Map<String, String> headers, byte[] body,
+            boolean isIdempotent, double waitSeconds) {
         this.method = method;
         this.path = path;
         this.headers = Map.copyOf(headers);
         this.body = body;
         this.isIdempotent = isIdempotent;
+        this.waitSeconds = waitSeconds;
     }
 
     /** Begins a request. The path, such as {@code /v1/queues}, may have an encoded query. */
@@ -61,10 +70,12 @@ public final class Request {
         private String path;
         private byte[] body = {};
         private boolean isIdempotent;
+        private double waitSeconds;
 
         private Builder(String method, String path) {
-            if (!path.startsWith("/")) {
-                throw new IllegalArgumentException("the path must start with /, as in /v1/queues");
+            if (!path.matches("/(?!/)[!-~&&[^#]]*")) {
+                throw new IllegalArgumentException(
+                    "the path must start with one / and be percent-encoded, as in /v1/queues");
             }
             this.method = method;
             this.path = URI.create(path).toString();
@@ -107,9 +118,34 @@ public final class Request {
             return this;
         }
 
+        /** Extends the timeouts by the time that the broker may take, as in a long poll. */
+        public Builder waitTime(Duration value) {
+            waitSeconds = Time.seconds(value, "waitTime");
+            return this;
+        }
+
         /** Makes the request. */
         public Request build() {
-            return new Request(method, path, headers, body, isIdempotent);
+            check();
+            return new Request(method, path, headers, body, isIdempotent, waitSeconds);
+        }
+
+        /** Refuses what would reach another route, never end, or have an effect as a read. */
+        private void check() {
+            String route = URI.create(path).getPath();
+            if (route.matches("(?s).*/\\.\\.?(/.*)?")) {
+                throw new IllegalArgumentException("a path cannot have the segment . or ..");
+            }
+            String accept = headers.getOrDefault("accept", "").toLowerCase(Locale.ROOT);
+            if (route.matches("/v1/queues/[^/]+/stream") || accept.contains("text/event-stream")) {
+                throw new IllegalArgumentException(
+                    "a stream has no end; use receive or a worker, or poll the route");
+            }
+            if (!method.equals("POST") && !route.startsWith("/v1/")
+                && URLDecoder.decode(path, StandardCharsets.UTF_8).matches("(?s).*[?&]Action=.*")) {
+                throw new IllegalArgumentException(
+                    "an Action of the AWS or CMQ API may have an effect; use POST");
+            }
         }
     }
 }

@@ -23,12 +23,12 @@ public final class Response {
     private final byte[] bytes;
     private final JsonElement json;
 
-    Response(String url, int status, HttpHeaders headers, byte[] bytes) {
+    Response(String url, String method, int status, HttpHeaders headers, byte[] bytes) {
         this.status = status;
         this.headers = headers;
         this.bytes = bytes;
         json = parse();
-        error = classify(url);
+        error = classify(url, method);
     }
 
     /** The HTTP status. */
@@ -75,8 +75,24 @@ public final class Response {
 
     /** The error for a problem document: the body, or the result of one event. */
     MillraceException problem(int problemStatus, JsonObject problem) {
-        String detail = Objects.requireNonNullElse(Json.text(problem, "detail"), "");
-        return problem(problemStatus, problem.get("code").getAsString(), detail);
+        var error = problem(problemStatus, problem.get("code").getAsString(), describe(problem));
+        error.pointer = Json.text(problem, "pointer");
+        return error;
+    }
+
+    private static String describe(JsonObject problem) {
+        var text = new StringBuilder(Objects.requireNonNullElse(Json.text(problem, "detail"), ""));
+        String pointer = Json.text(problem, "pointer");
+        if (pointer != null && !pointer.isEmpty()) {
+            text.append(" (at ").append(pointer).append(')');
+        }
+        // The first of all problems is this one.
+        for (int at = 1; problem.get("errors") instanceof JsonArray all && at < all.size(); at++) {
+            if (all.get(at) instanceof JsonObject other) {
+                text.append("; ").append(describe(other));
+            }
+        }
+        return text.toString();
     }
 
     private MillraceException problem(int problemStatus, String code, String detail) {
@@ -99,12 +115,16 @@ public final class Response {
         }
     }
 
-    private MillraceException classify(String url) {
+    private MillraceException classify(String url, String method) {
         if (status < 300 || status == 304) {
             return null;
         }
         if (status >= 400 && json instanceof JsonObject body && Json.text(body, "code") != null) {
             return problem(status, body);
+        }
+        if (status >= 400 && method.equals("HEAD")) {
+            return problem(
+                status, "http_" + status, "a response to HEAD has no details; use GET to see them");
         }
         if (status >= 500 || PROXY_REFUSALS.contains(status)) {
             var failure = problem(status, "http_" + status, "a proxy at " + url + " failed");
