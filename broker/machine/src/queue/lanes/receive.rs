@@ -47,8 +47,9 @@ impl Queue {
             let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
             let most = handful.room().min(share).min(self.places_left(lane));
             let was_locked = self.lanes.locks.contains_key(&lane);
-            let waiting = self.waiting(tables, lane, open.from, most)?;
-            for &sequence in &waiting {
+            // One more than needed shows whether the lane goes on, without a second scan.
+            let waiting = self.waiting(tables, lane, open.from, most + 1)?;
+            for &sequence in waiting.iter().take(most) {
                 let entry = self.read(tables, sequence)?;
                 // The first entry may go in any case: its lane may have been opened at format 1.
                 let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
@@ -61,13 +62,18 @@ impl Queue {
             }
             let Some(last) = last else { break };
             self.close_lane(tables, lane, open.turn);
+            let next = waiting.iter().copied().find(|it| *it > last);
             // An emptied lane needs no further scan, now or at its release.
-            let is_emptied = !was_locked && waiting.len() < most && waiting.last() == Some(&last);
+            let is_emptied = !was_locked && next.is_none();
             let from = if is_emptied { u64::MAX } else { last + 1 };
             if let Some(waiting_from) = self.lanes.waiting_from(lane) {
                 *waiting_from = from;
             }
-            if let Some(first) = self.first_waiting(tables, lane, from)? {
+            let first = match self.rules.is_fifo() {
+                true => self.first_waiting(tables, lane, from)?,
+                false => next.filter(|_| !self.is_full(lane)),
+            };
+            if let Some(first) = first {
                 self.open_lane(tables, lane, first)?;
             }
         }
