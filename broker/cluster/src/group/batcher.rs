@@ -217,7 +217,8 @@ impl Proposer {
             let Some(first) = first else { return };
             let batch;
             (batch, left_over) = gather(first, &mut queue, self.load.waiting()).await;
-            let may_be_followed = left_over.is_some() || may_be_followed(&batch);
+            let has_replicas = self.leadership.leader() != Leader::Alone;
+            let may_be_followed = left_over.is_some() || may_be_followed(&batch, has_replicas);
             in_flight.push_back(self.send(batch, may_be_followed).await);
         }
     }

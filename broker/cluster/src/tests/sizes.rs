@@ -172,11 +172,11 @@ async fn leases_that_nobody_took_are_given_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_full_batch_or_an_ack_is_followed_by_a_second_and_all_get_a_result() {
+async fn only_a_full_batch_is_followed_by_a_second_and_all_get_a_result() {
     let missing = QueueId(99);
     let ack = Proposal::bare(Command::Settle(Settle::all(missing, [], SettleVerb::Ack)));
     let (full, small) = (to(missing, limit::BATCH_BYTES_MAX), to(missing, 100));
-    for (first, in_flight) in [(&full, 2), (&ack, 2), (&small, 1)] {
+    for (first, in_flight) in [(&full, 2), (&ack, 1), (&small, 1)] {
         let unknown = undisturbed(async || {
             let mut rig = Rig::formed(3).await;
             let leader = rig.leader().await;

@@ -46,17 +46,18 @@ pub(super) async fn gather(
 }
 
 /// Whether a second batch may be in flight behind this one. A full batch limits the rate to one for
-/// each round trip. A few acks would delay the next event, and then its receive, by a commit.
-pub(super) fn may_be_followed(batch: &[Waiting]) -> bool {
+/// each round trip. A few acks would delay the next event by a commit; with replicas, the further
+/// batches cost more than that.
+pub(super) fn may_be_followed(batch: &[Waiting], has_replicas: bool) -> bool {
     let is_settle = |it: &Waiting| matches!(it.proposal.command, Command::Settle(_));
     batch.len() == limit::BATCH_COMMANDS_MAX
         || batch.iter().map(|it| it.bytes).sum::<usize>() >= limit::BATCH_BYTES_MAX
-        || (batch.len() <= FEW_SETTLES && batch.iter().all(is_settle))
+        || (!has_replicas && batch.len() <= FEW_SETTLES && batch.iter().all(is_settle))
 }
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::log::command::Receive;
+    use millrace_model::log::command::{Receive, Settle, SettleVerb};
     use millrace_model::{Proposal, QueueId};
     use tokio::sync::{mpsc, oneshot};
 
@@ -94,6 +95,24 @@ mod tests {
             batch.iter().map(|it| it.bytes).collect(),
             began.elapsed().as_millis(),
         )
+    }
+
+    #[test]
+    fn only_a_single_node_follows_a_few_acks_with_a_second_batch() {
+        let follows = |commands: &[&Command], has_replicas| {
+            let waiting = |it: &&Command| Waiting {
+                proposal: Proposal::bare((*it).clone()),
+                bytes: 1,
+                is_deferrable: false,
+                reply: oneshot::channel().0,
+            };
+            may_be_followed(&Vec::from_iter(commands.iter().map(waiting)), has_replicas)
+        };
+        let ack = &Command::Settle(Settle::all(QueueId(1), [], SettleVerb::Ack));
+        assert!(follows(&[ack, ack], false));
+        assert!(!follows(&[ack], true));
+        assert!(!follows(&[ack; 3], false));
+        assert!(!follows(&[ack, &RECEIVE], false));
     }
 
     #[tokio::test(start_paused = true)]
