@@ -126,15 +126,30 @@ var headerLine = regexp.MustCompile(`^[\w.-]+\n[^\x00-\x08\x0a-\x1f\x7f]*$`)
 
 var (
 	malformedPath = regexp.MustCompile(`^([^/]|//|$)|[^!-~]|[#\\]`)
+	knownMethod   = regexp.MustCompile(`^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE)$`)
 	dotSegment    = regexp.MustCompile(`/\.\.?(/|$)`)
 	streamRoute   = regexp.MustCompile(`^/v1/queues/[^/]+/stream$`)
 )
 
+var ownHeaders = []string{
+	"Accept-Encoding", "Connection", "Content-Length", "Expect", "Host", "Transfer-Encoding",
+	"Upgrade",
+}
+
 // refusal says why a request would reach another route, never end, or have an effect as a read.
 func (r request) refusal() string {
+	for _, name := range ownHeaders {
+		if r.header[name] != nil {
+			return "the library sets the headers for framing and encoding itself"
+		}
+	}
 	target, err := url.ParseRequestURI(r.path)
 	accept := strings.ToLower(strings.Join(r.header.Values("Accept"), ","))
 	switch {
+	case !knownMethod.MatchString(r.method):
+		return "the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE"
+	case len(r.path) > 65000:
+		return "the path and query may have at most 65000 bytes"
 	case err != nil || malformedPath.MatchString(r.path):
 		return "the path must start with one / and be percent-encoded, as in /v1/queues"
 	case dotSegment.MatchString(target.Path):

@@ -15,7 +15,7 @@ def streams_and_reads_with_an_effect_are_refused(scene: Scene):
         f"/v2/index.php?queueName={queue}&%41ction=DeleteQueue",
     ):
         client.ask("request", method="GET", path=path).error("InvalidArgument")
-    live = {"method": "GET", "path": "/v1/live", "accept": "text/event-stream"}
+    live = {"method": "GET", "path": "/v1/live", "header": "Accept: text/event-stream"}
     client.ask("request", **live).error("InvalidArgument")
     equal(scene.proxy.record, [])
     client.ask("request", method="GET", path="/v1/queues/stream").error("NotFound")
@@ -33,6 +33,18 @@ def a_path_that_would_be_another_route_is_refused(scene: Scene):
     target = "/v1/queues?contains=a/../b%20%23%26"
     client.ask("request", method="GET", path=target).ok()
     equal([it.target for it in scene.proxy.record], [target])
+
+
+@scenario
+def a_request_that_http_cannot_carry_is_refused(scene: Scene):
+    client = scene.client()
+    for method in ("FETCH", "CONNECT", "TRACE"):
+        client.ask("request", method=method, path="/v1/queues").error("InvalidArgument")
+    long = "/v1/queues?prefix=" + "x" * 65_000
+    client.ask("request", method="GET", path=long).error("InvalidArgument")
+    for header in ("Content-Length: 5", "Transfer-Encoding: gzip", "Accept-Encoding: gzip"):
+        client.ask("request", method="GET", path="/v1/me", header=header).error("InvalidArgument")
+    equal(scene.proxy.record, [])
 
 
 @scenario

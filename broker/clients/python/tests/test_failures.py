@@ -33,6 +33,14 @@ class Failures(WithQueue, unittest.TestCase):
                     time.sleep(0.1)
                 tracemalloc.stop()
 
+    def test_none_leaves_a_parameter_out(self):
+        page = self.client.request("GET", "/v1/queues", query={"prefix": None}).result()
+        self.assertTrue(page["items"])
+
+    def test_a_malformed_method_is_refused_at_once(self):
+        with self.assertRaisesRegex(ValueError, "method"):
+            self.client.request("GET ", "/v1/queues")
+
     def test_a_malformed_header_is_refused_at_once(self):
         for headers in ({"a b": "c"}, {"a": "b\nc"}, {"a": "b "}):
             with self.assertRaisesRegex(ValueError, "malformed"):

@@ -27,9 +27,30 @@ pub(crate) fn escape(text: &str) -> impl Display {
     utf8_percent_encode(text, SET)
 }
 
+const METHODS: [&str; 7] = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE"];
+
+const OWN_HEADERS: [&str; 7] = [
+    "accept-encoding",
+    "connection",
+    "content-length",
+    "expect",
+    "host",
+    "transfer-encoding",
+    "upgrade",
+];
+
 /// Refuses what would reach another route, never end, or have an effect as a read.
 fn check(call: &Call) -> Result<(), &'static str> {
     let path = &call.path;
+    if !METHODS.contains(&call.method.as_str()) {
+        return Err("the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE");
+    }
+    if path.len() > 65_000 {
+        return Err("the path and query may have at most 65000 bytes");
+    }
+    if OWN_HEADERS.iter().any(|it| call.headers.contains_key(*it)) {
+        return Err("the library sets the headers for framing and encoding itself");
+    }
     let is_plain = |it: u8| it.is_ascii_graphic() && !b"#\\".contains(&it);
     if !path.starts_with('/') || path.starts_with("//") || !path.bytes().all(is_plain) {
         return Err("the path must start with one / and be percent-encoded, as in /v1/queues");

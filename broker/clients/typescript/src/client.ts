@@ -75,7 +75,7 @@ export class Client {
     const headers: Record<string, string> = {}
     if (method === 'POST') headers['idempotency-key'] = randomUUID()
     for (const [name, it] of Object.entries(options.headers ?? {})) headers[name.toLowerCase()] = it
-    checkRequest(method, path, headers.accept)
+    checkRequest(method, path, headers)
     const { transport } = this.#session
     const deadline = now() + transport.settings.timeout + wait
     const retries = new Retries(deadline, { signal, harmless: isRead })
@@ -112,8 +112,19 @@ export class Client {
   }
 }
 
+const OWN_HEADERS =
+  /^(accept-encoding|connection|content-length|expect|host|transfer-encoding|upgrade)$/
+
 /** Refuses what would reach another route, never end, or have an effect as a read. */
-function checkRequest(method: string, path: string, accept = ''): void {
+function checkRequest(method: string, path: string, headers: Record<string, string>): void {
+  if (!/^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE)$/.test(method)) {
+    throw new RangeError('the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE')
+  }
+  if (path.length > 65_000) throw new RangeError('the path and query may have at most 65000 bytes')
+  if (Object.keys(headers).some((it) => OWN_HEADERS.test(it))) {
+    throw new RangeError('the library sets the headers for framing and encoding itself')
+  }
+  const { accept = '' } = headers
   const route = unescape(path.split('?')[0])
   if (!/^\/(?!\/)[!-~]*$/.test(path) || /[#\\]/.test(path)) {
     throw new RangeError('the path must start with one / and be percent-encoded, as in /v1/queues')

@@ -25,7 +25,7 @@ type command struct {
 	Token, CA, Cert                                 string
 	URLs, Receipts                                  []string
 	Ordered, Idempotent                             bool
-	Accept                                          string
+	Header                                          string
 	Timeout, Lease, Wait                            seconds
 	Grace, Delay                                    *seconds
 	TokenFile                                       string  `json:"token_file"`
@@ -252,8 +252,8 @@ func block(client *millrace.Client, c command) (any, error) {
 	case "request":
 		request := millrace.Request{Method: c.Method, Path: c.Path, Idempotent: c.Idempotent}
 		request.Wait = c.Wait.duration()
-		if c.Accept != "" {
-			request.Header = map[string][]string{"accept": {c.Accept}}
+		if name, value, ok := strings.Cut(c.Header, ": "); ok {
+			request.Header = map[string][]string{name: {value}}
 		}
 		if c.Body != nil {
 			request.Body = c.Body

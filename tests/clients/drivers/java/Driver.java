@@ -180,7 +180,8 @@ public final class Driver {
         it.get("body").ifPresent(builder::json);
         it.flag("idempotent").ifPresent(builder::idempotent);
         it.time("wait").ifPresent(builder::waitTime);
-        it.text("accept").ifPresent(type -> builder.header("Accept", type));
+        it.text("header").map(line -> line.split(": "))
+            .ifPresent(parts -> builder.header(parts[0], parts[1]));
         return client.request(builder.build()).thenApply(Response::json);
     }
 

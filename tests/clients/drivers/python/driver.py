@@ -113,7 +113,7 @@ def begin(op: str, fields: dict[str, Any]) -> Future[Any] | Callable[[], object]
             settled: Future[None] = settle(*fields.pop("receipts"), **fields)
             return settled
         case "request":
-            headers = {"Accept": fields.pop("accept")} if "accept" in fields else None
+            headers = dict([fields.pop("header").split(": ")]) if "header" in fields else None
             return client.request(**fields, headers=headers)
     return None
 

@@ -12,7 +12,7 @@ type Event = EventOptions &
 type Command = Record<'op' | 'queue' | 'method' | 'path' | 'outcome', string> &
   Record<'ref' | 'call' | 'lease', number> &
   Partial<Record<'topic' | 'token' | 'token_file' | 'ca' | 'cert' | 'reason', string>> &
-  { accept?: string } &
+  { header?: string } &
   Partial<Record<'timeout' | 'request_timeout' | 'buffer_bytes' | 'max' | 'wait', number>> &
   Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay', number>> &
   Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> & {
@@ -106,8 +106,8 @@ const operations: Record<string, (it: Command) => unknown> = {
     client.queue(queue).nack(receipts, { delaySeconds: delay, reason }),
   reject: (it) => client.queue(it.queue).reject(it.receipts, { reason: it.reason }),
   extend: (it) => client.queue(it.queue).extend(it.receipts, { leaseSeconds: it.lease }),
-  request({ method, path, body, idempotent, wait, accept }) {
-    const headers = accept ? { Accept: accept } : undefined
+  request({ method, path, body, idempotent, wait, header }) {
+    const headers = header ? { [header.split(': ')[0]]: header.split(': ')[1] } : undefined
     return client.request(method, path, { body, idempotent, headers, waitSeconds: wait })
   },
 }

@@ -90,7 +90,7 @@ class Client:
         path: str,
         body: object = None,
         *,
-        query: Mapping[str, str | int | bool] | None = None,
+        query: Mapping[str, str | int | bool | None] | None = None,
         headers: Mapping[str, str] | None = None,
         idempotent: bool | None = None,
         wait: float = 0,
@@ -103,7 +103,7 @@ class Client:
         """
         if not 0 <= wait < math.inf:
             raise ValueError("wait must be finite, and cannot be negative")
-        if query:
+        if query := {k: v for k, v in (query or {}).items() if v is not None}:
             pairs = {k: str(v).lower() if isinstance(v, bool) else v for k, v in query.items()}
             path += ("&" if "?" in path else "?") + urlencode(pairs)
         method, session = method.upper(), self._sessions.current()
@@ -162,8 +162,19 @@ class Client:
         return session.runtime.submit(all_done(session.unfinished()))
 
 
+_OWN_HEADERS = re.compile(
+    "accept-encoding|connection|content-length|expect|host|transfer-encoding|upgrade"
+)
+
+
 def _check_request(method: str, path: str, headers: Mapping[str, str]) -> None:
     """Refuses what would reach another route, never end, or have an effect as a read."""
+    if not re.fullmatch("GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE", method):
+        raise ValueError("the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE")
+    if len(path) > 65_000:
+        raise ValueError("the path and query may have at most 65000 bytes")
+    if any(_OWN_HEADERS.fullmatch(it) for it in headers):
+        raise ValueError("the library sets the headers for framing and encoding itself")
     route = unquote(path.partition("?")[0])
     if not re.fullmatch(r"/(?!/)[!-~]*", path) or re.search(r"[#\\]", path):
         raise ValueError("the path must start with one / and be percent-encoded, as in /v1/queues")

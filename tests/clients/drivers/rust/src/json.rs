@@ -39,7 +39,7 @@ pub struct Command {
     pub delay: Option<u64>,
     pub max: usize,
     pub wait: u64,
-    pub accept: Option<String>,
+    pub header: Option<String>,
     pub receipts: Vec<String>,
     pub method: String,
     pub path: String,

@@ -120,7 +120,8 @@ impl Driver {
                 let mut request = client?.request(it.method.parse()?, &it.path);
                 request = set(request, it.body, |r, body| r.json(&body));
                 request = set(request, it.idempotent, |r, is| r.idempotent(is));
-                request = set(request, it.accept, |r, media| r.header("Accept", &media));
+                let header = it.header.as_deref().and_then(|it| it.split_once(": "));
+                request = set(request, header, |r, (name, value)| r.header(name, value));
                 request = request.wait(Duration::from_secs(it.wait));
                 return Ok(Box::pin(async { request.send().await?.json() }));
             }

@@ -132,6 +132,20 @@ public final class Request {
 
         /** Refuses what would reach another route, never end, or have an effect as a read. */
         private void check() {
+            if (!method.matches("GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE")) {
+                throw new IllegalArgumentException(
+                    "the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE");
+            }
+            if (path.length() > 65_000) {
+                throw new IllegalArgumentException(
+                    "the path and query may have at most 65000 bytes");
+            }
+            // The JDK refuses the other headers of this kind.
+            if (headers.containsKey("accept-encoding")
+                || headers.containsKey("transfer-encoding")) {
+                throw new IllegalArgumentException(
+                    "the library sets the headers for framing and encoding itself");
+            }
             String route = URI.create(path).getPath();
             if (route.matches("(?s).*/\\.\\.?(/.*)?")) {
                 throw new IllegalArgumentException("a path cannot have the segment . or ..");
