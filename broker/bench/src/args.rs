@@ -8,8 +8,7 @@ use serde::Serialize;
 use millrace_cli::JsonArg;
 use millrace_cli::output::OutputForm;
 
-use crate::consumer::Wanted;
-use crate::request::Events;
+use crate::request::{Events, Wanted};
 
 /// Threads that make the load: two keep a two-core machine busy, and a fixed number keeps figures
 /// comparable across machines.

@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::answer;
 use crate::api::Api;
 use crate::door;
-use crate::request::{add_header, write_post};
+use crate::request::{Wanted, add_header, write_post};
 use crate::tally::Tally;
 use crate::wire::Wire;
 
@@ -71,15 +71,6 @@ fn route(api: Api, queue_path: &str, (own, sqs): (&str, &str)) -> (String, Strin
 /// The name of the queue at a path.
 fn name(queue_path: &str) -> &str {
     queue_path.rsplit('/').next().unwrap_or_default()
-}
-
-/// What each receive asks for.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Wanted {
-    pub(crate) max: usize,
-    pub(crate) max_per_key: Option<u32>,
-    pub(crate) wait_seconds: u64,
-    pub(crate) accepts_gzip: bool,
 }
 
 fn receive(api: Api, authority: &str, queue_path: &str, wanted: Wanted) -> Vec<u8> {

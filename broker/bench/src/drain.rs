@@ -11,7 +11,8 @@ use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
 use crate::api::Api;
-use crate::consumer::{Consumer, Wanted, take_timed};
+use crate::consumer::{Consumer, take_timed};
+use crate::request::Wanted;
 use crate::tally::Tally;
 use crate::wire::Wire;
 

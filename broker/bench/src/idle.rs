@@ -9,10 +9,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::Api;
 use crate::args::BenchArgs;
-use crate::consumer::{Consumer, Wanted};
+use crate::consumer::Consumer;
 use crate::measure::Meter;
 use crate::report::Report;
-use crate::request::Request;
+use crate::request::{Request, Wanted};
 use crate::stage::Stage;
 use crate::tally::Tally;
 use crate::target::Target;

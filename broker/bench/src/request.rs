@@ -42,6 +42,15 @@ pub(crate) struct Events {
     pub(crate) attributes: u32,
 }
 
+/// What each receive asks for.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Wanted {
+    pub(crate) max: usize,
+    pub(crate) max_per_key: Option<u32>,
+    pub(crate) wait_seconds: u64,
+    pub(crate) accepts_gzip: bool,
+}
+
 /// A whole request as bytes, in which the time of sending can be set.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
