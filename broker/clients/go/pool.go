@@ -23,6 +23,7 @@ type job struct {
 	// How to settle it when its cancelled handler returns, and when to stop waiting for that.
 	parting   verdict
 	partingAt time.Time
+	outcome   verdict // Set once it is settling.
 }
 
 // pool is a running worker. One goroutine owns its state. Requests and handlers run in others,
@@ -45,6 +46,8 @@ type pool struct {
 	jobs      []*job
 	acks      []*job // Those that wait for a request.
 	acking    bool
+	verdicts  []*job // The releases, nacks and rejects that wait for a request, oldest first.
+	sending   bool   // A request for some of those is in flight.
 	receiver  receiver
 	extension activity
 }
@@ -158,6 +161,7 @@ func (p *pool) review() {
 	p.startHandlers()
 	p.receiveIfDue()
 	p.ackIfDue()
+	p.sendVerdictsIfDue()
 	p.extendIfDue()
 	if !p.stopping && p.isStuck() {
 		p.fail(failure(ErrHandlersStuck, "the handlers of %s ignore their context", p.queue.path))

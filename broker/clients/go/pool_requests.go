@@ -2,6 +2,7 @@ package millrace
 
 import (
 	"context"
+	"reflect"
 	"sort"
 	"time"
 )
@@ -141,11 +142,11 @@ func (p *pool) confirm(acks []*job, failed []failedReceipt) {
 }
 
 func (p *pool) settle(j *job, outcome verdict) {
-	j.settling = true
+	j.settling, j.outcome = true, outcome
 	if outcome.verb == "ack" {
 		p.acks = append(p.acks, j)
 	} else {
-		p.send([]*job{j}, outcome, false)
+		p.verdicts = append(p.verdicts, j)
 	}
 }
 
@@ -155,12 +156,26 @@ func (p *pool) ackIfDue() {
 	if len(p.acks) == 0 || p.acking || receiveFollows {
 		return
 	}
-	acks := p.acks
-	p.acks, p.acking = nil, true
+	p.sendOldest(&p.acks, &p.acking)
+}
+
+// sendVerdictsIfDue makes one request at a time, since more could starve the extensions.
+func (p *pool) sendVerdictsIfDue() {
+	if len(p.verdicts) > 0 && !p.sending {
+		p.sendOldest(&p.verdicts, &p.sending)
+	}
+}
+
+// sendOldest settles the first waiting job and all with the same outcome. It sets busy meanwhile.
+func (p *pool) sendOldest(waiting *[]*job, busy *bool) {
+	outcome := (*waiting)[0].outcome
+	same := func(j *job) bool { return reflect.DeepEqual(j.outcome, outcome) }
+	jobs := filter(*waiting, same)
+	*waiting, *busy = filter(*waiting, func(j *job) bool { return !same(j) }), true
 	p.spawn(func(ctx context.Context) func() {
-		apply := p.sendNow(ctx, acks, verdict{verb: "ack"}, false)
+		apply := p.sendNow(ctx, jobs, outcome, false)
 		return func() {
-			p.acking = false
+			*busy = false
 			apply()
 		}
 	})

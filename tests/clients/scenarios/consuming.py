@@ -150,6 +150,26 @@ def a_stop_cancels_handlers_after_the_grace_and_releases_their_messages(scene: S
 
 
 @scenario
+def a_stop_releases_many_messages_in_few_requests(scene: Scene):
+    queue, client = scene.queue(), scene.client()
+    names = [f"a{n}" for n in range(200)]
+    scene.fill(queue, *names)
+    # All releases are due within the 5 s that cancelled handlers get, so this bounds the requests.
+    scene.proxy.on("release", times=math.inf, delay=1)
+    worker = scene.work(client, queue, concurrency=len(names))
+    client.call(len(names))
+    client.ask("stop", grace=0)
+    for call in client.calls:
+        call.wait_for_cancellation()
+        call.finish()
+    worker.ok()
+    sizes = [len(it.json["receipts"]) for it in scene.proxy.requests("release")]
+    assert len(sizes) <= 10, sizes
+    equal(sum(sizes), len(names))
+    equal(next_attempts(scene, queue), dict.fromkeys(names, 1))
+
+
+@scenario
 def a_stop_ends_the_long_poll(scene: Scene):
     queue, client = scene.queue(), scene.client()
     worker = scene.work(client, queue)

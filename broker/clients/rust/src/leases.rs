@@ -18,7 +18,7 @@ pub(crate) const RECEIPTS_MAX: usize = 1000;
 const REASON_BYTES: usize = 256;
 
 /// What to do with a lease.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Verdict {
     Ack,
     Nack(Option<Duration>, Option<String>),

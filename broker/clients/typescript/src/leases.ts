@@ -22,8 +22,11 @@ export class Leases {
   readonly changed = new Bell()
   /** The acks that no request carries yet. */
   readonly acks: Lease[] = []
+  /** The releases, nacks and rejects that wait for a request, oldest first, by their JSON. */
+  readonly #verdicts = new Map<string, { verdict: Verdict; leases: Lease[] }>()
   #isReceiveNear = false
   #isAcking = false
+  #isSendingVerdicts = false
 
   constructor(
     private readonly routes: Routes,
@@ -48,8 +51,14 @@ export class Leases {
   settle(lease: Lease, verdict: Verdict): void {
     lease.isSettling = true
     if (verdict.verb === 'ack') this.acks.push(lease)
-    else void this.#send([lease], verdict)
+    else {
+      const key = JSON.stringify(verdict)
+      const batch = this.#verdicts.get(key) ?? { verdict, leases: [] }
+      batch.leases.push(lease)
+      this.#verdicts.set(key, batch)
+    }
     void this.#sendAcks()
+    void this.#sendVerdicts()
     this.changed.ring()
   }
 
@@ -113,6 +122,18 @@ export class Leases {
       await this.#send(this.acks.splice(0), ACK)
       this.#isAcking = false
     }
+  }
+
+  /** One request at a time, since more could starve the extensions under a rate limit. */
+  async #sendVerdicts(): Promise<void> {
+    if (this.#isSendingVerdicts) return
+    this.#isSendingVerdicts = true
+    // The iterator also visits the entries that are added meanwhile.
+    for (const [key, { verdict, leases }] of this.#verdicts) {
+      this.#verdicts.delete(key)
+      await this.#send(leases, verdict)
+    }
+    this.#isSendingVerdicts = false
   }
 
   /** Never rejects: a permanent error stops the worker. */

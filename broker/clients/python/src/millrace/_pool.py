@@ -65,10 +65,12 @@ class Pool:
         self._polls, self._extensions = Line(transport.settings.tls), Line(transport.settings.tls)
         self._jobs: list[_Job] = []
         self._acks: list[_Job] = []
+        # The releases, nacks and rejects that wait for a request, oldest first.
+        self._verdicts: dict[_Job, Verdict] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._changed, self._wake_receiver = asyncio.Event(), asyncio.Event()
         self._is_receiving = self._takes_acks = self._is_polling = False
-        self._is_acking = self._is_extending = False
+        self._is_acking = self._is_sending_verdicts = self._is_extending = False
         self._poll_sent = 0.0
         # The name of a receive, and whether one with that name may have leased messages.
         self._attempt, self._may_hold_leases = str(uuid.uuid4()), False
@@ -144,6 +146,9 @@ class Pool:
         if self._acks and not self._takes_acks and not self._is_acking:
             self._is_acking = True
             self._spawn(self._send_acks())
+        if self._verdicts and not self._is_sending_verdicts:
+            self._is_sending_verdicts = True
+            self._spawn(self._send_verdicts())
         if not self._is_extending:
             renewed = min((job.renewed for job in self._jobs if job.is_leased), default=math.inf)
             if now >= renewed + options.lease / 3:
@@ -237,7 +242,7 @@ class Pool:
         if verdict[0] == "ack":
             self._acks.append(job)
         else:
-            self._spawn(self._send([job], verdict))
+            self._verdicts[job] = verdict
 
     async def _send_acks(self) -> None:
         jobs, self._acks = self._acks, []
@@ -245,6 +250,16 @@ class Pool:
             await self._send(jobs, ("ack", {}))
         finally:
             self._is_acking = False
+
+    async def _send_verdicts(self) -> None:
+        """Sends the oldest and its equals. More requests at once could starve the extensions."""
+        oldest = next(iter(self._verdicts.values()))
+        jobs = [job for job, it in self._verdicts.items() if it == oldest]
+        self._verdicts = {job: it for job, it in self._verdicts.items() if it != oldest}
+        try:
+            await self._send(jobs, oldest)
+        finally:
+            self._is_sending_verdicts = False
 
     async def _send(self, jobs: list[_Job], verdict: Verdict, in_doubt: bool = False) -> None:
         retries, receipts = Retries(math.inf), [job.message.receipt for job in jobs]

@@ -48,6 +48,9 @@ pub(crate) struct Pool {
     receiver: Receiver,
     extender: Extender,
     is_acking: bool,
+    /// The releases, nacks and rejects that wait for a request, oldest first.
+    verdicts: Vec<(u64, Verdict)>,
+    is_sending_verdicts: bool,
     /// When `review` must run again, even if nothing happens.
     due: Instant,
     /// Set by a stop.
@@ -70,6 +73,8 @@ impl Pool {
             handlers: JoinSet::new(),
             requests: JoinSet::new(),
             is_acking: false,
+            verdicts: Vec::new(),
+            is_sending_verdicts: false,
             due: Instant::now(),
             grace_ends: None,
             error: None,
@@ -187,6 +192,7 @@ impl Pool {
         self.start_handlers(now);
         self.receive_if_due(now);
         self.ack_if_due();
+        self.send_verdicts_if_due();
         self.extend_if_due(now);
         self.fail_if_stuck(now);
     }

@@ -23,7 +23,10 @@ impl Pool {
     pub(super) fn settle(&mut self, number: u64, verdict: Verdict) {
         match verdict {
             Verdict::Ack => self.mark(&[number], Lease::AckDue),
-            _ => self.send(vec![number], verdict, false, |_| {}),
+            _ => {
+                self.mark(&[number], Lease::Settling);
+                self.verdicts.push((number, verdict));
+            }
         }
     }
 
@@ -65,6 +68,18 @@ impl Pool {
             self.is_acking = true;
             self.send(acks, Verdict::Ack, false, |pool| pool.is_acking = false);
         }
+    }
+
+    /// Sends the oldest verdict and its equals. More requests at once could starve the extensions.
+    pub(super) fn send_verdicts_if_due(&mut self) {
+        if self.is_sending_verdicts || self.verdicts.is_empty() {
+            return;
+        }
+        let oldest = self.verdicts[0].1.clone();
+        let same = self.verdicts.extract_if(.., |(_, it)| *it == oldest);
+        let numbers = same.map(|(number, _)| number).collect();
+        self.is_sending_verdicts = true;
+        self.send(numbers, oldest, false, |it| it.is_sending_verdicts = false);
     }
 
     /// Settles messages, however long that takes.

@@ -5,6 +5,7 @@ import java.math.BigDecimal;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -40,7 +41,10 @@ final class Pool {
     private final ExecutorService handlers = Threads.growing("handler", true);
     private final List<Job> jobs = new ArrayList<>();
     private final List<Job> acks = new ArrayList<>();
+    /** The releases, nacks and rejects that wait for a request, oldest first. */
+    private final Map<Settlement, List<Job>> verdicts = new LinkedHashMap<>();
     private boolean isAcking;
+    private boolean isSendingVerdicts;
     private boolean isExtending;
     private boolean isStopping;
     private double graceEnds = Time.NEVER;
@@ -161,7 +165,7 @@ final class Pool {
 
     synchronized void repeatAcks(List<Job> unconfirmed) {
         if (!unconfirmed.isEmpty()) {
-            spawn(() -> send(unconfirmed, Settlement.ACK, true));
+            spawn(() -> send(unconfirmed, Settlement.ACK, true, () -> { }));
         }
     }
 
@@ -205,7 +209,14 @@ final class Pool {
         if (!acks.isEmpty() && !receiver.takesAcks() && !isAcking) {
             List<Job> batch = takeAcks();
             isAcking = true;
-            spawn(() -> sendAcks(batch));
+            spawn(() -> send(batch, Settlement.ACK, false, () -> isAcking = false));
+        }
+        // One request at a time, since more could starve the extensions under a rate limit.
+        if (!verdicts.isEmpty() && !isSendingVerdicts) {
+            Settlement oldest = verdicts.keySet().iterator().next();
+            List<Job> batch = verdicts.remove(oldest);
+            isSendingVerdicts = true;
+            spawn(() -> send(batch, oldest, false, () -> isSendingVerdicts = false));
         }
         if (!isExtending) {
             isExtending = now >= extensionDue();
@@ -344,19 +355,12 @@ final class Pool {
         if (how.equals(Settlement.ACK)) {
             acks.add(job);
         } else {
-            spawn(() -> send(List.of(job), how, false));
+            verdicts.computeIfAbsent(how, key -> new ArrayList<>()).add(job);
         }
     }
 
-    private void sendAcks(List<Job> batch) {
-        send(batch, Settlement.ACK, false);
-        synchronized (this) {
-            isAcking = false;
-            notifyAll();
-        }
-    }
-
-    private void send(List<Job> batch, Settlement how, boolean inDoubt) {
+    /** Settles the jobs, and runs {@code then} under the monitor. */
+    private void send(List<Job> batch, Settlement how, boolean inDoubt, Runnable then) {
         var retries = new Retries(Time.NEVER, true);
         retries.inDoubt = inDoubt;
         try {
@@ -370,6 +374,7 @@ final class Pool {
         }
         synchronized (this) {
             batch.forEach(Job::endLease);
+            then.run();
             notifyAll();
         }
     }
