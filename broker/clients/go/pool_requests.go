@@ -162,6 +162,9 @@ func (p *pool) ackIfDue() {
 // sendVerdictsIfDue makes one request at a time, since more could starve the extensions.
 func (p *pool) sendVerdictsIfDue() {
 	if len(p.verdicts) > 0 && !p.sending {
+		// Releases go first: they share one request, and cost an attempt if a stop gives up.
+		isRelease := func(at int) bool { return p.verdicts[at].outcome.verb == "release" }
+		sort.SliceStable(p.verdicts, func(a, b int) bool { return isRelease(a) && !isRelease(b) })
 		p.sendOldest(&p.verdicts, &p.sending)
 	}
 }

@@ -170,6 +170,26 @@ def a_stop_releases_many_messages_in_few_requests(scene: Scene):
 
 
 @scenario
+def a_release_goes_before_the_waiting_nacks(scene: Scene):
+    queue, client = scene.queue(), scene.client()
+    scene.fill(queue, *(f"a{n}" for n in range(9)))
+    scene.proxy.on("nack", times=math.inf, delay=1)
+    worker = scene.work(client, queue, concurrency=9)
+    client.call(9)
+    *failing, running = client.calls
+    for number, call in enumerate(failing):
+        call.finish("retry", delay=600 + number)
+    # The stop must not overtake the handlers' results.
+    eventually("the second nack", lambda: len(scene.proxy.requests("nack")) >= 2)
+    client.ask("stop", grace=0)
+    running.wait_for_cancellation()
+    running.finish()
+    worker.ok()
+    verbs = [it.verb for it in scene.proxy.record if it.verb in ("nack", "release")]
+    equal((verbs.count("release"), verbs[-1]), (1, "nack"))
+
+
+@scenario
 def a_stop_ends_the_long_poll(scene: Scene):
     queue, client = scene.queue(), scene.client()
     worker = scene.work(client, queue)

@@ -128,8 +128,11 @@ export class Leases {
   async #sendVerdicts(): Promise<void> {
     if (this.#isSendingVerdicts) return
     this.#isSendingVerdicts = true
-    // The iterator also visits the entries that are added meanwhile.
-    for (const [key, { verdict, leases }] of this.#verdicts) {
+    while (this.#verdicts.size > 0) {
+      // Releases go first: they share one request, and cost an attempt if a stop gives up.
+      const all = [...this.#verdicts]
+      const release = all.find(([, it]) => it.verdict.verb === 'release')
+      const [key, { verdict, leases }] = release ?? all[0]
       this.#verdicts.delete(key)
       await this.#send(leases, verdict)
     }

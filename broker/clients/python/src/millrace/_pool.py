@@ -252,12 +252,13 @@ class Pool:
             self._is_acking = False
 
     async def _send_verdicts(self) -> None:
-        """Sends the oldest and its equals. More requests at once could starve the extensions."""
-        oldest = next(iter(self._verdicts.values()))
-        jobs = [job for job, it in self._verdicts.items() if it == oldest]
-        self._verdicts = {job: it for job, it in self._verdicts.items() if it != oldest}
+        """Sends one verdict and its equals. More requests at once could starve the extensions."""
+        # Releases go first: they share one request, and cost an attempt if a stop gives up.
+        first = min(self._verdicts.values(), key=lambda it: it[0] != "release")
+        jobs = [job for job, it in self._verdicts.items() if it == first]
+        self._verdicts = {job: it for job, it in self._verdicts.items() if it != first}
         try:
-            await self._send(jobs, oldest)
+            await self._send(jobs, first)
         finally:
             self._is_sending_verdicts = False
 

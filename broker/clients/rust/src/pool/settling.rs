@@ -70,16 +70,18 @@ impl Pool {
         }
     }
 
-    /// Sends the oldest verdict and its equals. More requests at once could starve the extensions.
+    /// Sends one verdict and its equals. More requests at once could starve the extensions.
     pub(super) fn send_verdicts_if_due(&mut self) {
         if self.is_sending_verdicts || self.verdicts.is_empty() {
             return;
         }
-        let oldest = self.verdicts[0].1.clone();
-        let same = self.verdicts.extract_if(.., |(_, it)| *it == oldest);
+        // Releases go first: they share one request, and cost an attempt if a stop gives up.
+        let release = self.verdicts.iter().find(|it| it.1 == Verdict::Release);
+        let first = release.unwrap_or(&self.verdicts[0]).1.clone();
+        let same = self.verdicts.extract_if(.., |(_, it)| *it == first);
         let numbers = same.map(|(number, _)| number).collect();
         self.is_sending_verdicts = true;
-        self.send(numbers, oldest, false, |it| it.is_sending_verdicts = false);
+        self.send(numbers, first, false, |it| it.is_sending_verdicts = false);
     }
 
     /// Settles messages, however long that takes.

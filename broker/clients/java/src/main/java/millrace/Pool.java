@@ -213,10 +213,12 @@ final class Pool {
         }
         // One request at a time, since more could starve the extensions under a rate limit.
         if (!verdicts.isEmpty() && !isSendingVerdicts) {
-            Settlement oldest = verdicts.keySet().iterator().next();
-            List<Job> batch = verdicts.remove(oldest);
+            // Releases go first: they share one request, and cost an attempt if a stop gives up.
+            Settlement next = verdicts.containsKey(Settlement.RELEASE)
+                ? Settlement.RELEASE : verdicts.keySet().iterator().next();
+            List<Job> batch = verdicts.remove(next);
             isSendingVerdicts = true;
-            spawn(() -> send(batch, oldest, false, () -> isSendingVerdicts = false));
+            spawn(() -> send(batch, next, false, () -> isSendingVerdicts = false));
         }
         if (!isExtending) {
             isExtending = now >= extensionDue();
