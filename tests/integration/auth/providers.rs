@@ -142,7 +142,8 @@ fn claims_of_a_token_say_what_its_owner_may_do() {
     let cluster = me["cluster"].as_str().expect("the cluster's identity");
     assert_eq!(
         me,
-        json!({"account": account, "cluster": cluster, "user": null, "subject": subject})
+        json!({"account": account, "cluster": cluster, "node": 1, "user": null,
+            "subject": subject})
     );
     let trail = ask(&broker, TOKEN, "GET", "/v1/audit").with(200).json();
     assert_eq!(trail["items"][0]["subject"], "example/ann");
