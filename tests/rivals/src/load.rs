@@ -5,52 +5,50 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
 use crate::message;
-use crate::peer::{Consumer, Peer, Producer};
+use crate::peer::{Consumer, Load, Peer, Producer};
 use crate::server::Servers;
 
-pub struct Load {
-    pub name: &'static str,
-    producers: usize,
-    /// Unconfirmed messages of each producer.
-    depth: usize,
-    queues: usize,
-    /// Consumers of each queue.
-    consumers: usize,
-}
-
-pub static LOADS: [Load; 6] = [
-    Load::new("single", (1, 1), (0, 0)),
-    Load::new("parallel", (64, 1), (0, 0)),
-    Load::new("batches", (64, 16), (0, 0)),
-    Load::new("end-to-end", (64, 16), (1, 4)),
-    Load::new("fan-out", (16, 8), (10, 1)),
-    Load::new("latency", (8, 1), (1, 1)),
+pub static LOADS: [Load; 8] = [
+    load("single", (1, 1), (0, 0)),
+    load("parallel", (64, 1), (0, 0)),
+    Load {
+        shares_client: true,
+        ..load("library", (64, 1), (0, 0))
+    },
+    load("batches", (64, 16), (0, 0)),
+    load("end-to-end", (64, 16), (1, 4)),
+    load("fan-out", (16, 8), (10, 1)),
+    Load {
+        is_paced: true,
+        ..load("latency", (8, 1), (1, 1))
+    },
+    Load {
+        is_paced: true,
+        acks_separately: true,
+        ..load("separate-acks", (8, 1), (1, 1))
+    },
 ];
 
-impl Load {
-    const fn new(
-        name: &'static str,
-        (producers, depth): (usize, usize),
-        (queues, consumers): (usize, usize),
-    ) -> Self {
-        Self {
-            name,
-            producers,
-            depth,
-            queues,
-            consumers,
-        }
-    }
-
-    /// Whether the producers together send one message a millisecond.
-    pub fn is_paced(&self) -> bool {
-        self.name == "latency"
+const fn load(
+    name: &'static str,
+    (producers, depth): (usize, usize),
+    (queues, consumers): (usize, usize),
+) -> Load {
+    Load {
+        name,
+        producers,
+        depth,
+        queues,
+        consumers,
+        is_paced: false,
+        shares_client: false,
+        acks_separately: false,
     }
 }
 
@@ -81,7 +79,7 @@ pub async fn run(
     time: Duration,
 ) -> Result<Sample> {
     peer.create(load.name, load.queues).await?;
-    let window = if load.is_paced() {
+    let window = if load.is_paced {
         1_000
     } else {
         load.producers * load.depth * load.queues
@@ -102,12 +100,14 @@ pub async fn run(
         let queue = index % load.queues;
         consumers.spawn(
             run.clone()
-                .consume(queue, peer.consumer(load.name, queue, index).await?),
+                .consume(queue, peer.consumer(load, queue, index).await?),
         );
     }
-    let connections =
-        futures::future::try_join_all((0..load.producers).map(|it| peer.producer(load.name, it)))
-            .await?;
+    let connections = if load.shares_client {
+        peer.shared(load.name, load.producers).await?
+    } else {
+        try_join_all((0..load.producers).map(|it| peer.producer(load.name, it))).await?
+    };
     for (index, producer) in (0..).zip(connections) {
         producers.spawn(run.clone().produce(index, producer));
     }
@@ -147,7 +147,7 @@ impl Run {
             .get(latencies.len() / 2)
             .map_or(f64::INFINITY, |it| *it as f64);
         Ok(Sample {
-            value: if self.load.is_paced() { median } else { rate },
+            value: if self.load.is_paced { median } else { rate },
             cpu_micros,
         })
     }
@@ -180,7 +180,7 @@ impl Run {
                     continue;
                 }
             }
-            if load.is_paced() {
+            if load.is_paced {
                 pace.tick().await;
             }
             let first = self.sent.fetch_add(batch, Relaxed);
@@ -218,7 +218,7 @@ impl Run {
                 !std::mem::replace(is_seen, true),
                 "message {number} arrived twice"
             );
-            if self.load.is_paced() {
+            if self.load.is_paced {
                 self.latencies
                     .lock()
                     .expect("no task panics")

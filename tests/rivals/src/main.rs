@@ -114,7 +114,7 @@ fn print(options: &Options, samples: &Samples) {
     println!("\n|{}", "---|".repeat(1 + 3 * options.binaries.len()));
     for (&(nodes, row), columns) in samples {
         print!("| {nodes} | {} |", LOADS[row].name);
-        let unit = if LOADS[row].is_paced() { " µs" } else { "/s" };
+        let unit = if LOADS[row].is_paced { " µs" } else { "/s" };
         for (&column, rounds) in columns {
             let median = |of: fn(&Sample) -> f64| spread(rounds.iter().map(of))[1];
             print!(

@@ -9,11 +9,12 @@ use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{Buf, Bytes};
 use hyper::Method;
+use millrace_client::{Client, Topic};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 
 use crate::http::Connection;
-use crate::peer::{Confirm, Consumer, PREFETCH, Peer, Producer};
+use crate::peer::{Confirm, Consumer, Load, PREFETCH, Peer, Producer};
 use crate::server::Servers;
 
 const JSON: &str = "application/json";
@@ -126,18 +127,43 @@ impl Peer for Millrace {
         }))
     }
 
-    async fn consumer(&self, topic: &str, queue: usize, index: usize) -> Result<Box<dyn Consumer>> {
+    async fn shared(&self, topic: &str, count: usize) -> Result<Vec<Box<dyn Producer>>> {
+        let urls = self.addresses.iter().map(|it| format!("http://{it}"));
+        let producer = Library(Client::builder().urls(urls).build()?.topic(topic));
+        Ok((0..count)
+            .map(|_| Box::new(producer.clone()) as _)
+            .collect())
+    }
+
+    async fn consumer(&self, load: &Load, queue: usize, index: usize) -> Result<Box<dyn Consumer>> {
+        let topic = load.name;
         let mut receiver = Receiver {
             connection: self.connect(index).await?,
             path: format!("/v1/queues/{topic}-{queue}"),
             receipts: String::new(),
             carries_acks: false,
         };
-        receiver.carries_acks = receiver
-            .post("receive", r#"{"ack":[],"wait_seconds":0}"#.to_owned())
-            .await
-            .is_ok();
+        receiver.carries_acks = !load.acks_separately
+            && receiver
+                .post("receive", r#"{"ack":[],"wait_seconds":0}"#.to_owned())
+                .await
+                .is_ok();
         Ok(Box::new(receiver))
+    }
+}
+
+#[derive(Clone)]
+struct Library(Topic);
+
+#[async_trait]
+impl Producer for Library {
+    async fn publish(&mut self, messages: Vec<Bytes>) -> Result<Confirm> {
+        for message in messages {
+            self.0
+                .publish(millrace_client::Event::bytes(message))
+                .await?;
+        }
+        Ok(Box::pin(async { Ok(()) }))
     }
 }
 
@@ -213,7 +239,7 @@ struct Receiver {
     path: String,
     /// A JSON array, or empty.
     receipts: String,
-    /// False for a broker whose receive has no `ack`.
+    /// Also false for a broker whose receive has no `ack`.
     carries_acks: bool,
 }
 

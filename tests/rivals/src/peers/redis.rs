@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use redis::{AsyncConnectionConfig, Client, Value, aio::MultiplexedConnection, cmd};
 
-use crate::peer::{Confirm, Consumer, PREFETCH, Peer, Producer};
+use crate::peer::{Confirm, Consumer, Load, PREFETCH, Peer, Producer};
 use crate::server::Servers;
 
 pub struct Redis {
@@ -105,7 +105,19 @@ impl Peer for Redis {
         }))
     }
 
-    async fn consumer(&self, topic: &str, queue: usize, index: usize) -> Result<Box<dyn Consumer>> {
+    async fn shared(&self, topic: &str, count: usize) -> Result<Vec<Box<dyn Producer>>> {
+        let producer = RedisProducer {
+            connection: connect(self.port).await?,
+            topic: topic.into(),
+            replicas: self.replicas,
+        };
+        Ok((0..count)
+            .map(|_| Box::new(producer.clone()) as _)
+            .collect())
+    }
+
+    async fn consumer(&self, load: &Load, queue: usize, index: usize) -> Result<Box<dyn Consumer>> {
+        let topic = load.name;
         let mut connection = connect(self.port).await?;
         let groups: Vec<Value> = cmd("XINFO")
             .arg("GROUPS")
@@ -123,6 +135,7 @@ impl Peer for Redis {
     }
 }
 
+#[derive(Clone)]
 struct RedisProducer {
     connection: MultiplexedConnection,
     topic: String,
