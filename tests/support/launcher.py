@@ -14,16 +14,20 @@ from pathlib import Path
 from subprocess import DEVNULL, Popen, check_output
 from typing import Any
 
+from . import delay
+
 HOST = "127.0.0.1"
 
 
 class Broker:
     """A process that `stack` kills on exit. Without `data`, it gets a temporary directory."""
 
-    def __init__(self, stack: ExitStack, binary: str, port: int, *flags: str, data: str = ""):
+    def __init__(
+        self, stack: ExitStack, program: list[str], port: int, *flags: str, data: str = ""
+    ):
         self.port, self.peer, self.ca = port, "", ""
         self.data = data or stack.enter_context(tempfile.TemporaryDirectory())
-        command = [binary, "serve", "--data", self.data, "--listen", f"{HOST}:{port}", *flags]
+        command = [*program, "serve", "--data", self.data, "--listen", f"{HOST}:{port}", *flags]
         self.process = stack.enter_context(Popen(command, stdout=DEVNULL, stderr=DEVNULL))
         stack.callback(self.process.kill)
 
@@ -81,10 +85,12 @@ def free_ports(count: int) -> list[int]:
 
 
 @contextmanager
-def single(binary: str, *flags: str, data: str = "") -> Iterator[Broker]:
+def single(
+    binary: str, *flags: str, data: str = "", under: Sequence[str] = ()
+) -> Iterator[Broker]:
     """A single node that is ready. There is no deadline, since a large restart can take long."""
     with ExitStack() as stack:
-        broker = Broker(stack, binary, free_ports(1)[0], *flags, data=data)
+        broker = Broker(stack, [*under, binary], free_ports(1)[0], *flags, data=data)
         while broker.process.poll() is None:
             with suppress(OSError):
                 if "--tls-self-signed" in flags:
@@ -99,16 +105,21 @@ def single(binary: str, *flags: str, data: str = "") -> Iterator[Broker]:
 
 @contextmanager
 def cluster(
-    binary: str, flags: dict[int, list[str]], join: str = ""
+    binary: str, flags: dict[int, list[str]], join: str = "", delay_ms: float = 0
 ) -> Iterator[dict[int, Broker]]:
     """The nodes of `flags`, not yet ready. They form a cluster, or join that of a peer address."""
     ports, brokers = free_ports(2 * len(flags)), {}
     peers = {node: f"{HOST}:{ports.pop()}" for node in flags}
-    members = ",".join(f"{node}={peer}" for node, peer in peers.items())
-    shared = ["--join", join] if join else ["--cluster", members] if len(flags) > 1 else []
     with ExitStack() as stack:
+
+        def delayed(peer: str) -> str:
+            proxy = delay.proxy(int(peer.split(":")[1]), delay_ms / 1000)
+            return f"{HOST}:{stack.enter_context(proxy)}" if delay_ms else peer
+
+        members = ",".join(f"{node}={delayed(peer)}" for node, peer in peers.items())
+        shared = ["--join", join] if join else ["--cluster", members] if len(flags) > 1 else []
         for node, peer in peers.items():
             line = ["--node", str(node), "--peer-listen", peer, *shared, *flags[node]]
-            brokers[node] = Broker(stack, binary, ports.pop(), *line)
+            brokers[node] = Broker(stack, [binary], ports.pop(), *line)
             brokers[node].peer = peer
         yield brokers
