@@ -73,8 +73,8 @@ impl<F: FnOnce(Vec<Lease>) + Send + 'static> Drop for PendingReceive<F> {
             let deadline = Instant::now() + CANCEL_MAX;
             let _ = timeout_at(deadline, sent.cancel()).await;
             if let Ok(answer) = sent.answer(deadline).await
-                && let Ok((Reply::Received(leases, _) | Reply::SettledAndReceived(_, leases, _), _)) =
-                    message::open(&answer)
+                && let Ok((reply, _)) = message::open(&answer)
+                && let Reply::Received(leases, _) | Reply::SettledAndReceived(_, leases, _) = reply
             {
                 unread(leases);
             }

@@ -1,7 +1,7 @@
 //! The share of the CPU that compressing responses may take.
 //!
 //! Most HTTP clients accept gzip by default, also on fast networks, and compressing a message costs
-//! about as much as leasing it. A slow network takes few bytes, so its clients stay within the share.
+//! about as much as leasing it. Clients on slow networks take few bytes, and stay in the share.
 
 use std::num::NonZero;
 use std::sync::{Mutex, MutexGuard, PoisonError};
