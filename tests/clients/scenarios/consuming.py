@@ -186,7 +186,8 @@ def a_release_goes_before_the_waiting_nacks(scene: Scene):
     running.finish()
     worker.ok()
     verbs = [it.verb for it in scene.proxy.record if it.verb in ("nack", "release")]
-    equal((verbs.count("release"), verbs[-1]), (1, "nack"))
+    assert "nack" in verbs[verbs.index("release") :], verbs
+    equal(next_attempts(scene, queue), {running.id: 1})
 
 
 @scenario
