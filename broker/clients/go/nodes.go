@@ -85,7 +85,7 @@ func (n *nodes) hinted(index int, path, leader string) (due []int) {
 		n.leaders = map[string]string{}
 	}
 	n.leaders[destination] = leader
-	// A node never names itself, so several are behind this URL.
+	// A node never hints at itself, so this URL is a load balancer.
 	if n.urls[index].number == leader {
 		n.urls[index].number = balancer
 	}

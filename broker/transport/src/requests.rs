@@ -64,7 +64,7 @@ impl Requests {
         let answers = self.answers.clone();
         let (handle, cancelled) = oneshot::channel();
         self.tasks.spawn(async move {
-            // Finished work is always answered, so that the peer can undo it.
+            // A finished request gets its response even if cancelled: it may hold leases.
             let answer = tokio::select! {
                 biased;
                 answer = work => answer,

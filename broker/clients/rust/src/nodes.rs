@@ -81,7 +81,7 @@ impl Nodes {
             self.leaders.clear();
         }
         self.leaders.insert(destination.to_owned(), leader);
-        // A node never names itself, so several are behind this URL.
+        // A node never hints at itself, so this URL is a load balancer.
         if self.urls[index].behind == Behind::Node(leader) {
             self.urls[index].behind = Behind::Balancer;
         }

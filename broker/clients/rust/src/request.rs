@@ -157,7 +157,7 @@ impl Request {
     pub fn wait(self, wait: Duration) -> Self {
         self.change(|mut call| {
             call.wait = wait.min(FOREVER);
-            // Long polls must not take the turns of other requests.
+            // Long polls must not block other requests.
             call.is_urgent = !wait.is_zero();
             Ok(call)
         })

@@ -51,7 +51,7 @@ export class Nodes {
     const leaders = this.#leaders
     if (leaders.size >= DESTINATIONS_MAX && !leaders.has(destination)) leaders.clear()
     leaders.set(destination, leader)
-    // A node never names itself, so several are behind this URL.
+    // A node never hints at itself, so this URL is a load balancer.
     if (this.#urls[index].number === leader) this.#urls[index].number = BALANCER
     if (this.#urls.some((it) => it.number === leader)) return []
     const due = this.#urls.filter((it) => it.number === undefined && it.lookupAfter <= now())

@@ -175,7 +175,7 @@ struct UnderWay {
     /// The count of disk stalls before this batch.
     hangs: u64,
     deadline: Instant,
-    /// The checks in a row that found this node without the leadership.
+    /// Consecutive checks at which this node was not the leader.
     looks: u32,
     may_be_followed: bool,
 }

@@ -49,7 +49,7 @@ class Nodes:
         if len(self._leaders) >= DESTINATIONS_MAX and destination not in self._leaders:
             self._leaders.clear()
         self._leaders[destination] = leader
-        # A node never names itself, so several are behind this URL.
+        # A node never hints at itself, so this URL is a load balancer.
         if self._numbers[index] == leader:
             self._numbers[index] = BALANCER
         if leader in self._numbers:

@@ -252,7 +252,7 @@ class Pool:
             self._is_acking = False
 
     async def _send_verdicts(self) -> None:
-        """Sends one verdict and its equals. More requests at once could starve the extensions."""
+        """Sends one batch of equal verdicts. Concurrent batches could starve lease extensions."""
         # Releases go first: they share one request, and cost an attempt if a stop gives up.
         first = min(self._verdicts.values(), key=lambda it: it[0] != "release")
         jobs = [job for job, it in self._verdicts.items() if it == first]

@@ -70,7 +70,7 @@ impl Pool {
         }
     }
 
-    /// Sends one verdict and its equals. More requests at once could starve the extensions.
+    /// Sends one batch of equal verdicts. Concurrent batches could starve lease extensions.
     pub(super) fn send_verdicts_if_due(&mut self) {
         if self.is_sending_verdicts || self.verdicts.is_empty() {
             return;

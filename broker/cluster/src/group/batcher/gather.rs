@@ -11,7 +11,7 @@ use crate::waiting::backlog::Waiting;
 /// How long a batch of only deferrable commands waits for another command.
 const DEFER_MAX: Duration = Duration::from_millis(2);
 
-/// A batch with more settlements means a busy group, which gains more from large batches.
+/// More settlements in a batch indicate a busy group, where overlap would shrink batches.
 const FEW_SETTLES: usize = 2;
 
 /// Takes waiting commands, up to the limits of a batch. Also returns the command that did not fit.

@@ -65,7 +65,7 @@ final class Nodes {
             leaders.clear();
         }
         leaders.put(destination, leader);
-        // A node never names itself, so several are behind this URL.
+        // A node never hints at itself, so this URL is a load balancer.
         if (leader.equals(numbers[index])) {
             numbers[index] = BALANCER;
         }
