@@ -116,12 +116,8 @@ impl Messaging<'_> {
         if !self.context.format().has(Feature::MoveQueries) {
             return self.located_page(topic, wanted, limit).await;
         }
-        let group_of = |it: &Topic| {
-            it.arriving_from()
-                .filter(|_| side == Side::Old)
-                .unwrap_or(it.group)
-        };
-        let (until, mut attempt, mut group) = (Instant::now() + MOVE_MAX, 0, group_of(topic));
+        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        let mut group = self.group_of(topic, side).await?;
         loop {
             let query = Query::EventsSoFar {
                 topic: topic.id,
@@ -135,8 +131,23 @@ impl Messaging<'_> {
             attempt += 1;
             wait(attempt).await;
             let catalog = self.context.fresh().await?;
-            group = group_of(&lookup::topic(&catalog, topic.name.as_str())?.topic);
+            let route = lookup::topic(&catalog, topic.name.as_str())?;
+            group = self.group_of(&route.topic, side).await?;
         }
+    }
+
+    /// The group that has one side of a topic.
+    async fn group_of(self, topic: &Topic, side: Side) -> Result<GroupId, ServiceError> {
+        match (topic.arriving_from(), side) {
+            (Some(from), Side::Old) => return Ok(from),
+            // Until the new group has adopted the move, it shows the topic as empty.
+            (Some(_), Side::New) => {
+                let log = self.context.log();
+                log.adopted(topic.group, self.context.revision()).await?;
+            }
+            (None, _) => {}
+        }
+        Ok(topic.group)
     }
 
     /// Up to `limit` retained events, without their payloads.

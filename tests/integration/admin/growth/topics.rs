@@ -152,6 +152,21 @@ fn publishes_and_parks_from_other_topics_continue_during_moves() {
 }
 
 #[test]
+fn a_topic_never_looks_empty_while_it_moves() {
+    let broker = three_groups();
+    let client = broker.client();
+    topic(&client, "t");
+    post_all(&client, "topics/t", None, (0..3).map(numbered));
+    thread::scope(|scope| {
+        let mover = scope.spawn(|| (0..12).for_each(|it| move_topic(&client, "t", 1 + it % 3)));
+        while !mover.is_finished() {
+            let topic = get(&client, "topics/t?usage=true");
+            assert_eq!(topic["counters"]["published"], 3, "{topic}");
+        }
+    });
+}
+
+#[test]
 fn a_move_is_refused_with_its_reason() {
     let broker = three_groups();
     let client = broker.client();
