@@ -29,6 +29,7 @@ use crate::messaging::event::CheckedEvent;
 use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
 
 pub(crate) use commit::{late, routed};
+pub(crate) use repeat::EarlyLookups;
 pub(crate) use results::{deduplication, pending, refused, results};
 
 /// The result of one event.

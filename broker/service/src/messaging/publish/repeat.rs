@@ -1,13 +1,28 @@
 //! Finds the results of an earlier publish with the same idempotency key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use millrace_model::catalog::Topic;
+use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::{DeduplicationKey, KeyScope, QueueKind};
+use millrace_model::{DeduplicationKey, KeyScope, QueueKind, Revision, TopicId};
 
 use crate::messaging::retries::unknown;
 use crate::{EventResult, Messaging, ServiceError};
+
+/// Which topics need an early lookup at the newest revision. Finding out visits every subscription.
+#[derive(Debug, Default)]
+pub(crate) struct EarlyLookups(Mutex<(Revision, BTreeMap<TopicId, bool>)>);
+
+impl EarlyLookups {
+    fn get(&self, revision: Revision, topic: TopicId, compute: impl FnOnce() -> bool) -> bool {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.0 != revision {
+            *known = (revision, BTreeMap::new());
+        }
+        *known.1.entry(topic).or_insert_with(compute)
+    }
+}
 
 impl Messaging<'_> {
     /// Whether a retry must be recognized before its plugins run or its command is committed: a
@@ -16,45 +31,14 @@ impl Messaging<'_> {
         if topic.moving.is_some() || !topic.left.is_empty() {
             return true;
         }
-        let (catalog, name) = (
-            self.context.full_catalog(),
-            topic.name.full(self.context.account()),
-        );
-        let is_spread = catalog.placement.groups().nth(1).is_some();
-        let (mut next, mut seen) = (Vec::from_iter(catalog.topics.get(&name)), BTreeSet::new());
-        while let Some(route) = next.pop() {
-            let configs = route.subscriptions.values().map(|it| &it.settings.config);
-            if route.topic.settings.config.admission_canary.is_some() {
-                return true;
-            }
-            for config in configs {
-                if config.canary.is_some() {
-                    return true;
-                }
-                for to in config.all_destinations() {
-                    match to {
-                        DestinationRef::Topic(name) if seen.insert(name) => {
-                            next.extend(catalog.topics.get(name));
-                        }
-                        DestinationRef::Queue(name) if is_spread => {
-                            let queue = catalog.queues.get(name).into_iter();
-                            let fifo =
-                                queue.filter(|it| it.settings.config.kind == QueueKind::Fifo);
-                            let mut parts = fifo.flat_map(|it| it.partitions());
-                            if parts.any(|it| {
-                                it.group != topic.group
-                                    || it.moving.is_some()
-                                    || !it.left.is_empty()
-                            }) {
-                                return true;
-                            }
-                        }
-                        _ => {}
-                    }
-                }
-            }
-        }
-        false
+        let catalog = self.context.full_catalog();
+        let compute = || {
+            let name = topic.name.full(self.context.account());
+            let route = catalog.topics.get(&name);
+            route.is_some_and(|it| has_trial_or_remote_fifo(&catalog, it))
+        };
+        let known = &self.state.early_lookups;
+        known.get(catalog.revision, topic.id, compute)
     }
 
     /// The results of an earlier request with this key, if there was one.
@@ -90,5 +74,56 @@ impl Messaging<'_> {
             .get(&topic.name)
             .map_or(topic, |it| &it.topic);
         self.earlier_publish(topic, key).await.map_err(unknown)
+    }
+}
+
+/// Whether a topic's events can meet a trial, or reach a FIFO queue in another group.
+fn has_trial_or_remote_fifo(catalog: &Catalog, first: &Arc<TopicRoute>) -> bool {
+    let is_spread = catalog.placement.groups().nth(1).is_some();
+    let (mut next, mut seen) = (vec![first], BTreeSet::new());
+    while let Some(route) = next.pop() {
+        let configs = route.subscriptions.values().map(|it| &it.settings.config);
+        if route.topic.settings.config.admission_canary.is_some() {
+            return true;
+        }
+        for config in configs {
+            if config.canary.is_some() {
+                return true;
+            }
+            for to in config.all_destinations() {
+                match to {
+                    DestinationRef::Topic(name) if seen.insert(name) => {
+                        next.extend(catalog.topics.get(name));
+                    }
+                    DestinationRef::Queue(name) if is_spread => {
+                        let queue = catalog.queues.get(name).into_iter();
+                        let fifo = queue.filter(|it| it.settings.config.kind == QueueKind::Fifo);
+                        let mut parts = fifo.flat_map(|it| it.partitions());
+                        if parts.any(|it| {
+                            it.group != first.topic.group
+                                || it.moving.is_some()
+                                || !it.left.is_empty()
+                        }) {
+                            return true;
+                        }
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_is_kept_for_its_topic_and_revision() {
+        let known = EarlyLookups::default();
+        let get = |revision, topic, value| known.get(Revision(revision), TopicId(topic), || value);
+        assert!(get(1, 1, true) && get(1, 1, false));
+        assert!(!get(1, 2, false) && !get(2, 1, false));
     }
 }
