@@ -55,5 +55,16 @@ mod tests {
             let found = Event::from_valid_batch(&text.into(), 2);
             prop_assert_eq!(format!("{found:?}"), format!("{expected:?}"));
         }
+
+        #[test]
+        fn one_pass_takes_the_same_base64(
+            value in r#""(eA|==|A|\\/|\\u0041|\\ud800|\n|ä){0,4}"|null|1|\[(101,65,61,61)?\]"#,
+        ) {
+            let head = r#"{"specversion":"1.0","id":"x","source":"/","type":"t""#;
+            let event = format!(r#"{head},"data_base64":{value}}}"#);
+            let found = Event::from_valid_batch(&format!("[{event}]").into(), 1);
+            let expected = Event::from_json(event.into()).ok().map(|it| [it]);
+            prop_assert_eq!(format!("{found:?}"), format!("{expected:?}"));
+        }
     }
 }

@@ -11,7 +11,7 @@ static ENGINE: LazyLock<engine::Simd> =
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 static ENGINE: LazyLock<engine::GeneralPurpose> = LazyLock::new(|| general_purpose::STANDARD);
 
-pub(super) fn decode(text: &str) -> Result<Vec<u8>, DecodeError> {
+pub(super) fn decode(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     ENGINE.decode(text)
 }
 

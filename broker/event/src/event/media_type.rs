@@ -3,15 +3,13 @@
 /// Whether `text` is a media type: `type/subtype`, and whatever parameters follow a semicolon.
 #[must_use]
 pub fn is_valid(text: &str) -> bool {
-    essence(text)
-        .split_once('/')
-        .is_some_and(|(main, sub)| is_token(main) && is_token(sub))
+    split(essence(text), b'/').is_some_and(|(main, sub)| is_token(main) && is_token(sub))
 }
 
 /// Whether the media type says JSON: the subtype is `json` or ends in `+json`, in any case.
 #[must_use]
 pub fn is_json(text: &str) -> bool {
-    essence(text).split_once('/').is_some_and(|(_, sub)| {
+    split(essence(text), b'/').is_some_and(|(_, sub)| {
         sub.eq_ignore_ascii_case("json") || ends_with_ignore_case(sub, "+json")
     })
 }
@@ -55,7 +53,13 @@ fn charset(text: &str) -> String {
 
 /// The media type without parameters.
 fn essence(text: &str) -> &str {
-    text.split_once(';').map_or(text, |(head, _)| head).trim()
+    split(text, b';').map_or(text, |(head, _)| head).trim()
+}
+
+/// Splits at an ASCII character. For texts this short, `split_once` takes longer to start.
+fn split(text: &str, separator: u8) -> Option<(&str, &str)> {
+    let at = text.bytes().position(|it| it == separator)?;
+    Some((&text[..at], &text[at + 1..]))
 }
 
 fn ends_with_ignore_case(text: &str, end: &str) -> bool {
@@ -66,10 +70,11 @@ fn ends_with_ignore_case(text: &str, end: &str) -> bool {
 }
 
 fn is_token(text: &str) -> bool {
-    !text.is_empty()
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte))
+    let is_allowed = |byte: u8| {
+        matches!(byte, b'^'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'#'..=b'\'')
+            || matches!(byte, b'!' | b'*' | b'+' | b'-' | b'.' | b'|' | b'~')
+    };
+    !text.is_empty() && text.bytes().all(is_allowed)
 }
 
 #[cfg(test)]
@@ -118,6 +123,14 @@ mod tests {
             "application/pdf",
         ] {
             assert!(!is_utf8_text(other), "{other:?} is not text");
+        }
+    }
+
+    #[test]
+    fn a_token_has_the_characters_of_rfc_9110() {
+        for it in (0..=u8::MAX).map(char::from) {
+            let expected = it.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(it);
+            assert_eq!(is_token(&it.to_string()), expected, "{it:?}");
         }
     }
 

@@ -65,8 +65,8 @@ impl Event {
 
     /// Reads the event at the start of `json`, a slice of `text`, and returns the rest too.
     pub(super) fn read_first<'a>(text: &Bytes, json: &'a str) -> Option<(Self, &'a str)> {
-        let mut drafts = serde_json::Deserializer::from_str(json).into_iter::<Draft<'_>>();
-        let mut event = drafts.next()?.ok()?.finish(text, true).ok()?;
+        let mut drafts = serde_json::Deserializer::from_str(json).into_iter::<QuickDraft<'_>>();
+        let mut event = drafts.next()?.ok()?.0.finish(text, true).ok()?;
         let (own, rest) = json.split_at(drafts.byte_offset());
         event.text = Some(text.slice_ref(own.trim_ascii_start().as_bytes()));
         Some((event, rest))
@@ -119,7 +119,7 @@ struct Draft<'a> {
     event: Event,
     specversion: Option<Cow<'a, str>>,
     data: Option<&'a RawValue>,
-    data_base64: Option<Cow<'a, str>>,
+    data_base64: Option<Cow<'a, [u8]>>,
     /// Which of `MEMBERS` have been there.
     seen: u16,
     /// Names of extensions that were null.
@@ -181,7 +181,8 @@ impl<'a> Draft<'a> {
 
     fn set_base64(&mut self, value: Scalar<'a>) {
         match value {
-            Scalar::Text(text) => self.data_base64 = Some(text),
+            Scalar::Text(Cow::Borrowed(text)) => self.data_base64 = Some(text.as_bytes().into()),
+            Scalar::Text(Cow::Owned(text)) => self.data_base64 = Some(text.into_bytes().into()),
             Scalar::Null => {}
             _ => self.problem(bad_data("must be a base64 string")),
         }
@@ -292,7 +293,7 @@ fn json_with_padding(raw: &str, text: &Bytes) -> Bytes {
     text.slice(before.len()..text.len() - after.len())
 }
 
-fn read_base64(encoded: &str) -> Result<Data, Problem> {
+fn read_base64(encoded: &[u8]) -> Result<Data, Problem> {
     let bytes = super::binary::decode(encoded)
         .map_err(|error| bad_data(&format!("must be base64 (RFC 4648): {error}")))?;
     Ok(Data::Binary(bytes.into()))
@@ -315,11 +316,24 @@ fn bad_data(detail: &str) -> Problem {
 
 impl<'de> Deserialize<'de> for Draft<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(DraftVisitor)
+        deserializer.deserialize_map(DraftVisitor { is_quick: false })
     }
 }
 
-struct DraftVisitor;
+/// A draft whose `data_base64` is read as bytes, which skips the search for control characters.
+/// Decoding refuses them anyway, but with a less exact error.
+struct QuickDraft<'a>(Draft<'a>);
+
+impl<'de> Deserialize<'de> for QuickDraft<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let draft = deserializer.deserialize_map(DraftVisitor { is_quick: true });
+        draft.map(Self)
+    }
+}
+
+struct DraftVisitor {
+    is_quick: bool,
+}
 
 impl<'de> Visitor<'de> for DraftVisitor {
     type Value = Draft<'de>;
@@ -336,6 +350,11 @@ impl<'de> Visitor<'de> for DraftVisitor {
                 draft.data = Some(map.next_value()?);
                 continue;
             }
+            if self.is_quick && name == "data_base64" {
+                let encoded: Option<Base64<'_>> = map.next_value()?;
+                draft.data_base64 = encoded.map(|it| it.0);
+                continue;
+            }
             let value = map.next_value()?;
             if first {
                 draft.set(name, value);
@@ -348,6 +367,10 @@ impl<'de> Visitor<'de> for DraftVisitor {
 /// A member's name, borrowed unless it has escapes.
 #[derive(serde::Deserialize)]
 struct MemberName<'a>(#[serde(borrow)] Cow<'a, str>);
+
+/// The text of `data_base64`, borrowed unless it has escapes.
+#[derive(serde::Deserialize)]
+struct Base64<'a>(#[serde(borrow)] Cow<'a, [u8]>);
 
 /// The value of an attribute.
 enum Scalar<'a> {
