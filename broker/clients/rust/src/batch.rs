@@ -172,8 +172,10 @@ impl Batcher {
 
     /// Sends a batch. Returns the final outcomes, and puts the other events back.
     async fn deliver(&mut self, batch: Vec<Buffered>) -> Outcomes {
-        let bodies: Vec<&[u8]> = batch.iter().map(|it| &it.body[..]).collect();
-        let body = [b"[", &bodies.join(&b',')[..], b"]"].concat();
+        let mut parts: Vec<&[u8]> = batch.iter().flat_map(|it| [b",", &it.body[..]]).collect();
+        parts[0] = b"[";
+        parts.push(b"]");
+        let body = parts.concat();
         let call = Call::new(Method::POST, self.path.clone()).with_new_key();
         let mut call = call.with_body("application/cloudevents-batch+json", body);
         let (mut keys, mut seen) = (
@@ -315,10 +317,16 @@ impl Batcher {
 /// The result of each event. Fails if the request as a whole has failed.
 fn results(answer: Answer, count: usize, in_doubt: bool) -> Result<Vec<Result<Accepted>>> {
     #[derive(Deserialize)]
-    struct Document {
-        messages: Vec<Value>,
+    struct Document<T> {
+        messages: Vec<T>,
     }
-    let Ok(Document { messages }) = answer.response.json() else {
+    // Usually all events are accepted, which needs no tree of values.
+    if let Ok(Document::<Accepted> { messages }) = answer.response.json()
+        && messages.len() == count
+    {
+        return Ok(messages.into_iter().map(Ok).collect());
+    }
+    let Ok(Document::<Value> { messages }) = answer.response.json() else {
         return Err(answer.error.unwrap_or_else(not_a_broker));
     };
     let read = |item: Value| match item.get("error") {

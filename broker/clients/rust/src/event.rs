@@ -159,23 +159,30 @@ impl Event {
 
     /// The JSON form.
     pub(crate) fn encode(self) -> Result<Vec<u8>> {
-        #[derive(Serialize)]
-        struct Document {
-            #[serde(flatten)]
-            attributes: Map<String, Value>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            data: Option<Box<RawValue>>,
-        }
-        let (mut attributes, mut data) = (self.attributes, None);
+        let mut body = serde_json::to_vec(&self.attributes).map_err(not_json)?;
+        // `complete` has added attributes, so the data follows a comma.
+        body.pop();
         match self.data {
             Data::None => {}
-            Data::Json(json) => data = Some(json),
-            Data::Text(text) => drop(attributes.insert("data".into(), text.into())),
+            Data::Json(json) => {
+                body.reserve_exact(json.get().len() + 9);
+                body.extend(br#","data":"#);
+                body.extend(json.get().as_bytes());
+            }
+            Data::Text(text) => {
+                body.extend(br#","data":"#);
+                serde_json::to_writer(&mut body, &text).map_err(not_json)?;
+            }
+            // Base64 needs no escapes, and looking for them takes longer than encoding.
             Data::Bytes(bytes) => {
-                attributes.insert("data_base64".into(), BASE64_STANDARD.encode(bytes).into());
+                let encoded = BASE64_STANDARD.encode(bytes);
+                body.reserve_exact(encoded.len() + 18);
+                body.extend(br#","data_base64":""#);
+                body.extend(encoded.as_bytes());
+                body.push(b'"');
             }
         }
-        let mut body = serde_json::to_vec(&Document { attributes, data }).map_err(not_json)?;
+        body.push(b'}');
         // The buffer counts the length.
         body.shrink_to_fit();
         Ok(body)
