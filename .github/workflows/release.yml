@@ -21,15 +21,16 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The binary needs at least the C library that it was built with: that of Debian 12.
     container: rust:1.95-bookworm
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: cargo build --locked --profile dist -p millrace
+      - run: rustup component add llvm-tools
+      - run: examples/deploy/optimize
       - name: Compare the tag with the version
-        run: test "$(target/dist/millrace --version)" = "millrace ${GITHUB_REF_NAME#v}"
-      - run: examples/deploy/package target/dist/millrace packages
+        run: test "$(target/optimized/dist/millrace --version)" = "millrace ${GITHUB_REF_NAME#v}"
+      - run: examples/deploy/package target/optimized/dist/millrace packages
         env:
           DEBFULLNAME: The Millrace authors
           DEBEMAIL: ${{ github.repository_owner }}@users.noreply.github.com
