@@ -1,20 +1,32 @@
-// Publishes every payload, consumes every queue, and compares the two.
-import { api, consume, publish } from "./broker.js";
+// Delivers every payload as a signed webhook, consumes every queue, and compares the two.
+import { api, consume } from "./broker.js";
 import { payloads } from "./payloads.js";
 import { queues, subscriptions } from "./routing.js";
+import { deliver, SECRET } from "./sender.js";
 import { printTable } from "./table.js";
 import { upgrade } from "./upgrade.js";
 
 const TOPIC = "github";
 
-await api("PUT", `/v1/topics/${TOPIC}`, {});
+// Sets the tags that the subscriptions filter by.
+const expression = `([(select(.sender.type == "Bot") | "bot"), (select(.repository.private) | "private")]
+  | join(",")) as $tags | if $tags == "" then . else set_attr("tags"; $tags) end`;
+await api("PUT", `/v1/topics/${TOPIC}`, {
+  webhook: { scheme: "github", secrets: [SECRET] },
+  admission: { plugin: { name: "jq", version: "1.1.0", config: { expression } } },
+});
 for (const queue of Object.keys(queues)) await api("PUT", `/v1/queues/${queue}`, {});
 for (const [name, subscription] of Object.entries(subscriptions)) {
   await api("PUT", `/v1/topics/${TOPIC}/subscriptions/${name}`, subscription);
 }
 
 const events = await payloads();
-const results = await publish(TOPIC, events);
+const results = [];
+for (const event of events) {
+  const { sequence, deliveries } = await deliver(TOPIC, event);
+  const { subscriptions } = await api("GET", `/v1/topics/${TOPIC}/events/${sequence}?explain=true`);
+  results.push({ deliveries, subscriptions });
+}
 
 // What the payloads themselves say: `belongs` looks at the payload and never at the broker's answer.
 const rows = [];

@@ -8,7 +8,7 @@ use clap::Args;
 use clap::builder::{StringValueParser, TypedValueParser};
 use millrace_trust::text::{self, BOM};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::client::Endpoint;
 use crate::{failure, json_error, output, shipped};
@@ -124,30 +124,6 @@ impl FromStr for PluginVersion {
         let name = text.to_owned();
         Ok(Self { name, version })
     }
-}
-
-/// A plugin with its configuration. The part that is not given stays as it is `present`; `None`
-/// when there is no plugin.
-pub(crate) fn binding(
-    plugin: Option<&PluginVersion>,
-    config: Option<&JsonArg>,
-    present: &Value,
-) -> Option<Value> {
-    let mut binding = present.clone();
-    if let Some(plugin) = plugin {
-        // Another plugin has another configuration.
-        if present["name"] != plugin.name {
-            binding = json!({ "name": plugin.name });
-        }
-        binding["version"] = json!(plugin.version);
-    }
-    if binding.is_null() {
-        return None;
-    }
-    if let Some(config) = config {
-        binding["config"] = config.0.clone();
-    }
-    Some(binding)
 }
 
 /// The argument of a command that acts on one subscription.
@@ -268,6 +244,8 @@ impl FromStr for Pair {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -145,6 +145,12 @@ fn note_missing_secrets(change: &Change) {
     };
     let webhook = config.get("push").or_else(|| config.get("webhook"));
     let has = |field: &str| webhook.is_some_and(|it| it.get(field).is_some());
+    if has("scheme") && !has("secrets") {
+        failure::note(&format!(
+            "{change}: the file has no secret for its webhook, which refuses all deliveries until \
+             `topic update --webhook-secret-file` sets one"
+        ));
+    }
     if has("url") && !has("secrets") && !has("headers") {
         failure::note(&format!(
             "{change}: the file has no secrets for it, so its requests are not signed"

@@ -320,9 +320,14 @@ pub(crate) fn has(present: &Value, wanted: &Value) -> bool {
 
 /// Whether the field `name` of `present` contains `wanted`.
 fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
-    if let ("plugins", Value::Array(own), Value::Array(stages)) = (name, &present[name], wanted) {
+    if let ("plugins" | "then", Value::Array(own), Value::Array(stages)) =
+        (name, &present[name], wanted)
+    {
         let mut pairs = own.iter().zip(stages);
         return own.len() == stages.len() && pairs.all(|(own, stage)| has(own, stage));
+    }
+    if name == "admission" && wanted["then"].is_null() && present[name]["then"].is_array() {
+        return false;
     }
     match DOCUMENTS.contains(&name) {
         true => present[name] == *wanted,

@@ -15,14 +15,36 @@ const JQ: &str = "jq";
 const NO_PLUGIN: &str = "no-plugin";
 
 /// The version that a `plugin` command names, also in positional arguments.
-pub(crate) type VersionArgs = Stages<true>;
+pub(crate) type VersionArgs = Stages<OF_COMMAND>;
 
 /// The version in the options of a subscription.
-pub(crate) type PluginOptions = Stages<false>;
+pub(crate) type PluginOptions = Stages<OF_SUBSCRIPTION>;
+
+/// The admission in the options of a topic.
+pub(crate) type AdmissionOptions = Stages<OF_TOPIC>;
+
+const OF_COMMAND: usize = 0;
+const OF_SUBSCRIPTION: usize = 1;
+const OF_TOPIC: usize = 2;
+
+/// The names of the flags in one place.
+struct Flags {
+    plugin: &'static str,
+    config: &'static str,
+    jq: &'static str,
+    owner: &'static str,
+}
+
+#[rustfmt::skip]
+const FLAGS: [Flags; 3] = [
+    Flags { plugin: PLUGIN, config: CONFIG, jq: JQ, owner: "subscription" },
+    Flags { plugin: PLUGIN, config: "plugin-config", jq: JQ, owner: "subscription" },
+    Flags { plugin: "admission", config: "admission-config", jq: "admission-jq", owner: "topic" },
+];
 
 /// A version as the user has typed it.
 #[derive(Debug)]
-pub(crate) struct Stages<const IS_POSITIONAL: bool> {
+pub(crate) struct Stages<const PLACE: usize> {
     /// `None` if no version was named, and empty for `--no-plugin`.
     stages: Option<Vec<Stage>>,
     /// A configuration that was given without a plugin.
@@ -59,20 +81,53 @@ impl VersionArgs {
     }
 }
 
+impl<const PLACE: usize> Stages<PLACE> {
+    /// The stages as the API has them, if the options name or configure any.
+    fn bindings(&self, current: &[Value]) -> Result<Option<Vec<Value>>, Usage> {
+        let flags = &FLAGS[PLACE];
+        match (&self.stages, &self.config) {
+            (Some(stages), _) => {
+                let bindings = (0..stages.len()).map(|at| binding(flags, stages, at, current));
+                bindings.collect::<Result<_, _>>().map(Some)
+            }
+            (None, Some(config)) => Ok(Some(vec![reconfigured(flags, current, config)?])),
+            (None, None) => Ok(None),
+        }
+    }
+}
+
+impl AdmissionOptions {
+    /// A topic's new `admission`. A configuration that is not given stays as it is in `present`.
+    pub(crate) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
+        let current = Vec::from_iter(with_later(present).cloned());
+        Ok(self.bindings(&current)?.map(|it| admission(&it)))
+    }
+}
+
+/// The `admission` of a topic with these stages.
+pub(crate) fn admission(stages: &[Value]) -> Value {
+    match stages {
+        [] => Value::Null,
+        [only] => json!({ "plugin": only }),
+        [first, then @ ..] => json!({ "plugin": first, "then": then }),
+    }
+}
+
+/// As [`of`], with the later stages of an `admission`.
+fn with_later(holder: &Value) -> impl Iterator<Item = &Value> {
+    let later = holder["then"].as_array().into_iter().flatten();
+    of(holder).iter().chain(later)
+}
+
 impl PluginOptions {
     /// The fields that change in a subscription. A configuration that is not given stays as it is
     /// in `present`.
     pub(crate) fn fields(&self, present: &Value) -> Result<Map<String, Value>, Usage> {
-        let current = of(present);
-        let stages = match (&self.stages, &self.config) {
-            (Some(stages), _) => {
-                let bindings = (0..stages.len()).map(|at| binding(stages, at, current));
-                bindings.collect::<Result<_, _>>()?
-            }
-            (None, Some(config)) => vec![reconfigured(current, config)?],
+        let stages = match self.bindings(of(present))? {
+            Some(stages) => stages,
             // The broker always shows `plugin`, so `--unset plugin` has removed it.
-            (None, None) if present.get("plugin").is_none() => Vec::new(),
-            (None, None) => return Ok(Map::new()),
+            None if present.get("plugin").is_none() => Vec::new(),
+            None => return Ok(Map::new()),
         };
         let mut fields = Map::new();
         for field in ["plugin", "plugins"] {
@@ -91,7 +146,12 @@ impl PluginOptions {
 }
 
 /// The stage at `index` as the API has it. It inherits a configuration as in a deployment.
-fn binding(stages: &[Stage], index: usize, current: &[Value]) -> Result<Value, Usage> {
+fn binding(
+    flags: &Flags,
+    stages: &[Stage],
+    index: usize,
+    current: &[Value],
+) -> Result<Value, Usage> {
     let Stage { plugin, config } = &stages[index];
     let name = &plugin.name;
     let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
@@ -103,8 +163,10 @@ fn binding(stages: &[Stage], index: usize, current: &[Value]) -> Result<Value, U
         _ if same.len() == count(stages) => same[count(&stages[..index])].get("config"),
         _ => {
             return Err(Usage::new(format!(
-                "the subscription has {} stages of {name}: add --plugin-config after stage {}",
+                "the {} has {} stages of {name}: add --{} after stage {}",
+                flags.owner,
                 same.len(),
+                flags.config,
                 index + 1
             )));
         }
@@ -116,17 +178,18 @@ fn binding(stages: &[Stage], index: usize, current: &[Value]) -> Result<Value, U
     Ok(binding)
 }
 
-fn reconfigured(current: &[Value], config: &Value) -> Result<Value, Usage> {
+fn reconfigured(flags: &Flags, current: &[Value], config: &Value) -> Result<Value, Usage> {
     let why = match current {
         [only] => {
             let mut binding = only.clone();
             binding["config"] = config.clone();
             return Ok(binding);
         }
-        [] => "the subscription has no plugin",
-        _ => "the subscription has a pipeline, so list all its stages",
+        [] => "has no plugin",
+        _ => "has a pipeline, so list all its stages",
     };
-    let sentence = format!("--plugin-config requires --plugin: {why}");
+    let (config, plugin, owner) = (flags.config, flags.plugin, flags.owner);
+    let sentence = format!("--{config} requires --{plugin}: the {owner} {why}");
     Err(Usage::new(sentence))
 }
 
@@ -147,10 +210,13 @@ pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
         &config["admission"],
         &config["admission_canary"],
     ];
-    holders.into_iter().flat_map(of).filter_map(|plugin| {
-        let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
-        Some(format!("{name}@{version}"))
-    })
+    holders
+        .into_iter()
+        .flat_map(with_later)
+        .filter_map(|plugin| {
+            let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+            Some(format!("{name}@{version}"))
+        })
 }
 
 /// A subscription or topic as the broker stores it: `plugins` only for several stages.
@@ -182,10 +248,10 @@ fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) 
     positions.zip(values.cloned()).collect()
 }
 
-impl<const IS_POSITIONAL: bool> FromArgMatches for Stages<IS_POSITIONAL> {
+impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut plugins = positioned::<PluginVersion>(matches, PLUGIN);
-        if IS_POSITIONAL {
+        if PLACE == OF_COMMAND {
             plugins.extend(positioned(matches, POSITIONAL));
         }
         let mut configs = positioned::<JsonArg>(matches, CONFIG);
@@ -204,11 +270,7 @@ impl<const IS_POSITIONAL: bool> FromArgMatches for Stages<IS_POSITIONAL> {
         }
         stages.sort_by_key(|(position, _)| *position);
         let misplaced = || {
-            let flag = if IS_POSITIONAL {
-                CONFIG
-            } else {
-                "plugin-config"
-            };
+            let flag = FLAGS[PLACE].config;
             let sentence = format!("each --{flag} must follow the plugin that it configures\n");
             clap::Error::raw(ErrorKind::ArgumentConflict, sentence)
         };
@@ -217,8 +279,8 @@ impl<const IS_POSITIONAL: bool> FromArgMatches for Stages<IS_POSITIONAL> {
             let open = before.filter(|(_, stage)| stage.config.is_none());
             open.ok_or_else(misplaced)?.1.config = Some(config);
         }
-        let is_named = !stages.is_empty() || matches.get_flag(NO_PLUGIN);
-        if config.is_some() && (is_named || IS_POSITIONAL) {
+        let is_named = !stages.is_empty() || (PLACE != OF_TOPIC && matches.get_flag(NO_PLUGIN));
+        if config.is_some() && (is_named || PLACE == OF_COMMAND) {
             return Err(misplaced());
         }
         let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
@@ -231,7 +293,7 @@ impl<const IS_POSITIONAL: bool> FromArgMatches for Stages<IS_POSITIONAL> {
     }
 }
 
-impl<const IS_POSITIONAL: bool> Args for Stages<IS_POSITIONAL> {
+impl<const PLACE: usize> Args for Stages<PLACE> {
     fn augment_args(command: Command) -> Command {
         let repeated = |id, value_name| {
             Arg::new(id)
@@ -239,28 +301,36 @@ impl<const IS_POSITIONAL: bool> Args for Stages<IS_POSITIONAL> {
                 .action(ArgAction::Append)
         };
         let versions = || value_parser!(PluginVersion);
-        let plugin = repeated(PLUGIN, "NAME@VERSION")
-            .long(PLUGIN)
-            .value_parser(versions())
-            .help("Plugin to run; repeat it or combine it with --jq for a pipeline, in order");
-        let config = match IS_POSITIONAL {
-            true => repeated(CONFIG, "JSON").long(CONFIG).alias("plugin-config"),
-            false => repeated(CONFIG, "JSON|FILE").long("plugin-config"),
+        let flags = &FLAGS[PLACE];
+        let plugin = repeated(PLUGIN, "NAME@VERSION").long(flags.plugin);
+        let plugin = plugin.value_parser(versions()).help(format!(
+            "Plugin to run; repeat it or combine it with --{} for a pipeline, in order",
+            flags.jq
+        ));
+        let config = match PLACE {
+            OF_COMMAND => repeated(CONFIG, "JSON").alias("plugin-config"),
+            _ => repeated(CONFIG, "JSON|FILE"),
         };
-        let config = config.value_parser(value_parser!(JsonArg)).help(
-            "Configuration of the preceding plugin, as JSON or a JSON file [default: the \
-             subscription's]",
-        );
-        let jq = repeated(JQ, "EXPRESSION")
-            .long(JQ)
-            .help("jq expression that reshapes, filters or routes each event; repeatable");
+        let config = config.long(flags.config).help(format!(
+            "Configuration of the preceding plugin, as JSON or a JSON file [default: the {}'s]",
+            flags.owner
+        ));
+        let config = config.value_parser(value_parser!(JsonArg));
+        let jq = repeated(JQ, "EXPRESSION").long(flags.jq);
+        if PLACE == OF_TOPIC {
+            let help = "jq expression that changes or refuses each event before it is stored; \
+                        repeatable";
+            let options = [plugin, config, jq.help(help)];
+            return command.args(options.map(|option| option.help_heading("Admission")));
+        }
+        let jq = jq.help("jq expression that reshapes, filters or routes each event; repeatable");
         let none = Arg::new(NO_PLUGIN)
             .long(NO_PLUGIN)
             .action(ArgAction::SetTrue)
             .conflicts_with_all([PLUGIN, JQ])
             .help("Run no plugin");
         let options = [plugin, config, jq, none];
-        if !IS_POSITIONAL {
+        if PLACE == OF_SUBSCRIPTION {
             return command.args(options.map(|option| option.help_heading("Plugin")));
         }
         let positional = repeated(POSITIONAL, "PLUGIN")

@@ -1,17 +1,20 @@
 //! `millrace topic …`
 
 mod events;
+mod webhook;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::choice::{JsonArg, Pair, PluginVersion, SecondsOrUnlimited, binding, labels};
+use crate::choice::{JsonArg, Pair, SecondsOrUnlimited, labels};
 use crate::failure::Usage;
 use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
 use crate::search::SearchArgs;
+use crate::stages::AdmissionOptions;
+use webhook::WebhookOptions;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicVerb {
@@ -58,18 +61,16 @@ pub(crate) struct TopicConfig {
     /// Action for events that violate the schema [default: reject]
     #[arg(long, value_name = "MODE", value_enum)]
     schema_mode: Option<SchemaMode>,
-    /// Admission plugin that validates, modifies or rejects each event before the topic accepts it
-    #[arg(long, value_name = "NAME@VERSION")]
-    #[serde(skip)]
-    admission: Option<PluginVersion>,
-    /// Configuration of the admission plugin, as JSON or a JSON file
-    #[arg(long, value_name = "JSON|FILE")]
-    #[serde(skip)]
-    admission_config: Option<JsonArg>,
     /// Label, such as team=billing; repeatable. Labels do not affect behavior
     #[arg(long, value_name = "KEY=TEXT")]
     #[serde(skip)]
     label: Vec<Pair>,
+    #[command(flatten)]
+    #[serde(skip)]
+    admission: AdmissionOptions,
+    #[command(flatten)]
+    #[serde(skip)]
+    webhook: WebhookOptions,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
@@ -96,6 +97,7 @@ impl Resource for TopicConfig {
             "schema_mode",
             "admission",
             "admission_canary",
+            "webhook",
             "labels",
         ],
         columns: &[
@@ -115,25 +117,13 @@ impl Resource for TopicConfig {
     };
 
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
-        let admission = self.admission(&present["admission"]["plugin"])?;
+        let admission = self.admission.setting(&present["admission"])?;
         Ok(Fields::of(self)
             .with("retention_seconds", self.retention_seconds)
             .with("schema", self.schema.as_ref())
             .with("admission", admission)
+            .with("webhook", self.webhook.setting(&present["webhook"])?)
             .with("labels", labels(&self.label)))
-    }
-}
-
-impl TopicConfig {
-    /// The plugin that admits events; the part that is not given stays as it is `present`.
-    fn admission(&self, present: &Value) -> Result<Option<Value>, Usage> {
-        let (plugin, config) = (self.admission.as_ref(), self.admission_config.as_ref());
-        if plugin.is_none() && config.is_none() {
-            return Ok(None);
-        }
-        let sentence = "--admission-config requires --admission: the topic has no admission plugin";
-        let binding = binding(plugin, config, present).ok_or_else(|| Usage::new(sentence))?;
-        Ok(Some(json!({ "plugin": binding })))
     }
 }
 

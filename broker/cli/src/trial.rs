@@ -2,7 +2,7 @@
 //!
 //! The broker stores a guarded switch as the previous version with a canary of 100 %.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::stages;
 
@@ -41,8 +41,7 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
     };
     let stages = stages::of(&canary);
     if field == "admission_canary" {
-        let admission = stages.first().map(|it| json!({ "plugin": it }));
-        fields.insert("admission".to_owned(), json!(admission));
+        fields.insert("admission".to_owned(), stages::admission(stages));
         return;
     }
     if let Some(to) = canary.get("to") {

@@ -1,11 +1,12 @@
-//! Checks and encrypts the credentials of a push or link before they are stored.
+//! Checks and encrypts the credentials of a push, link or incoming webhook before they are stored.
 
 use millrace_model::config::link::Remote;
 use millrace_model::config::push::Headers;
 use millrace_model::config::push::Secret;
+use millrace_model::config::webhook::{IncomingWebhook, SECRETS, WebhookSecret};
 use millrace_model::{Push, limit};
 use millrace_service::{Service, ServiceError};
-use millrace_trust::{ClientTls, seal};
+use millrace_trust::{ClientTls, open, seal};
 
 /// Turns the header values that a client gave into their stored form. Call it after the URL is set,
 /// and before [`millrace_service::CatalogApi::put`], which reports invalid headers.
@@ -34,6 +35,35 @@ pub fn prepare_remote(service: &Service, remote: &mut Remote) -> Result<(), Serv
     let key = service.auth().sealing_keys().first().copied();
     remote.seal(|value| key.map(|key| seal(&key, value)));
     check_ca(remote.ca.as_deref(), "/remote/ca")
+}
+
+/// Prepares a topic's webhook as [`prepare_push`] does.
+///
+/// # Errors
+/// The problems of the webhook, whose secrets cannot be checked once they are encrypted.
+pub fn prepare_webhook(
+    service: &Service,
+    webhook: &mut IncomingWebhook,
+) -> Result<(), ServiceError> {
+    let mut secrets = webhook.secrets.iter().flatten();
+    if secrets.any(|it| matches!(it, WebhookSecret::Sealed { .. })) {
+        let detail = "each secret must be a string";
+        return Err(ServiceError::problem(SECRETS, "invalid_value", detail));
+    }
+    let problems = webhook.problems();
+    if !problems.is_empty() {
+        return Err(ServiceError::Problems(problems));
+    }
+    if let Some(key) = service.auth().sealing_keys().first() {
+        webhook.seal(key, seal);
+    }
+    Ok(())
+}
+
+/// The keys of a webhook's secrets that this node can read.
+pub(crate) fn webhook_keys(service: &Service, webhook: &IncomingWebhook) -> Vec<Vec<u8>> {
+    let keys = service.auth().sealing_keys();
+    webhook.keys(|sealed| keys.iter().find_map(|key| open(key, sealed)))
 }
 
 fn check_plain(values: Option<&Headers>, pointer: &str) -> Result<(), ServiceError> {

@@ -136,6 +136,17 @@ impl Service {
         Ok(self.with(self.context.metered(request).within(account)))
     }
 
+    /// This service for a verified webhook, which counts against its account's limits.
+    ///
+    /// # Errors
+    /// `rate_limited`, `quota_exceeded`.
+    pub fn for_webhook(&self, connection: &ClientConnection) -> Result<Self, ServiceError> {
+        let limited = quotas::of_account(&self.context.full_catalog(), self.context.account());
+        let limited = Vec::from_iter(limited);
+        let request = self.parts.quotas.admit(limited, connection)?;
+        Ok(self.with(self.context.metered(request)))
+    }
+
     /// This service for one step of a link, which counts against its account's `bytes_per_second`.
     #[must_use]
     pub fn for_link(&self, link: &Link) -> Self {

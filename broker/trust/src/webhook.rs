@@ -1,6 +1,7 @@
-//! Signatures of webhooks, as Standard Webhooks 1.0 has them (<https://www.standardwebhooks.com>).
+//! Signatures of webhooks. Outgoing ones follow <https://www.standardwebhooks.com>.
 
-use aws_lc_rs::hmac::{Context, HMAC_SHA256, Key};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::hmac::{Context, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256, HMAC_SHA512, Key};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
@@ -15,6 +16,45 @@ pub fn signature(keys: &[Vec<u8>], id: &str, timestamp: u64, body: &[u8]) -> Str
         format!("v1,{}", STANDARD.encode(context.sign()))
     });
     signed.collect::<Vec<_>>().join(" ")
+}
+
+/// The hash function of an HMAC.
+#[derive(Clone, Copy, Debug)]
+pub enum Hash {
+    /// SHA-1, which is still sound in an HMAC.
+    Sha1,
+    /// SHA-256.
+    Sha256,
+    /// SHA-512.
+    Sha512,
+}
+
+/// Whether one of `signatures` is the HMAC of the joined `parts` under one of `keys`.
+#[must_use]
+pub fn is_signed(hash: Hash, keys: &[Vec<u8>], parts: &[&[u8]], signatures: &[Vec<u8>]) -> bool {
+    let algorithm = match hash {
+        Hash::Sha1 => HMAC_SHA1_FOR_LEGACY_USE_ONLY,
+        Hash::Sha256 => HMAC_SHA256,
+        Hash::Sha512 => HMAC_SHA512,
+    };
+    keys.iter().any(|key| {
+        let mut context = Context::with_key(&Key::new(algorithm, key));
+        parts.iter().for_each(|part| context.update(part));
+        let expected = context.sign();
+        let is_right = |it: &Vec<u8>| verify_slices_are_equal(it, expected.as_ref()).is_ok();
+        signatures.iter().any(is_right)
+    })
+}
+
+/// The bytes of hexadecimal digits in either case.
+#[must_use]
+pub fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let (pairs, []) = text.as_bytes().as_chunks::<2>() else {
+        return None;
+    };
+    let digit = |it: u8| char::from(it).to_digit(16);
+    let byte = |[high, low]: &[u8; 2]| u8::try_from(digit(*high)? * 16 + digit(*low)?).ok();
+    pairs.iter().map(byte).collect()
 }
 
 #[cfg(test)]

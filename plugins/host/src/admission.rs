@@ -18,6 +18,7 @@ use crate::plan::planner::decide;
 use crate::plan::ready_admission::bind;
 use crate::plan::ready_route::Routes;
 use crate::rollout::backtest::costs;
+use crate::runtime::failure::Failure;
 
 /// Runs the topic's admission plugin, or the version on trial, on each event.
 ///
@@ -45,12 +46,13 @@ pub(crate) async fn run(
             comparison.add(chain, events, &verdicts, Check::Admission(check));
         }
         let admitted = events.iter().zip(verdicts).map(|(event, verdict)| {
-            let admitted = follow(event, verdict.said);
+            let shown = |failure| withheld(chain, verdict.stage, failure);
+            let admitted = follow(event, verdict.said, shown);
             let outcome = match admitted {
                 Ok(_) => Word::Delivered,
                 Err(_) => Word::Rejected,
             };
-            chain.count(0, outcome);
+            chain.count(verdict.stage, outcome);
             admitted
         });
         Ok::<Vec<_>, PlanError>(admitted.collect())
@@ -73,6 +75,14 @@ pub(crate) async fn run(
     let mut results = [present.into_iter(), new.into_iter()];
     let merged = sides.iter().map(|side| results[usize::from(*side)].next());
     Ok(merged.flatten().collect())
+}
+
+/// The failure of a stage as a publisher may see it.
+fn withheld(chain: &Chain, index: usize, mut failure: Failure) -> Failure {
+    if let Some(stage) = chain.stage(index) {
+        stage.withhold(&mut failure);
+    }
+    chain.blame(index, failure)
 }
 
 /// Runs two versions on retained events, in separate instances.

@@ -84,6 +84,8 @@ impl Watched {
             let hook = json!({"url": url, "secrets": secrets});
             self.operate(("PUT", "/v1/queues/hook"), &json!({"push": hook}));
             self.operate(("PUT", "/v1/notifiers/hook"), &json!({"webhook": hook}));
+            let incoming = json!({"scheme": "standard", "secrets": secrets});
+            self.operate(("PUT", "/v1/topics/hook"), &json!({"webhook": incoming}));
         }
         let chat = ("PUT", "/v1/notifiers/chat");
         assert_eq!(self.operate(chat, &json!({"slack": slack})), 400);

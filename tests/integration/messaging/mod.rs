@@ -8,6 +8,7 @@ pub(crate) mod fidelity;
 pub(crate) mod filters;
 pub(crate) mod flow_control;
 pub(crate) mod idempotency;
+pub(crate) mod incoming_webhooks;
 pub(crate) mod intake;
 pub(crate) mod kinds;
 pub(crate) mod leader_hint;

@@ -1,6 +1,7 @@
 //! A topic's admission plugin checks the events of every protocol.
 
 mod rollout;
+mod stages;
 
 use std::thread;
 use std::time::Duration;

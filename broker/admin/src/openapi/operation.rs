@@ -198,6 +198,11 @@ fn body(takes: Takes) -> Option<RequestBody> {
                 .content("application/octet-stream", bytes())
                 .build()
         }
+        Takes::Webhook => builder
+            .description(Some("The bytes that the sender has signed."))
+            .content(JSON, content(anything()))
+            .content("application/octet-stream", bytes())
+            .build(),
         Takes::Component => builder
             .content(WASM, bytes())
             .content("application/octet-stream", bytes())

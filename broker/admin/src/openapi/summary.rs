@@ -26,6 +26,7 @@ const SUMMARIES: &[(&str, &str)] = &[
     ("prepare", "Prepare a transaction"),
     ("promote", "Promote a canary or shadow"),
     ("publish", "Publish events to a topic"),
+    ("receive_webhook", "Publish a signed webhook delivery"),
     ("purge", "Delete all messages of a queue"),
     ("ready", "Check that the node can serve requests"),
     ("receive", "Lease messages"),

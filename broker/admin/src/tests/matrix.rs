@@ -24,6 +24,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("put_topic", &["topic:put topic/orders"]),
     ("delete_topic", &["topic:delete topic/orders"]),
     ("publish", &["topic:publish topic/orders"]),
+    ("receive_webhook", &[]),
     ("list_events", &["topic:peek topic/orders"]),
     ("get_event", &["topic:peek topic/orders"]),
     ("list_all_subscriptions", &["subscription:list subscription/*"]),
@@ -314,7 +315,11 @@ async fn whoever_has_no_good_token_gets_nothing_but_what_is_open() {
     ] {
         for route in routes::all() {
             let is_open = OPEN.contains(&route.id);
-            let expected = if is_open { "" } else { code };
+            let expected = match route.id {
+                "receive_webhook" => "invalid_signature",
+                _ if is_open => "",
+                _ => code,
+            };
             let answer = ask(&node, token, route).await;
             assert_eq!(answer.code(), expected, "{} with {token:?}", route.id);
         }

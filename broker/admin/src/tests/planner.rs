@@ -52,8 +52,7 @@ impl Router for TestPlanner {
         request: PlanRequest,
         _: Option<Arc<dyn TopicRules>>,
     ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
-        let admission = request.route.topic.settings.config.admission.as_ref();
-        let plugin = &admission.expect("else nobody asks").plugin;
+        let plugin = &request.route.topic.settings.config.stages()[0];
         let order = plugin.config.0["do"].as_str().unwrap_or_default();
         let admit = |event: &Event| match order {
             "reject" => {

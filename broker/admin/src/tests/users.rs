@@ -219,7 +219,11 @@ async fn a_user_without_policies_gets_nothing_from_any_route() {
     let token = token(&node, &[]).await;
     let mut others = codes(&node, &token).await;
     others.retain(|(id, code)| {
-        let expected = if OPEN.contains(id) { "" } else { "forbidden" };
+        let expected = match *id {
+            "receive_webhook" => "invalid_signature",
+            _ if OPEN.contains(id) => "",
+            _ => "forbidden",
+        };
         code != expected
     });
     assert_eq!(others, []);

@@ -105,6 +105,11 @@ impl Omissions {
                 add("the push headers of these queues", name);
             }
         }
+        for (name, topic) in &things["topics"] {
+            if topic["webhook"].is_object() {
+                add("the webhook secrets of these topics", name);
+            }
+        }
         for (name, notifier) in &things["notifiers"] {
             if notifier["webhook"].is_object() {
                 add(

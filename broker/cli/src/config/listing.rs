@@ -20,7 +20,7 @@ pub(super) const RESOURCE_POLICIES: [(&str, &str); 2] =
     [("queue_policies", "queues"), ("topic_policies", "topics")];
 
 /// The read-only fields that the broker adds to a configuration.
-const ADDED: [&str; 11] = [
+const ADDED: [&str; 12] = [
     "name",
     "version",
     "created_at",
@@ -32,6 +32,7 @@ const ADDED: [&str; 11] = [
     "fifo",
     "next_at",
     "has_policy",
+    "webhook_secrets",
 ];
 
 /// Configurations by kind and name; subscriptions by topic and name.

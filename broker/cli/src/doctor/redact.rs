@@ -22,19 +22,17 @@ pub(super) fn without_tokens(text: &str) -> String {
 /// Masks what may be secret, and drops what is an event: the configuration of plugins, the paths of
 /// endpoints and links, the data of a schedule.
 pub(super) fn mask(config: &mut Value) {
-    for plugin in [
-        "/plugin/config",
-        "/canary/plugin/config",
-        "/admission/plugin/config",
-        "/admission_canary/plugin/config",
-    ] {
-        if let Some(plugin) = config.pointer_mut(plugin) {
+    for holder in ["", "/canary", "/admission", "/admission_canary"] {
+        if let Some(plugin) = config.pointer_mut(&format!("{holder}/plugin/config")) {
             mask_values(plugin);
         }
-    }
-    for pipeline in ["/plugins", "/canary/plugins"] {
-        let stages = config.pointer_mut(pipeline).and_then(Value::as_array_mut);
-        let configs = stages.into_iter().flatten();
+        let list = if holder == "/admission" {
+            "then"
+        } else {
+            "plugins"
+        };
+        let stages = config.pointer_mut(&format!("{holder}/{list}"));
+        let configs = stages.and_then(Value::as_array_mut).into_iter().flatten();
         configs
             .filter_map(|stage| stage.get_mut("config"))
             .for_each(mask_values);
@@ -100,7 +98,7 @@ mod tests {
     #[test]
     fn secrets_and_events_stay_behind() {
         let mut config = json!({
-            "admission": {"plugin": {"config": {"key": "secret"}}},
+            "admission": {"plugin": {"config": {"key": "secret"}}, "then": [{"config": "secret"}]},
             "plugin": {"name": "p", "config": {"rules": [{"key": "secret", "strict": true}]}},
             "plugins": [{"name": "p", "config": {"key": "secret"}}],
             "canary": {"plugin": {"config": {"key": "secret"}}, "share_percent": 5},
@@ -114,7 +112,7 @@ mod tests {
         let text = config.to_string();
         assert!(!text.contains("secret"), "{text}");
         let masked = json!({
-            "admission": {"plugin": {"config": {"key": MASK}}},
+            "admission": {"plugin": {"config": {"key": MASK}}, "then": [{"config": MASK}]},
             "plugin": {"name": "p", "config": {"rules": [{"key": MASK, "strict": true}]}},
             "plugins": [{"name": "p", "config": {"key": MASK}}],
             "canary": {"plugin": {"config": {"key": MASK}}, "share_percent": 5},

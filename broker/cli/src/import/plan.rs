@@ -167,6 +167,9 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             );
         }
         "topics" => {
+            if config["webhook"].is_object() {
+                gap("topics", "the secret of its webhook: set it in the target");
+            }
             let had_trial = end_trial(config);
             if had_trial {
                 gap("topics", "its admission canary or shadow: deploy it again");

@@ -67,7 +67,7 @@ export const ofAdmission = (topic: Topic): Target => ({
   topic: topic.name,
   title: `${topic.name} (admission)`,
   version: topic.version,
-  stages: stages(topic.admission),
+  stages: [...stages(topic.admission), ...(topic.admission?.then ?? [])],
   canary: topic.admission_canary,
 })
 

@@ -83,6 +83,7 @@ export const TOPIC = {
     field('schema_mode', ['reject', 'warn']),
     field('schema', 'json'),
     field('admission', 'json'),
+    field('webhook', 'json'),
   ],
 } satisfies Record<string, Field[]>
 
@@ -99,6 +100,7 @@ const ADDED = [
   'topic',
   'next_at',
   'has_policy',
+  'webhook_secrets',
 ]
 
 /** The configuration in an answer, free to be changed. */

@@ -150,6 +150,12 @@ impl Route {
         self
     }
 
+    /// Takes a signed body from an unauthenticated sender, which gets no share of the budgets yet.
+    pub(crate) fn takes_webhook(mut self) -> Self {
+        self.takes = Takes::Webhook;
+        self.never_held_back()
+    }
+
     /// Takes a WebAssembly component.
     pub fn takes_component(mut self) -> Self {
         self.takes = Takes::Component;

@@ -48,6 +48,8 @@ pub enum Takes {
     Events,
     /// A WebAssembly component.
     Component,
+    /// A body whose signature is the request's only credential. The handler verifies it.
+    Webhook,
 }
 
 /// What an answer is when the request is not refused.

@@ -112,6 +112,8 @@ pub const CODES: &[Code] = &[
         .fix("`detail` lists the allowed values."),
     code(401, "invalid_credentials", "The token, or the access key that signed the request, is not valid.")
         .fix("Check whether the key was deleted or mistyped. `millrace key create USER` creates a new one."),
+    code(401, "invalid_signature", "The signature of a webhook is missing or wrong, or the topic accepts no webhooks.")
+        .fix("Check the URL, and compare the sender's scheme and secret with the topic's. `millrace topic show NAME` has the scheme, and the number of usable secrets."),
     code(401, "request_expired", "The request was signed too long ago, or the clock of the client is wrong.")
         .fix("Synchronize the clocks of client and broker: they may differ by a few minutes at most."),
     code(401, "unauthenticated", "Authentication required: the request has no token.")

@@ -25,6 +25,7 @@ use crate::http::options::{self, Cors};
 use crate::http::params::Params;
 use crate::http::route::{Handled, Route};
 use crate::http::router::Found;
+use crate::http::shape::Takes;
 use crate::http::state::GatewayState;
 use crate::http::{encoding, host, preauth, span};
 use crate::problem::{self, Failure};
@@ -77,7 +78,7 @@ where
         return Either::Right(Either::Left(Box::pin(delegate(reply, adapter, head))));
     }
     let response = match found {
-        Ok(Found::Route(route, params)) => match caller(&reply, &head) {
+        Ok(Found::Route(route, params)) => match caller(&reply, route, &head) {
             Ok(caller) => return Either::Left(enter(reply, route, params, (head, caller))),
             Err(failure) => reply.refused(&failure),
         },
@@ -131,7 +132,7 @@ async fn delegate(reply: Reply, adapter: Arc<dyn ProtocolAdapter>, head: Parts) 
 }
 
 /// Authenticates the caller, and refuses web pages that may not use the broker.
-fn caller(reply: &Reply, head: &Parts) -> Result<Caller, Failure> {
+fn caller(reply: &Reply, route: &Route, head: &Parts) -> Result<Caller, Failure> {
     let client = reply.exchange.client();
     // With HTTP/1, hyper has already refused an oversized head.
     if head.version == Version::HTTP_2 && client.preauth().is_some() {
@@ -143,6 +144,9 @@ fn caller(reply: &Reply, head: &Parts) -> Result<Caller, Failure> {
             let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
             return Err(unreadable(reply.gateway.config(), status));
         }
+    }
+    if matches!(route.takes, Takes::Webhook) {
+        return Ok(Caller::Known(Who::Nobody));
     }
     let is_open = token::is_open(head.uri.path());
     let caller = token::caller(&reply.gateway, client, head, is_open)?;

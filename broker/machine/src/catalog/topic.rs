@@ -22,13 +22,16 @@ impl Changing<'_> {
     pub(super) fn put_topic(
         &mut self,
         name: &Name,
-        (config, cause): (TopicConfig, Cause),
+        (mut config, cause): (TopicConfig, Cause),
         among: &[GroupId],
         expect: Expect,
     ) -> Changed {
         let before = self.catalog.topics.get(name).cloned();
         let present = before.as_ref().map(|route| &route.topic);
         check(expect, present.map(|topic| topic.settings.version))?;
+        if let Some(webhook) = &mut config.webhook {
+            webhook.inherit_secrets(present.and_then(|it| it.settings.config.webhook.as_deref()));
+        }
         if let Some(topic) = present
             && topic.settings.config == config
         {

@@ -1,13 +1,13 @@
 //! Random changes of the catalog: every invariant holds after each, rows alone are enough to go on,
 //! and a data group that adopts the news knows exactly the queues that there are.
 
+use millrace_model::config::admission::Admission;
 use millrace_model::config::guard::Guard;
 use millrace_model::config::plugin::{Description, PluginVersion, World as Kind};
 use millrace_model::config::queue::DeadLetter;
 use millrace_model::config::subscription::{
     Canary, Destination, Destinations, OnFailure, PluginBinding,
 };
-use millrace_model::config::topic::Admission;
 use millrace_model::document::JsonDocument;
 use millrace_model::jobs::cursor::Run;
 use millrace_model::log::command::{CatalogCommand, Expect};
@@ -83,9 +83,7 @@ fn proposal(command: &Do) -> Option<Proposal> {
             name: name('t', *topic),
             config: TopicConfig {
                 max_message_bytes: small.then_some(100),
-                admission: admission.map(|version| Admission {
-                    plugin: binding(version),
-                }),
+                admission: admission.and_then(|version| Admission::of(binding(version).into())),
                 ..TopicConfig::default()
             },
             expect,

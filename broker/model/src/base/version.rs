@@ -140,6 +140,10 @@ pub enum Feature {
     /// A queue can be paused and can limit its leases, a receive can limit each key, a fair queue
     /// shares a receive among its keys, and a nack can give a dead letter its reason.
     FlowControl,
+    /// A topic's admission can be a pipeline, and can have filters and transforms.
+    AdmissionPipelines,
+    /// A topic can accept signed webhooks.
+    IncomingWebhooks,
 }
 
 impl Feature {
@@ -156,7 +160,9 @@ impl Feature {
             | Self::VersionedDestinations
             | Self::RedoIds
             | Self::SchemaAnchors
-            | Self::FlowControl => FormatVersion(3),
+            | Self::FlowControl
+            | Self::AdmissionPipelines
+            | Self::IncomingWebhooks => FormatVersion(3),
             // This list is final since release 0.2.0.
             Self::CheckedTransactions
             | Self::BoundedOverflow

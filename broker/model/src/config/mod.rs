@@ -3,6 +3,7 @@
 //!
 //! It may use `jobs`, `messaging`, `base` and `limit`.
 
+pub mod admission;
 pub mod digest;
 pub mod guard;
 pub mod link;
@@ -14,3 +15,4 @@ pub mod queue;
 pub mod schedule;
 pub mod subscription;
 pub mod topic;
+pub mod webhook;

@@ -4,8 +4,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::base::labels::Labels;
+use crate::config::admission::{Admission, AdmissionFields};
 use crate::config::pipeline::{Fields, PluginBinding};
 use crate::config::subscription::Canary;
+use crate::config::webhook::IncomingWebhook;
 use crate::document::JsonDocument;
 use crate::limit;
 use crate::problem::{Problem, out_of_range};
@@ -57,39 +59,22 @@ pub struct TopicConfig {
     pub schema: Option<JsonDocument>,
     /// What happens when the data violates the schema.
     pub schema_mode: SchemaMode,
-    /// The plugin that checks each event before the topic accepts it.
+    /// The plugins that check or change each event before the topic accepts it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<AdmissionFields>)]
     pub admission: Option<Admission>,
-    /// Another admission plugin, or none, that handles a share of the events instead.
+    /// Other admission plugins, or none, that handle a share of the events instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub admission_canary: Option<Canary>,
+    /// Opens `POST /v1/topics/{topic}/webhook` to a sender that signs its requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub webhook: Option<Box<IncomingWebhook>>,
     /// Client-defined labels. The broker stores them and does not interpret them.
     #[serde(skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
     pub labels: Labels,
-}
-
-/// A plugin that validates, enriches or rejects a topic's events before the publisher gets a
-/// response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Admission {
-    /// The plugin; its world is `admission`.
-    pub plugin: PluginBinding,
-}
-
-impl Admission {
-    /// The problem of a version that has more than one plugin.
-    #[must_use]
-    pub fn problem<T>(version: &Fields<'_, T>) -> Option<Problem> {
-        let count = version.stages().len();
-        (count > 1).then(|| {
-            let detail = format!("a topic runs one admission plugin or none, got {count}");
-            let pointer = format!("{}/plugins", version.parent);
-            Problem::new(pointer, "out_of_range", detail)
-        })
-    }
 }
 
 /// The retention limits of a topic.
@@ -134,6 +119,7 @@ impl Default for TopicConfig {
             schema_mode: SchemaMode::default(),
             admission: None,
             admission_canary: None,
+            webhook: None,
             labels: Labels::default(),
         }
     }
@@ -177,7 +163,9 @@ impl TopicConfig {
         let schema = self.schema.iter();
         let schema = schema.filter_map(|it| it.depth_problem("/schema"));
         let found = out_of_range(checks).chain(schema).chain(admission);
-        let found = found.chain(self.canary_problems());
+        let version = self.admission.iter().filter_map(Admission::problem);
+        let found = found.chain(version).chain(self.canary_problems());
+        let found = found.chain(self.webhook.iter().flat_map(|it| it.problems()));
         found.chain(self.labels.problems()).collect()
     }
 
@@ -185,7 +173,7 @@ impl TopicConfig {
         let Some(canary) = &self.admission_canary else {
             return Vec::new();
         };
-        let mut problems = Vec::from_iter(Admission::problem(&canary.fields()));
+        let mut problems = Vec::new();
         if canary.migrates {
             let detail = "an admission plugin has no state to migrate";
             let code = "conflicting_settings";
@@ -212,14 +200,14 @@ impl TopicConfig {
         self.admission.is_some() || self.admission_canary.is_some()
     }
 
-    /// The current version of the admission: one plugin or none.
+    /// The current version of the admission.
     #[must_use]
     pub fn stages(&self) -> &[PluginBinding] {
         let admission = self.admission.as_ref();
-        admission.map_or(&[], |it| std::slice::from_ref(&it.plugin))
+        admission.map_or(&[], Admission::stages)
     }
 
-    /// The admission plugin, and the one on trial.
+    /// The admission plugins, and those on trial.
     pub fn all_plugins(&self) -> impl Iterator<Item = &PluginBinding> {
         let canary = self.admission_canary.iter().flat_map(Canary::stages);
         self.stages().iter().chain(canary)
@@ -227,13 +215,18 @@ impl TopicConfig {
 
     /// As [`Self::all_plugins`], each with its JSON Pointer.
     pub fn located_plugins(&self) -> impl Iterator<Item = (String, &PluginBinding)> {
-        let own = self.stages().iter();
-        let own = own.map(|plugin| ("/admission/plugin".to_owned(), plugin));
+        self.admission_versions().into_iter().flatten()
+    }
+
+    /// The stages of the current admission and of the one on trial, with their JSON Pointers.
+    #[must_use]
+    pub fn admission_versions(&self) -> [Vec<(String, &PluginBinding)>; 2] {
+        let own = self.admission.iter().flat_map(Admission::located);
         let canary = self.admission_canary.iter().map(|canary| Fields {
             parent: CANARY,
             ..canary.fields()
         });
-        own.chain(canary.flat_map(Fields::located))
+        [own.collect(), canary.flat_map(Fields::located).collect()]
     }
 
     /// The retention limits.
@@ -299,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn an_admission_canary_has_at_most_one_plugin_and_no_state() {
+    fn an_admission_canary_has_plugins_and_no_state() {
         let plugin = json!({"name": "gate", "version": "1"});
         let pointers = |canary: Value| {
             let problems = read(json!({ "admission_canary": canary })).problems();
@@ -307,7 +300,9 @@ mod tests {
         };
         assert!(pointers(json!({"plugin": plugin, "share_percent": 5})).is_empty());
         let two = json!({"plugins": [plugin, plugin], "share_percent": 5});
-        assert_eq!(pointers(two), ["/admission_canary/plugins"]);
+        assert!(pointers(two).is_empty());
+        let nine = json!({"plugins": vec![&plugin; 9], "share_percent": 5});
+        assert_eq!(pointers(nine), ["/admission_canary/plugins"]);
         let migrates = json!({"plugin": plugin, "share_percent": 0, "migrates": true});
         assert_eq!(pointers(migrates), ["/admission_canary/migrates"]);
         let none = json!({"plugins": [], "share_percent": 5});

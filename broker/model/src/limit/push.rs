@@ -32,3 +32,9 @@ pub const PUSH_ATTEMPTS_KEPT_MAX: usize = 10;
 
 /// Queues for which a node keeps push attempts.
 pub const PUSH_HISTORIES_MAX: usize = 4_096;
+
+/// Longest secret of an incoming webhook, and longest text among its settings, in bytes.
+pub const WEBHOOK_TEXT_BYTES_MAX: usize = 256;
+
+/// How far the signed time of an incoming webhook may be from the node's clock, in seconds.
+pub const WEBHOOK_AGE_SECONDS_MAX: u64 = 300;

@@ -134,6 +134,8 @@ pub enum Cause {
     FeedStalled,
     /// A topic refuses at least half of its events.
     PublishesRefused,
+    /// A topic refuses all deliveries to its webhook, because it has no usable secret.
+    WebhookClosed,
     /// A subscription has parked events.
     Parked,
     /// A plugin fails on events that are skipped or rejected.

@@ -9,6 +9,7 @@ use crate::base::name::Name;
 use crate::catalog::{
     FormerSubscription, Named, Ownership, Queue, Subscription, Topic, TopicRoute,
 };
+use crate::config::admission::Admission;
 use crate::config::link::LinkConfig;
 use crate::config::plugin::PluginVersion;
 use crate::config::queue::QueueConfig;
@@ -196,7 +197,7 @@ impl Names for PluginBinding {
 impl Names for TopicConfig {
     fn names(&mut self, change: Change<'_>) {
         let admission = self.admission.iter_mut();
-        admission.for_each(|it| it.plugin.names(change));
+        (admission.flat_map(Admission::stages_mut)).for_each(|plugin| plugin.names(change));
         let canary = self.admission_canary.iter_mut();
         (canary.flat_map(Canary::stages_mut)).for_each(|plugin| plugin.names(change));
     }

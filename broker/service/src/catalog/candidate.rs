@@ -85,7 +85,7 @@ impl CatalogApi<'_> {
         });
         let to = subscription.map(|own| &own.settings.config.to);
         let stages = subscription.map(|own| own.settings.config.stages());
-        let stages = stages.unwrap_or(std::slice::from_ref(present));
+        let stages = stages.unwrap_or(topic.settings.config.stages());
         let permissions = self.compare_permissions((stages, to), &wanted);
         Some(PermissionReport {
             permissions: permissions.await.ok()??,
@@ -316,8 +316,8 @@ fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
     last.or_else(|| {
         let mut topics = catalog.topics.values().map(|route| &*route.topic);
         topics.find_map(|topic| {
-            let admission = topic.settings.config.admission.as_ref()?;
-            (admission.plugin.name == *plugin).then_some((topic, None, &admission.plugin))
+            let mut stages = topic.settings.config.stages().iter();
+            Some((topic, None, stages.find(|it| it.name == *plugin)?))
         })
     })
 }

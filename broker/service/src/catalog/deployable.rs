@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::config::admission::Admission;
 use millrace_model::config::guard::Guard;
 use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
-use millrace_model::config::topic::Admission;
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::{Candidates, Cause, Deployment};
 use millrace_model::rollout::score::{DeploymentId, Score};
@@ -140,7 +140,6 @@ impl Deployable {
         inherited: &[PluginBinding],
     ) -> Result<Proposed, ServiceError> {
         let Some(subscription) = &self.subscription else {
-            ServiceError::check(Admission::problem(wanted).into_iter().collect())?;
             if to.is_some() {
                 let detail = "an admission plugin has no destinations";
                 return Err(ServiceError::problem("/to", "conflicting_settings", detail));
@@ -168,8 +167,7 @@ impl Deployable {
         }
     }
 
-    /// A copy with other versions, which is not stored yet. An admission takes at most one stage.
-    /// Without `to`, the destinations stay.
+    /// A copy with other versions, which is not stored yet. Without `to`, the destinations stay.
     pub(crate) fn with(
         &self,
         (pipeline, to): (Pipeline, Option<&Destinations>),
@@ -184,7 +182,7 @@ impl Deployable {
             config.normalize();
         } else {
             let config = &mut Arc::make_mut(&mut next.topic).settings.config;
-            config.admission = pipeline.into_fields().0.map(|plugin| Admission { plugin });
+            config.admission = Admission::of(pipeline);
             config.admission_canary = canary;
         }
         next

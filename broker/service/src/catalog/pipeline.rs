@@ -37,10 +37,16 @@ impl Proposed {
 
     /// A version whose stages are complete.
     pub(crate) fn of(fields: Fields<'_, PluginBinding>) -> Self {
+        Self::of_located(fields.located().collect())
+    }
+
+    /// As [`Self::of`], for stages with their JSON Pointers.
+    pub(crate) fn of_located(stages: Vec<(String, &PluginBinding)>) -> Self {
+        let (pointers, stages) = stages.into_iter().map(|(at, it)| (at, it.clone())).unzip();
         Self {
-            pipeline: fields.stages().into(),
+            pipeline: Pipeline(stages),
             to: None,
-            pointers: fields.located().map(|(pointer, _)| pointer).collect(),
+            pointers,
         }
     }
 

@@ -258,11 +258,15 @@ impl CatalogApi<'_> {
             .context
             .plugin(catalog, &binding.name, &binding.version)?;
         let world = version.description.world;
-        if (world == World::Admission) != to.is_none() {
-            let detail = format!(
-                "{name} is a plugin of the world {world}: topics use `admission` plugins, and \
-                 subscriptions use the other worlds"
-            );
+        let rule = match (world, to) {
+            (World::Admission, Some(_)) => Some("only a topic's admission can run it"),
+            (World::Router | World::Stateful, None) => {
+                Some("a topic's admission runs the worlds admission, filter and transform")
+            }
+            _ => None,
+        };
+        if let Some(rule) = rule {
+            let detail = format!("{name} is a plugin of the world {world}: {rule}");
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
         ServiceError::check(binding.problem("/plugin").into_iter().collect())?;

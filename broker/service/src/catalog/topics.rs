@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::Topic;
+use millrace_model::config::plugin::World;
+use millrace_model::config::webhook::{IncomingWebhook, SECRETS};
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::Cause;
-use millrace_model::{Catalog, Name, Pipeline, Refusal, TopicConfig, Versioned, problem};
+use millrace_model::{Catalog, Feature, Name, Pipeline, Refusal, TopicConfig, Versioned, problem};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::catalog::deployable::{Deployable, check_guard};
 use crate::catalog::phase;
-use crate::catalog::pipeline::check_admission_format;
+use crate::catalog::pipeline::{Proposed, check_admission_format};
 use crate::catalog::resource::{self, Change, NamedResource, Stored};
 use crate::{CatalogApi, Precondition, Principal, ServiceError, Span, schema};
 
@@ -83,7 +86,13 @@ impl NamedResource for Topic {
             .authorize_topic_effects(change.principal, catalog, change.name, config)
             .await?;
         change.api.check_admission(catalog, config).await?;
-        let Some(present) = Self::find(catalog, change.name.as_str()) else {
+        let present = Self::find(catalog, change.name.as_str());
+        if let Some(after) = &config.webhook {
+            let before = present.as_ref();
+            let before = before.and_then(|it| it.settings.config.webhook.as_deref());
+            check_webhook(change, catalog, before, after).await?;
+        }
+        let Some(present) = present else {
             return Ok(());
         };
         let versions = [&present.settings.config, config];
@@ -94,7 +103,7 @@ impl NamedResource for Topic {
         for (pointer, plugin) in new {
             let (api, topic) = (change.api, change.name.as_str());
             let checked = api.check_purity(change.principal, topic, None, plugin);
-            checked.await.map_err(|error| located(error, &pointer))?;
+            checked.await.map_err(|error| error.at_plugin(&pointer))?;
         }
         Ok(())
     }
@@ -190,7 +199,7 @@ impl CatalogApi<'_> {
         ServiceError::check(config.problems())
     }
 
-    /// Checks the admission plugin of a valid configuration, and the one on trial.
+    /// Checks the admission plugins of a valid configuration, and those on trial.
     pub(super) async fn check_admission(
         self,
         catalog: &Catalog,
@@ -200,16 +209,42 @@ impl CatalogApi<'_> {
             check_admission_format(catalog)?;
             check_guard(config.stages(), canary, "/admission_canary")?;
         }
-        let plugins: Vec<_> = config.located_plugins().collect();
-        for (pointer, plugin) in plugins {
-            let checked = self.check_plugin(catalog, plugin, None).await;
-            checked.map_err(|error| located(error, &pointer))?;
+        for version in config.admission_versions().map(Proposed::of_located) {
+            let stages = self.check_stages(catalog, &version, None).await?;
+            if stages.len() > 1 || stages.iter().any(|it| it.world != World::Admission) {
+                let what = "a filter, transform or pipeline at admission";
+                check_feature(catalog, Feature::AdmissionPipelines, what)?;
+            }
+            if config.content_deduplication && stages.iter().any(|it| it.world == World::Transform)
+            {
+                let detail = "events that differ only in what a transform at admission removes \
+                              would count as duplicates: give them a `deduplicationid` instead";
+                let (pointer, code) = ("/content_deduplication", "conflicting_settings");
+                return Err(ServiceError::problem(pointer, code, detail));
+            }
         }
         Ok(())
     }
 }
 
-/// Moves the pointers of an error from `/plugin` to the plugin's place in a topic.
-fn located(error: ServiceError, pointer: &str) -> ServiceError {
-    error.below(pointer.strip_suffix("/plugin").unwrap_or(pointer))
+/// Checks a new or changed webhook. Whoever chooses its secret, or what is signed, can publish.
+async fn check_webhook(
+    change: Change<'_>,
+    catalog: &Catalog,
+    before: Option<&IncomingWebhook>,
+    after: &IncomingWebhook,
+) -> Result<(), ServiceError> {
+    let mut after = after.clone();
+    after.inherit_secrets(before);
+    if before == Some(&after) {
+        return Ok(());
+    }
+    check_feature(catalog, Feature::IncomingWebhooks, "an incoming webhook")?;
+    let topic = Resource::Topic(change.name.as_str());
+    change.authorize(Action::Publish, topic).await?;
+    if after.secrets.is_none() && before.is_some_and(|it| it.secrets.is_some()) {
+        let detail = "another scheme needs its own secret";
+        return Err(ServiceError::problem(SECRETS, "missing_field", detail));
+    }
+    Ok(())
 }

@@ -45,7 +45,6 @@ pub(crate) type Limited = Vec<(Holder, RequestLimits)>;
 pub(crate) fn of(catalog: &Catalog, user: &Name, there: Account) -> Limited {
     let home = user.account().unwrap_or_default();
     let own = catalog.users.get(user).map(|it| it.settings.config.limits);
-    let shared = catalog.account(home).map(|it| it.limits.of_requests());
     let guest = (there != home).then(|| {
         let name = CollaboratorConfig::name_of(home, Account::split(user.as_str()).1);
         let entry = catalog.collaborators.get(&*there.full(&name))?;
@@ -54,8 +53,14 @@ pub(crate) fn of(catalog: &Catalog, user: &Name, there: Account) -> Limited {
     let set = |limits: Option<RequestLimits>| limits.filter(|it| !it.is_unlimited());
     let own = set(own).map(|it| (Holder::User(user.clone()), it));
     let guest = set(guest.flatten()).map(|it| (Holder::Collaborator(user.clone(), there), it));
-    let shared = set(shared).map(|it| (Holder::Account(home), it));
+    let shared = of_account(catalog, home);
     [own, guest, shared].into_iter().flatten().collect()
+}
+
+/// The limits that all requests of an account share, if it has any.
+pub(crate) fn of_account(catalog: &Catalog, account: Account) -> Option<(Holder, RequestLimits)> {
+    let limits = catalog.account(account)?.limits.of_requests();
+    (!limits.is_unlimited()).then_some((Holder::Account(account), limits))
 }
 
 /// How much of its limits each holder has used.

@@ -28,6 +28,7 @@ pub(crate) mod storage_quota;
 pub(crate) mod stream;
 pub(crate) mod transactions;
 mod transfer;
+mod webhook;
 
 use std::sync::Arc;
 

@@ -2,6 +2,7 @@
 
 mod instances;
 mod stateful;
+mod withheld;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -127,11 +128,13 @@ impl Binding {
         let account = account.unwrap_or_else(|| Arc::new(FuelAccount::new(None)));
         // The plugins of a subscription share its fuel account.
         let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
+        let withholds = withheld::applies(&version, owner.as_ref());
         let source = Source {
             plugin: plugin.clone(),
             subscription: owner.map(|owner| (owner.topic, owner.subscription)),
         };
-        let log = LogWriter::new(&shared.sandbox.log, source, Arc::clone(&stats));
+        let mut log = LogWriter::new(&shared.sandbox.log, source, Arc::clone(&stats));
+        log.withholds = withholds;
         Self {
             number: shared.number(),
             log: Arc::new(log),

@@ -23,6 +23,8 @@ pub(crate) struct LogWriter {
     source: Arc<Source>,
     stats: Arc<Stats>,
     allowance: Mutex<Allowance>,
+    /// Whether the lines of calls are replaced by a notice.
+    pub(crate) withholds: bool,
 }
 
 /// A token bucket of log lines.
@@ -45,6 +47,7 @@ impl LogWriter {
                 at: Instant::now(),
                 lost: 0,
             }),
+            withholds: false,
         }
     }
 
@@ -55,8 +58,13 @@ impl LogWriter {
 
     /// Writes the lines of one call, of which `lost` more were cut off. A loss is reported in a
     /// line of its own.
-    pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
+    pub(crate) fn write(&self, mut lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
         let Some(ring) = &self.ring else { return };
+        if self.withholds && !events.is_empty() {
+            let notice = "lines that a filter or transform logs at admission are withheld, since \
+                          they could quote an event: see them with `millrace plugin try`";
+            lines = vec![(Level::Info, notice.to_owned())];
+        }
         let called = Arc::new(CallEvents::with(events, &self.source));
         let wanted = lines.len();
         let (taken, lost_before, loses) = {

@@ -11,3 +11,8 @@ pub(crate) struct Owner {
     pub(crate) subscription: String,
     pub(crate) account: Arc<FuelAccount>,
 }
+
+impl Owner {
+    /// The subscription name of an admission in metrics and logs. No subscription can have it.
+    pub(crate) const ADMISSION: &str = "(admission)";
+}

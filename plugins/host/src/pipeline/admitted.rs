@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::messaging::output::content;
 use millrace_model::rollout::score::Score;
 use millrace_model::router::{Admitted, Rejection, TopicRules};
-use millrace_model::{Event, Timestamp};
+use millrace_model::{Event, Problem, Timestamp};
 
 use crate::call::binding::Verdict;
 use crate::output::edit;
@@ -13,22 +13,37 @@ use crate::pipeline::versions::Versions;
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 
-/// Applies the plugin's result to an event. Anything but an explicit acceptance refuses the event.
-pub(crate) fn follow(event: &Event, said: Result<Decision, Failure>) -> Admitted {
-    let changed = match said {
+const FILTERED: &str = "a plugin has no output for the event";
+
+/// Applies the result of an admission's plugins to an event. Anything but one output refuses it.
+/// `shown` is applied to the failures whose text comes from a plugin.
+pub(crate) fn follow(
+    event: &Event,
+    said: Result<Decision, Failure>,
+    shown: impl Fn(Failure) -> Failure,
+) -> Admitted {
+    let refused =
+        |code: &str, detail: &str| Err(Rejection::ByAdmission(Problem::new("", code, detail)));
+    let changed = match said.map_err(&shown) {
         Ok(Decision::Keep(true)) => return Ok(None),
         Ok(Decision::Refuse(why)) => return Err(Rejection::ByAdmission(why)),
         Ok(Decision::NoRoom) => return Err(Rejection::PlansTooLarge),
+        Ok(Decision::Keep(false)) => return refused("filtered", FILTERED),
         Ok(Decision::Outputs(outputs)) => match <[_; 1]>::try_from(outputs) {
+            Ok([output]) if !output.to.is_empty() || output.delay_ms.is_some() => Err(
+                Failure::contract("at admission, an output cannot have a destination or a delay"),
+            ),
             Ok([output]) if edit::is_untouched(&output) => return Ok(None),
-            Ok([output]) => edit::edited(event, output, None),
+            Ok([output]) => edit::edited(event, output, None).map_err(shown),
+            Err(outputs) if outputs.is_empty() => return refused("filtered", FILTERED),
             Err(_) => Err(Failure::contract(
-                "an admission plugin must return exactly one event",
+                "at admission, an event cannot have several outputs",
             )),
         },
-        Ok(Decision::Keep(false) | Decision::To(_) | Decision::Handled(..)) => {
-            Err(Failure::contract("the plugin is not an admission plugin"))
+        Ok(Decision::To(_) | Decision::Handled(..)) => {
+            Err(Failure::contract("the plugin cannot run at admission"))
         }
+        Err(it) if it.is_reported && !it.may_succeed => return refused(&it.code, &it.detail),
         Err(failure) => Err(failure),
     };
     changed.map(Some).map_err(|failure| {
@@ -47,7 +62,7 @@ pub(crate) struct AdmissionCheck {
 impl AdmissionCheck {
     /// As [`follow`], but an event that the topic's rules then refuse counts as refused.
     pub(crate) async fn result(&self, event: &Event, verdict: &Verdict) -> Admitted {
-        let changed = follow(event, verdict.said.clone())?;
+        let changed = follow(event, verdict.said.clone(), |failure| failure)?;
         let form = changed.as_ref().unwrap_or(event).clone();
         match self.rules.refusal(form).await {
             Some(problem) => Err(Rejection::ByAdmission(problem)),

@@ -4,6 +4,7 @@
 mod cost;
 mod flow;
 mod piece;
+mod unseen;
 
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ pub(crate) struct Chain {
     /// The display name of the version ([`label`]).
     pub(crate) label: String,
     site: Site,
+    /// Whether it is a topic's admission, and has a transform.
+    redacts: bool,
 }
 
 /// The parameters of one run of the stages.
@@ -68,7 +71,14 @@ impl Chain {
             stages: bound.collect::<Result<_, PlanError>>()?,
             label: label(stages),
             site,
+            redacts: false,
         })
+    }
+
+    /// Makes it a topic's admission. `has_transform` says whether a stage is of that world.
+    pub(crate) fn at_admission(mut self, has_transform: bool) -> Self {
+        self.redacts = has_transform;
+        self
     }
 
     /// Runs a version without a stateful stage, as [`Binding::run`] does.
@@ -117,12 +127,19 @@ impl Chain {
         run: Run<'_>,
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
-        match &self.stages[..] {
-            [] => Ok(vec![Verdict::of(Ok(Decision::Keep(true))); events.len()]),
-            [only] => run.stage(only, events, budget).await,
+        let mut verdicts = match &self.stages[..] {
+            [] => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
+            [only] => run.stage(only, events, budget).await?,
             // Boxed: a single plugin pays nothing for it.
-            _ => Box::pin(self.pipe(events, run, budget)).await,
+            _ => Box::pin(self.pipe(events, run, budget)).await?,
+        };
+        if self.redacts {
+            for (event, verdict) in events.iter().zip(&mut verdicts) {
+                unseen::refuse(event, verdict);
+                tokio::task::coop::consume_budget().await;
+            }
         }
+        Ok(verdicts)
     }
 
     /// Runs each stage once, on the outputs of the stage before it for all events.
@@ -184,6 +201,7 @@ impl Chain {
             stages: stages.collect(),
             label: self.label.clone(),
             site: self.site.clone(),
+            redacts: self.redacts,
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::Event;
 use millrace_model::catalog::{Catalog, Topic};
+use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::rollout::deployment::Deployment;
 use millrace_model::router::PlanError;
@@ -14,10 +15,6 @@ use crate::observe::owner::Owner;
 use crate::pipeline::chain::{Chain, Site};
 use crate::pipeline::comparison::Comparison;
 use crate::pipeline::versions::Versions;
-
-/// The subscription name of an admission plugin in metrics and logs. No real subscription can have
-/// this name.
-const ADMISSION: &str = "(admission)";
 
 /// The versions that admit events to a topic.
 pub(crate) struct ReadyAdmission {
@@ -55,7 +52,7 @@ impl ReadyAdmission {
         }
         let owner = Owner {
             topic: topic.name.to_string(),
-            subscription: ADMISSION.to_owned(),
+            subscription: Owner::ADMISSION.to_owned(),
             account: Arc::new(FuelAccount::new(None)),
         };
         let bind = |stages| bind(shared, topic, catalog, stages, Some(&owner)).map(Arc::new);
@@ -101,5 +98,9 @@ pub(crate) fn bind(
         subscription: topic.name.clone(),
         destinations: Vec::new(),
     };
-    Chain::new(shared, catalog, stages, site, owner)
+    let has_transform = stages.iter().any(|stage| {
+        let version = catalog.plugin(&stage.name, &stage.version);
+        version.is_some_and(|it| it.description.world == World::Transform)
+    });
+    Ok(Chain::new(shared, catalog, stages, site, owner)?.at_admission(has_transform))
 }

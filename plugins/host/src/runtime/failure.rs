@@ -28,6 +28,8 @@ pub(crate) struct Failure {
     pub(crate) may_succeed: bool,
     /// Whether a call for several events failed, so that this event may not be at fault.
     pub(crate) is_shared: bool,
+    /// Whether the plugin itself reported it.
+    pub(crate) is_reported: bool,
 }
 
 /// Why a call returned no result.
@@ -52,6 +54,7 @@ impl Failure {
             detail,
             may_succeed: false,
             is_shared: false,
+            is_reported: false,
         }
     }
 
@@ -88,6 +91,7 @@ impl Failure {
             detail: cut(&reason.detail, DETAIL_BYTES_MAX).to_owned(),
             may_succeed,
             is_shared: false,
+            is_reported: true,
         }
     }
 }

@@ -239,9 +239,9 @@ fn a_backtest_reports_refusals_failures_and_changes() {
     let printed = said(&broker, &line);
     assert!(printed.contains("were never stored"), "{printed}");
 
-    let two = json!({"plugins": [gate("1"), gate("2")]});
+    let nine = json!({"plugins": vec![gate("1"); 9]});
     for path in ["deployments", "backtests"] {
-        let problem = client.post(&at(path), &two).refused(422, "out_of_range");
+        let problem = client.post(&at(path), &nine).refused(422, "out_of_range");
         assert_eq!(problem["pointer"], "/plugins", "{problem}");
     }
     let reset = json!({"plugin": gate("2"), "state": "reset"});

@@ -1,5 +1,6 @@
 //! `/v1/topics`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -7,7 +8,9 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::http::query::{COUNTED, Param, Query, ranked_page};
 use millrace_gateway::http::shape::Shape;
+use millrace_gateway::prepare_webhook;
 use millrace_gateway::problem::Failure;
+use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig};
 use millrace_service::{Precondition, Ranking};
@@ -22,9 +25,19 @@ impl Kind for TopicConfig {
     const NAME: &'static str = "Topic";
     const PLACED: bool = true;
     const GUARDED: bool = true;
+    const OWN_FIELDS: &'static [&'static str] = &["webhook_secrets"];
 
     fn counters() -> Option<Shape> {
         Some(Shape::of::<TopicCounters>())
+    }
+
+    fn shown(&self) -> Cow<'_, Self> {
+        let mut shown = Cow::Borrowed(self);
+        if self.webhook.is_some() {
+            let webhook = shown.to_mut().webhook.iter_mut();
+            webhook.for_each(|it| it.secrets = None);
+        }
+        shown
     }
 }
 
@@ -41,11 +54,20 @@ impl Endpoint for Topic {
         let body = json::read(call).await?;
         let mut config = json::parse_config(&body, name, &TopicConfig::read_only())?;
         json::deprecated::translate_retention(&mut config, &body)?;
+        if let Some(webhook) = &mut config.webhook {
+            // Also for the stored secret, or the response would confirm a guess.
+            if webhook.secrets.is_some() {
+                let (auth, topic) = (call.service().auth(), Resource::Topic(name.as_str()));
+                auth.authorize(call.principal, Action::Publish, topic)
+                    .await?;
+            }
+            prepare_webhook(call.service(), webhook)?;
+        }
         Ok(config)
     }
 
-    async fn view<'a>(&'a self, _: &'a Call) -> View<'a, TopicConfig> {
-        View::of_topic(self)
+    async fn view<'a>(&'a self, call: &'a Call) -> View<'a, TopicConfig> {
+        View::of_topic(self, call)
     }
 
     async fn listed(call: &Call, query: &Query) -> Result<Vec<Arc<Self>>, Failure> {
@@ -69,7 +91,7 @@ impl Endpoint for Topic {
     }
 
     async fn show(&self, call: &Call, query: &Query) -> Reply {
-        let view = View::of_topic(self);
+        let view = View::of_topic(self, call);
         if !query.flag("usage") {
             return view.conditional_response(call);
         }

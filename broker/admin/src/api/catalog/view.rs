@@ -57,6 +57,9 @@ pub(crate) struct View<'a, T: Clone> {
     /// Of queues and topics: whether they have a policy of their own.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     has_policy: bool,
+    /// Of topics with a webhook: how many of its secrets this node can use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    webhook_secrets: Option<usize>,
 }
 
 impl<'a, T: Kind> View<'a, T> {
@@ -77,6 +80,7 @@ impl<'a, T: Kind> View<'a, T> {
             partitioning: None,
             next_at: None,
             has_policy: false,
+            webhook_secrets: None,
         }
     }
 
@@ -121,9 +125,12 @@ impl View<'_, ScheduleConfig> {
 
 impl<'a> View<'a, TopicConfig> {
     /// A topic.
-    pub(crate) fn of_topic(topic: &'a Topic) -> Self {
+    pub(crate) fn of_topic(topic: &'a Topic, call: &Call) -> Self {
         let mut view = Self::new(&topic.name, &topic.settings);
         view.has_policy = topic.policy.is_some();
+        let webhook = topic.settings.config.webhook.as_deref();
+        view.webhook_secrets =
+            webhook.map(|it| it.usable_secrets(&call.service().auth().sealing_keys()));
         view.group = Some(topic.group.0);
         view.moving = topic.moving.map(MoveView::new);
         view
@@ -226,6 +233,9 @@ impl<T: Kind> PartialSchema for View<'_, T> {
         }
         if T::OWN_FIELDS.contains(&"partitioning") {
             add("partitioning", PartitioningView::schema(), false);
+        }
+        if T::OWN_FIELDS.contains(&"webhook_secrets") {
+            add("webhook_secrets", number(0).into(), false);
         }
         Schema::Object(object).into()
     }

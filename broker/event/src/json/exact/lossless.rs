@@ -46,6 +46,20 @@ pub fn compact(json: &str) -> String {
     rewrite(json, |_| None)
 }
 
+/// Whether an object has two members with one name, of which parsers keep only one.
+#[must_use]
+pub fn repeats_a_name(json: &str) -> bool {
+    fn members(value: &Value) -> usize {
+        match value {
+            Value::Object(all) => all.len() + all.values().map(members).sum::<usize>(),
+            Value::Array(all) => all.iter().map(members).sum(),
+            _ => 0,
+        }
+    }
+    let written = rewrite(json, |_| Some(String::new())).matches(':').count();
+    value(json.as_bytes()).is_none_or(|it| members(&it) != written)
+}
+
 fn parse(json: &[u8], is_literal_number: fn(&str) -> bool) -> Option<Value> {
     let json = rewrite(std::str::from_utf8(json).ok()?, |token| {
         let is_literal = if token.starts_with('"') {

@@ -15,3 +15,4 @@ mod send;
 mod settle;
 mod stream;
 mod transaction;
+mod webhook;

@@ -7,7 +7,7 @@ use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
 
-pub(crate) use answer::{PublishAnswer, of_queue, respond};
+pub(crate) use answer::{PublishAnswer, of_queue, of_topic, respond};
 
 /// Publishes events to a topic.
 pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
@@ -28,7 +28,7 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     let published = service
         .messaging()
         .redact_published(call.principal, &topic, published.await?);
-    let response = respond(&published, decoded.is_batch, answer::of_topic)?;
+    let response = respond(&published, decoded.is_batch, of_topic)?;
     Ok(leader::name(
         service.context().topic_leader(&topic),
         response,

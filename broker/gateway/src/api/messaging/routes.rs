@@ -6,7 +6,7 @@
 use super::import::{self, ImportResponse, MessageImport, ParkedImport};
 use super::link::{self, LinkBatch};
 use super::publish::{self, PublishAnswer};
-use super::{maintenance, peek, receive, rewind, send, settle, stream, transaction};
+use super::{maintenance, peek, receive, rewind, send, settle, stream, transaction, webhook};
 use crate::http::page::Page;
 use crate::http::query::{Kind, Param};
 use crate::http::route::{ASK, Route, VERB, delete, get, post};
@@ -33,6 +33,7 @@ const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
 pub fn messaging_routes() -> Vec<Route> {
     vec![
         post("/v1/topics/{topic}/messages", "publish", publish::publish).query(&[EXPLAIN, ORDERED]).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
+        post("/v1/topics/{topic}/webhook", "receive_webhook", webhook::accept).takes_webhook().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         get("/v1/queues/{queue}/messages", "peek", peek::peek).query(peek::PEEK).gives::<Page<peek::PeekedMessage<'_>>>(200).refuses(ASK),
         post("/v1/queues/{queue}/messages", "send", send::send).query(&[ORDERED]).takes_events().gives::<PublishAnswer<'_>>(200).refuses(VERB),
         delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", maintenance::cancel).gives_nothing(204).refuses(CANCEL),

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
+use millrace_model::config::pipeline::PluginBinding;
+use millrace_model::config::plugin::World;
 use millrace_model::config::queue::Overflow;
-use millrace_model::config::subscription::Destination;
+use millrace_model::config::subscription::{Canary, Destination};
 use millrace_model::config::topic::SchemaMode;
 use millrace_model::{Data, Event, Refusal, Timestamp, limit};
 use serde_json::value::RawValue;
@@ -124,6 +126,22 @@ impl Messaging<'_> {
         };
         let route = lookup::topic(catalog, name.as_str())?;
         let config = &route.topic.settings.config;
+        let is_stage = |it: &PluginBinding| {
+            let version = catalog.plugin(&it.name, &it.version);
+            version.is_some_and(|it| it.description.world != World::Admission)
+        };
+        let canary = config.admission_canary.iter().filter(|it| !it.is_shadow());
+        let mut deciding = config
+            .stages()
+            .iter()
+            .chain(canary.flat_map(Canary::stages));
+        if deciding.any(is_stage) {
+            let detail = format!(
+                "topic {name} filters or transforms events before they are stored, but a \
+                 transaction would store the original: use a subscription's plugin instead"
+            );
+            return Err(ServiceError::problem("", "conflicting_settings", detail));
+        }
         if config.has_admission() {
             // The rules of the topic apply to the event that the plugin returns.
             return Ok(taken.stored);

@@ -78,7 +78,7 @@ impl Observe<'_> {
         let mut unexamined = 0;
         for (found, left) in <[Examined; 3]>::from(parts)
             .into_iter()
-            .chain([self.examine_topics(scope)])
+            .chain([self.examine_topics(scope), self.examine_webhooks(scope)])
         {
             findings.extend(found);
             unexamined += left;

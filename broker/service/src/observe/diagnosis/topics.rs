@@ -1,4 +1,4 @@
-//! The findings for topics that refuse most publishes.
+//! The findings for topics that refuse most publishes, or all webhooks.
 
 use std::cmp::Reverse;
 
@@ -53,6 +53,29 @@ impl Observe<'_> {
             found.with(fix).about(Object::Topic, name.as_str())
         });
         (found.collect(), refusing.len().saturating_sub(EXAMINED_MAX))
+    }
+
+    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> Examined {
+        let (auth, keys) = (self.auth(), self.auth().sealing_keys());
+        let topics = scope.catalog.topics.values().map(|it| &it.topic);
+        let mut closed = topics.filter(|topic| {
+            let webhook = topic.settings.config.webhook.as_ref();
+            webhook.is_some_and(|it| it.usable_secrets(&keys) == 0)
+                && auth.may_get(scope.principal, Resource::Topic(topic.name.as_str()))
+        });
+        let found = closed.by_ref().take(EXAMINED_MAX).map(|topic| {
+            let name = &topic.name;
+            let text = format!("topic {name} refuses all webhooks: it has no usable secret");
+            let fix = format!("Run `millrace topic update {name} --webhook-secret-file FILE`.");
+            let found = finding(
+                Cause::WebhookClosed,
+                Severity::Bad,
+                text,
+                Evidence::default(),
+            );
+            found.with(fix).about(Object::Topic, name.as_str())
+        });
+        (found.collect(), closed.count())
     }
 
     /// The settings by which a topic can refuse events.

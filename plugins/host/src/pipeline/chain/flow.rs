@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_model::Problem;
 use millrace_model::event::Event;
 use millrace_model::limit::{EVENT_FORMS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
 use millrace_model::messaging::state::Write;
@@ -42,6 +43,8 @@ enum Halt {
     Failed(Failure),
     /// The plugin's outputs cannot be used.
     Invalid(Failure),
+    /// An admission plugin has refused it.
+    Refused(Problem),
     /// The event must be planned again.
     NoRoom,
 }
@@ -211,7 +214,8 @@ impl<'e> EventRun<'e> {
         Ok(match verdict.said.map_err(Halt::Failed)? {
             Decision::Keep(true) => vec![Output::same(Vec::new())],
             Decision::To(names) if !names.is_empty() => vec![Output::same(names)],
-            Decision::Keep(false) | Decision::To(_) | Decision::Refuse(_) => Vec::new(),
+            Decision::Keep(false) | Decision::To(_) => Vec::new(),
+            Decision::Refuse(problem) => return Err(Halt::Refused(problem)),
             Decision::Outputs(outputs) => outputs,
             Decision::Handled(outputs, writes) => {
                 self.writes.extend(writes);
@@ -235,6 +239,7 @@ impl<'e> EventRun<'e> {
                 stage.stats().failed(&failure.code);
                 Err(failure)
             }
+            Halt::Refused(problem) => Ok(Decision::Refuse(problem)),
             Halt::NoRoom => Ok(Decision::NoRoom),
         };
     }

@@ -43,6 +43,7 @@ export const fields = {
     key_required: ['Key required', 'Events without a partition key are rejected.'],
     schema_mode: ['On schema violation', 'Reject the event, or accept it with a warning.'],
     schema: ['JSON Schema', 'The schema that the data of every event must match.'],
-    admission: ['Admission', 'A plugin that validates, modifies or rejects each event.'],
+    admission: ['Admission', 'Plugins that validate, modify or reject each event.'],
+    webhook: ['Incoming webhook', '{"scheme": "github", "secrets": ["…"]}'],
   },
 }

@@ -62,6 +62,7 @@ export const findings: Record<Cause, Words> = {
     title: 'Publishes are refused',
     why: `${some(it.messages ?? 0, 'event')} within ${age(it)}.${names(it) && ` Check ${names(it).replaceAll('`', '')}.`}`,
   }),
+  webhook_closed: () => ({ title: 'Webhooks are refused', why: 'The topic has no usable secret.' }),
   parked: (it) => ({
     title: `${some(it.messages ?? 0, 'event')} parked${it.cause ? `: ${it.cause}` : ''}`,
     why: 'Fix the cause, then redrive them.',

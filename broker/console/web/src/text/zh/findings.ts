@@ -52,6 +52,7 @@ export const findings: Record<Cause, Words> = {
     title: '发布被拒绝',
     why: `最近拒绝了 ${count(it)} 个事件。${names(it) && `请检查 ${names(it).replaceAll('`', '')}。`}`,
   }),
+  webhook_closed: () => ({ title: 'Webhook 被拒绝', why: '主题没有可用的密钥。' }),
   parked: (it) => ({
     title: `搁置了 ${count(it)} 个事件${it.cause ? `：${it.cause}` : ''}`,
     why: '排除原因后再重新投递。',

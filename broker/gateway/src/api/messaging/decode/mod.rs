@@ -5,7 +5,7 @@ pub(super) mod batch;
 mod binary;
 mod data;
 mod headers;
-mod plain;
+pub(super) mod plain;
 #[cfg(test)]
 mod tests;
 mod trace;

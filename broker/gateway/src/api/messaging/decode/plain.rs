@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millrace_model::event::media_type;
-use millrace_model::{Data, Event, limit};
+use millrace_model::{Data, Event, Timestamp, limit};
 use millrace_service::ServiceError;
 use uuid::Uuid;
 
@@ -28,23 +28,37 @@ pub(super) fn read(
     body: Bytes,
 ) -> Result<Event, ServiceError> {
     let now = call.service().context().clock().now();
-    // A malformed media type says nothing; the body is kept as it is.
-    let content_type = content_type(&call.head.headers)
-        .filter(|text| text.len() <= limit::ATTRIBUTE_BYTES_MAX && media_type::is_valid(text));
-    let data = data::read(content_type.as_deref(), body)?;
-    let content_type = match data {
-        Data::None => content_type,
-        _ => content_type.or_else(|| Some(UNKNOWN.to_owned())),
-    };
     let id = text_of(match instructions.options.deduplication {
         // A retry must get the id of the first attempt.
         Some(digests) => uuid::Builder::from_custom_bytes(digests.key).into_uuid(),
         None => call.service().context().entropy().uuid(now),
     });
+    let mut event = around(media_type(call), body, now)?;
+    (event.id, event.source, event.kind) = (id, place.to_owned(), KIND.to_owned());
+    Ok(event)
+}
+
+/// The media type of a request. A malformed one says nothing; the body is kept as it is.
+pub(crate) fn media_type(call: &Call) -> Option<String> {
+    content_type(&call.head.headers)
+        .filter(|text| text.len() <= limit::ATTRIBUTE_BYTES_MAX && media_type::is_valid(text))
+}
+
+/// An event with `body` as its data, and no id, source or type yet.
+///
+/// # Errors
+/// 400 `invalid_data`.
+pub(crate) fn around(
+    content_type: Option<String>,
+    body: Bytes,
+    now: Timestamp,
+) -> Result<Event, ServiceError> {
+    let data = data::read(content_type.as_deref(), body)?;
+    let content_type = match data {
+        Data::None => content_type,
+        _ => content_type.or_else(|| Some(UNKNOWN.to_owned())),
+    };
     Ok(Event {
-        id,
-        source: place.to_owned(),
-        kind: KIND.to_owned(),
         time: Some(rfc3339::text(now)),
         content_type,
         data,
