@@ -47,7 +47,9 @@ async fn refused(client: &Client<'_>, place: impl Fn(String) -> String) -> Vec<&
         let Ok(answer) = timeout(Duration::from_secs(1), asked).await else {
             continue;
         };
-        assert_ne!(answer.status, 401, "{}", route.id);
+        // A webhook has its signature as its only credential.
+        let is_unsigned = route.id == "receive_webhook";
+        assert_eq!(answer.status == 401, is_unsigned, "{}", route.id);
         if answer.code() == "forbidden" {
             refused.push(route.id);
         }
