@@ -210,3 +210,22 @@ test('the build names the import of a module of Node.js', async () => {
   await assert.rejects(bundled, /index.js:1: "node:fs" is a module of Node.js/);
   rmSync(folder, { recursive: true });
 });
+
+test('timers fire in order, once, and not before their event', () => {
+  class Reminder extends plugin('handle', (event, state) => {
+    const { key, ms } = event.json();
+    if (ms === undefined) state.cancelTimer(key);
+    else state.setTimer(key, event.acceptedAt.getTime() + ms, { ms });
+    return [];
+  }, { body: true }) {
+    onTimer(key, event) {
+      return [{ data: [key, event.json().ms] }];
+    }
+  }
+  const harness = new Harness(Reminder);
+  const timers = [['b', 20], ['a', 5], ['a', 20], ['c', 10], ['d', 21], ['c']];
+  for (const [key, ms] of timers) harness.run({ data: { key, ms } });
+  assert.equal(harness.run({ data: { key: 'e', ms: 0 } }).reject.code, 'bad_time');
+  const fired = (ms) => harness.advance(ms).map(({ outputs }) => outputs[0].data.join());
+  assert.deepEqual([fired(19), fired(1), fired(100)], [[], ['a,20', 'b,20'], ['d,21']]);
+});

@@ -1,6 +1,7 @@
 """What plugins can answer, and what the SDK makes of their mistakes."""
 
 import logging
+from datetime import timedelta
 from typing import Any
 from unittest import TestCase
 
@@ -166,3 +167,29 @@ class SdkTest(TestCase):
         self.assertEqual(counter.migrate({"a": 3, "b": 4}), {"state": {"all": 7}})
         self.assertEqual(counter.migrate({"a": 1, "odd": 1})["reject"]["code"], "odd_key")
         self.assertEqual(counter.run({})["outputs"][0]["data"], 8)
+
+
+class Reminder(Stateful):
+    description = Description("reminder", "1.0.0", "Sets the timers that events ask for.")
+    wishes = Wishes(body=True)
+
+    def handle(self, event, state):
+        key, ms = event.json()
+        if ms is None:
+            state.cancel_timer(key)
+        else:
+            state.set_timer(key, event.accepted_at + timedelta(milliseconds=ms), ms)
+        return []
+
+    def on_timer(self, key, event, state):
+        return [Output(data=f"{key},{event.json()}")]
+
+
+class Timers(TestCase):
+    def test_timers_fire_in_order_once_and_not_before_their_event(self):
+        harness = Harness(Reminder)
+        for timer in [("b", 20), ("a", 5), ("a", 20), ("c", 10), ("d", 21), ("c", None)]:
+            harness.run({"data": timer})
+        self.assertEqual(harness.run({"data": ["e", 0]})["reject"]["code"], "bad_time")
+        fired = [[it["outputs"][0]["data"] for it in harness.advance(ms)] for ms in (19, 1, 100)]
+        self.assertEqual(fired, [[], ["a,20", "b,20"], ["d,21"]])

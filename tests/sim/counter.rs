@@ -1,6 +1,6 @@
 //! A stand-in for a plugin that remembers: it counts the events of its subscription, and those of
 //! each key. What it makes of an event is called by the number of the event, and has the id of the
-//! event as its data.
+//! event as its data. It also sets a timer for each event, and counts how they fire.
 
 use std::sync::Arc;
 
@@ -9,9 +9,10 @@ use millrace_model::catalog::Subscription;
 use millrace_model::log::command::Park;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::memory::{Memory, Moved};
-use millrace_model::messaging::state::{Value, Write};
+use millrace_model::messaging::state::{Value, Write, Writes};
+use millrace_model::messaging::timer::{Attributes, Timer, TimerId};
 use millrace_model::router::{PlanError, Rejection};
-use millrace_model::{Event, Plan, PlanRequest, Timestamp};
+use millrace_model::{Event, Feature, Plan, PlanRequest, Timestamp};
 
 use crate::client::percent;
 use crate::places::COUNTED;
@@ -24,6 +25,15 @@ pub(crate) const ALL: &str = "all";
 
 /// How long the plugin remembers each event.
 const RECENT_MS: u64 = 2_000;
+
+/// How many timers were set, how many fired, and how many events or timers came out of order.
+pub(crate) const TIMERS: [&str; 3] = ["due/set", "due/fired", "due/misplaced"];
+
+/// The position in time of the last event or timer, outside replays.
+const CLOCK: &str = "due/clock";
+
+/// How long after its event a timer is due.
+const TIMER_MS: u64 = 700;
 
 /// Where the number of events stands that have the partition key of this one.
 pub(crate) fn key(id: &str) -> String {
@@ -49,6 +59,16 @@ pub(crate) async fn plan(
             break;
         }
         memory.begin(request.accepted_at);
+        let timed = keep_time(memory, event, &request).await;
+        timed.map_err(|Moved| PlanError::Overloaded)?;
+        if request.are_timers {
+            let writes = memory.end(true);
+            plans.push(Plan {
+                writes,
+                ..Plan::default()
+            });
+            continue;
+        }
         let counted = count(memory, event, request.accepted_at).await;
         let number = counted.map_err(|Moved| PlanError::Overloaded)?;
         let fails = fails();
@@ -65,6 +85,43 @@ pub(crate) async fn plan(
     let since = request.route.since;
     plans.iter_mut().for_each(|plan| plan.since = since);
     Ok(plans)
+}
+
+/// Sets the timer of an event or counts one that fires, and checks their order: a timer comes after
+/// the events before its time, and before all others. Only committed steps leave their findings.
+async fn keep_time(memory: &dyn Memory, event: &Event, request: &PlanRequest) -> Result<(), Moved> {
+    let (at, is_timer) = (request.accepted_at, request.are_timers);
+    let is_replayed = !is_timer && published_id(&event.id) != event.id;
+    if is_replayed || !request.catalog.has(Feature::Timers) {
+        return Ok(());
+    }
+    // Timers are even and events odd, so a timer comes first within a millisecond.
+    let (position, last) = (
+        2 * at.0 + u64::from(!is_timer),
+        number(memory, CLOCK).await?,
+    );
+    // The times of two events may go back when their topic moves.
+    let is_misplaced = position < last && (is_timer || last.is_multiple_of(2));
+    put(memory, CLOCK.to_owned(), position.to_string(), None).await?;
+    let [set, fired, misplaced] = TIMERS;
+    let counters = [if is_timer { fired } else { set }].into_iter();
+    for key in counters.chain(is_misplaced.then_some(misplaced)) {
+        let count = number(memory, key).await? + 1;
+        put(memory, key.to_owned(), count.to_string(), None).await?;
+    }
+    if !is_timer {
+        let (due, key) = (at.plus_ms(TIMER_MS), event.id.clone());
+        let timer = Timer::new(TimerId { due, key }, &Attributes::new(), &[]);
+        let written = memory.write_timer(timer.into_write()).await?;
+        written.expect("there is room for a few timers");
+    }
+    Ok(())
+}
+
+async fn number(memory: &dyn Memory, key: &str) -> Result<u64, Moved> {
+    let value = memory.get(vec![key.to_owned()]).await?.pop().flatten();
+    let text = value.map(|value| String::from_utf8_lossy(&value.bytes).into_owned());
+    Ok(text.map_or(0, |text| text.parse().expect("a number")))
 }
 
 /// Whether the plugin fails on an event, after it has changed the state.
@@ -116,7 +173,7 @@ fn failed(subscription: &Subscription) -> Plan {
 fn counted_as(
     number: u64,
     event: &Event,
-    writes: Vec<Write>,
+    writes: Writes,
     (request, subscription): (&PlanRequest, &Subscription),
 ) -> Plan {
     Plan {

@@ -7,6 +7,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::jobs::cursor::{Cursor, Replaying, Start};
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::messaging::state::StateSelection;
+use millrace_model::messaging::timer::IMPORT;
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
     Command, GroupId, PluginVersion, Proposal, Refusal, ReplicatedLog as _, Timestamp, TopicConfig,
@@ -77,7 +78,7 @@ fn put_plugin((plugin, world): (&str, World), version: &str) -> Proposal {
         uploaded_at: Timestamp(0),
         description: Description {
             world,
-            imports: Vec::new(),
+            imports: Vec::from_iter((world == World::Stateful).then(|| format!("{IMPORT}0"))),
             description: String::new(),
             config_schema: JsonDocument(serde_json::json!({})),
             destinations: Vec::new(),
@@ -194,11 +195,17 @@ impl Client {
         }
     }
 
-    /// How many events a subscription has still to come to; how it stands when there are none.
+    /// How many events and timers a subscription has still to come to; how it stands when there are none.
     pub(crate) async fn behind(&self, follower: &str) -> Option<u64> {
         let place = (PAST, follower);
         let (cursor, last) = self.service.jobs().cursor(CLIENT, place).await.ok()?;
-        let lag = cursor.lag(last);
+        let timers = self
+            .service
+            .jobs()
+            .timer_summary(CLIENT, place)
+            .await
+            .ok()?;
+        let lag = cursor.lag(last) + timers.size.keys;
         if lag == 0 {
             let wanted = StateSelection::Prefix {
                 prefix: String::new(),

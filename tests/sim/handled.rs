@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_tests::{Fact, History, Outcome};
 
-use crate::counter::{ALL, key, output, published_id};
+use crate::counter::{ALL, TIMERS, key, output, published_id};
 use crate::followers::FOLLOWERS;
 use crate::places::{COUNTED, PAST};
 use crate::received::id;
@@ -112,6 +112,12 @@ impl Followed {
         if end.missed > 0 {
             let missed = end.missed;
             return vec![format!("missed {missed} events that {PAST} has dropped")];
+        }
+        let [set, fired, misplaced] = TIMERS.map(|key| end.counts.get(key).copied().unwrap_or(0));
+        if set != fired || misplaced > 0 {
+            return vec![format!(
+                "set {set} timers and fired {fired}, {misplaced} out of order"
+            )];
         }
         if self.outputs.len() as u64 != end.handled() {
             // The history tells what did not come.

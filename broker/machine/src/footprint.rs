@@ -48,7 +48,7 @@ impl Machine<dyn Tables> {
             bytes += self.sampled((keys::PARKED, id.0), parked, self.parked.count(*id))?;
             if let Some(cursor) = self.cursors.get(*id) {
                 let next = cursor.migration.iter().map(|it| it.size);
-                let sizes = next.chain([cursor.state]);
+                let sizes = next.chain([cursor.state, self.timers_size(*id)]);
                 bytes += sizes.map(|it| it.bytes + it.keys * ROW_BYTES).sum::<u64>();
                 has_cursors = true;
             }

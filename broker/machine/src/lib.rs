@@ -44,6 +44,7 @@ mod salvage;
 mod scan;
 mod state;
 mod sweep;
+mod timers;
 mod topic_moves;
 mod topics;
 

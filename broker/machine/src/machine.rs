@@ -27,6 +27,7 @@ use crate::redos::Redos;
 use crate::redrives::Redrives;
 use crate::state::State;
 use crate::sweep::Sweeps;
+use crate::timers::Timers;
 use crate::topic_moves::TopicMoves;
 use crate::topics::Topics;
 
@@ -65,6 +66,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) redrives: Redrives,
     pub(crate) redos: Redos,
     pub(crate) cursors: Cursors,
+    pub(crate) timers: Timers,
     pub(crate) state_gaps: StateGaps,
     /// Last, so that the rules see all tables as `dyn Tables`.
     pub(crate) tables: T,
@@ -117,6 +119,7 @@ impl<T: Tables + 'static> Machine<T> {
             redrives: Redrives::open(&tables)?,
             redos: Redos::open(&tables)?,
             topic_moves: TopicMoves::open(&tables)?,
+            timers: Timers::open(&tables)?,
             state_gaps: StateGaps::default(),
             moves,
             cursors,
@@ -226,6 +229,7 @@ impl Machine<dyn Tables> {
         let topics = self.topics.finish(&mut self.tables, expiry_at)?;
         self.pass_dropped(&topics)?;
         self.cursors.finish(&mut self.tables);
+        self.timers.finish(&mut self.tables);
         self.parked.finish(&mut self.tables);
         self.outboxes.finish(&mut self.tables);
         self.inboxes.finish(&mut self.tables);
@@ -261,6 +265,7 @@ impl Machine<dyn Tables> {
         self.redrives = Redrives::open(&self.tables)?;
         self.redos = Redos::open(&self.tables)?;
         self.topic_moves = TopicMoves::open(&self.tables)?;
+        self.timers = Timers::open(&self.tables)?;
         self.state_gaps = StateGaps::default();
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Questions: answered from what is applied, between two batches.
 
+use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::query::Audit;
 use millrace_model::messaging::state::StateSelection;
 use millrace_model::{
@@ -115,6 +116,14 @@ impl Machine<dyn Tables> {
                 of_next,
                 wanted,
             } => self.state((*subscription, *step), *of_next, wanted),
+            Query::Timers {
+                subscription,
+                step,
+                wanted,
+            } => match self.cursor_at(*subscription, *step) {
+                Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
+                None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
+            },
             Query::Redos(of) => Ok(Answer::Redos(self.last_redos(*of))),
             Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
             Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
@@ -146,6 +155,11 @@ impl Machine<dyn Tables> {
         }))
     }
 
+    fn cursor_at(&self, id: SubscriptionId, step: Option<u64>) -> Option<&Cursor> {
+        let cursor = self.cursors.get(id);
+        cursor.filter(|it| step.is_none_or(|step| step == it.step))
+    }
+
     /// Reads the state of a subscription's plugin, or with `of_next` the state that a migration is
     /// building. Refused if `step` is given and the cursor is at another step.
     fn state(
@@ -154,9 +168,7 @@ impl Machine<dyn Tables> {
         of_next: bool,
         wanted: &StateSelection,
     ) -> Result<Answer, Fault> {
-        let cursor = self.cursors.get(subscription);
-        let cursor = cursor.filter(|it| step.is_none_or(|step| step == it.step));
-        let Some(cursor) = cursor else {
+        let Some(cursor) = self.cursor_at(subscription, step) else {
             return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
         };
         let migration = cursor.migration.as_ref();

@@ -88,15 +88,48 @@ pub(crate) fn expire(
     size: &mut Size,
     (at, changed): (Timestamp, usize),
 ) -> Result<(), Fault> {
-    let from = keys::value_expires(size.space, Timestamp(0), "");
-    let until = keys::value_expires(size.space, at.plus_ms(1), "");
-    let most = EXPIRED_MAX + 2 * changed;
-    for (row, _) in gaps.expiries.scan(tables, (&from, &until), most)? {
-        let key = keys::expiring_key(&row).ok_or_else(|| damaged("a value that expires"))?;
-        forget(tables, size, key)?;
-        gaps.values.removed(&keys::value(size.space, key));
+    for key in expiring(tables, gaps, (size.space, at), EXPIRED_MAX + 2 * changed)? {
+        forget(tables, size, &key)?;
+        gaps.values.removed(&keys::value(size.space, &key));
     }
     Ok(())
+}
+
+/// The first keys of a space that expire by `at`, in the order of time and key.
+pub(crate) fn expiring(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    (space, at): (u32, Timestamp),
+    most: usize,
+) -> Result<Vec<String>, Fault> {
+    let from = keys::value_expires(space, Timestamp(0), "");
+    let until = keys::value_expires(space, at.plus_ms(1), "");
+    let rows = gaps.expiries.scan(tables, (&from, &until), most)?;
+    let keys = rows.iter().map(|(row, _)| keys::expiring_key(row));
+    let keys: Option<_> = keys.map(|key| key.map(str::to_owned)).collect();
+    keys.ok_or_else(|| damaged("a value that expires"))
+}
+
+/// As [`expiring`], with the values. Also returns whether there may be more.
+pub(crate) fn earliest(
+    tables: &dyn Tables,
+    gaps: &StateGaps,
+    (space, at): (u32, Timestamp),
+    limit: u32,
+) -> Result<(Vec<Entry>, bool), Fault> {
+    let most = limit.min(limit::PAGE_ITEMS_MAX) as usize;
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for key in expiring(tables, gaps, (space, at), most)? {
+        if bytes >= LIST_BYTES_MAX {
+            return Ok((found, true));
+        }
+        let row = tables.get(&keys::value(space, &key))?;
+        let row = row.ok_or_else(|| damaged("a value that expires"))?;
+        bytes += row.len();
+        found.push((key, decode(&row)?));
+    }
+    let is_cut = found.len() == most;
+    Ok((found, is_cut))
 }
 
 /// Whether a key or prefix is short enough to be in a state. Plugins may ask for a text of any

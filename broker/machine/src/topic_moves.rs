@@ -35,6 +35,9 @@ pub(crate) struct Arrival {
     pub(crate) began_at: Timestamp,
     /// The owner of each state space of the source, and whether it is the space of a migration.
     pub(crate) spaces: BTreeMap<u32, (SubscriptionId, bool)>,
+    /// The owner of each space of the source that holds timers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) timer_spaces: BTreeMap<u32, SubscriptionId>,
     /// Catalog changes that wait for the rows.
     pub(crate) deferred: Vec<Change>,
 }

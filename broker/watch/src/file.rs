@@ -104,7 +104,7 @@ pub(crate) fn load(path: &Path, bytes_max: usize) -> io::Result<Past> {
 
 fn put_head(bytes: &mut Vec<u8>, past: &Past) {
     let mut put = |value: u64| bytes::put(bytes, value);
-    counts().for_each(&mut put);
+    counts().for_each(|(_, count)| put(count));
     put(past.known.len() as u64);
     for (first, last) in &past.known {
         put(*first);
@@ -115,11 +115,16 @@ fn put_head(bytes: &mut Vec<u8>, past: &Past) {
 }
 
 /// How many numbers the figures of each kind have. The header of released files omits links.
-fn counts() -> impl Iterator<Item = u64> {
+fn counts() -> impl Iterator<Item = (Object, u64)> {
     Object::ALL
         .into_iter()
         .filter(|it| *it != Object::Link)
-        .map(|object| with_figures!(object, F => <F as Figures>::COUNT as u64))
+        .map(|object| {
+            (
+                object,
+                with_figures!(object, F => <F as Figures>::COUNT as u64),
+            )
+        })
 }
 
 fn put_ring(bytes: &mut Vec<u8>, thing: StatsKey, ring: &Ring) {
@@ -177,7 +182,8 @@ impl Reader<'_> {
         )
     }
 
-    fn ring(&mut self) -> Option<(StatsKey, Ring)> {
+    /// `subscription_count` is how many numbers the file has for a subscription. Newer ones are 0.
+    fn ring(&mut self, subscription_count: usize) -> Option<(StatsKey, Ring)> {
         let (kind, id) = (self.number()?, self.number()?);
         let short = || u32::try_from(id).ok();
         let thing = match kind {
@@ -192,14 +198,21 @@ impl Reader<'_> {
             8 => StatsKey::Link(id),
             _ => return None,
         };
-        let count = thing.count();
+        let count = match thing {
+            StatsKey::Subscription(_) => subscription_count,
+            _ => thing.count(),
+        };
+        let padded = |mut numbers: Vec<u64>| {
+            numbers.resize(thing.count(), 0);
+            numbers
+        };
         let seen_at = self.number()?;
-        let now = self.numbers(count)?;
+        let now = padded(self.numbers(count)?);
         let (mut tiers, mut noted) = (Vec::new(), [None, None, None]);
         for noted in &mut noted {
             tiers.push(self.tier()?);
             if self.number()? == 1 {
-                *noted = Some(self.numbers(count)?.into());
+                *noted = Some(padded(self.numbers(count)?).into());
             }
         }
         let tiers = tiers.try_into().ok()?;
@@ -208,9 +221,14 @@ impl Reader<'_> {
 }
 
 fn read(reader: &mut Reader<'_>, mut past: Past) -> Option<Past> {
-    for count in counts() {
-        if reader.number()? != count {
-            return None;
+    let mut subscription_count = 0;
+    for (object, count) in counts() {
+        match (object, reader.number()?) {
+            (Object::Subscription, stored) if stored <= count => {
+                subscription_count = usize::try_from(stored).ok()?;
+            }
+            (_, stored) if stored == count => {}
+            _ => return None,
         }
     }
     for _ in 0..reader.number()? {
@@ -222,7 +240,7 @@ fn read(reader: &mut Reader<'_>, mut past: Past) -> Option<Past> {
     };
     past.away = past.gone;
     while !reader.0.is_empty() {
-        let (thing, ring) = reader.ring()?;
+        let (thing, ring) = reader.ring(subscription_count)?;
         past.bytes += ring.size();
         past.rings.insert(thing, Box::new(ring));
     }

@@ -12,7 +12,7 @@ use millrace_model::{Event, Name};
 
 use crate::call::shared::Shared;
 use crate::pipeline::admitted::{AdmissionCheck, follow, is_same_form};
-use crate::pipeline::chain::Chain;
+use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::{Check, Comparison};
 use crate::plan::planner::decide;
 use crate::plan::ready_admission::bind;
@@ -41,7 +41,13 @@ pub(crate) async fn run(
         if events.is_empty() {
             return Ok(Vec::new());
         }
-        let verdicts = decide(chain, events, accepted_at, None, &budget).await?;
+        let run = Run {
+            accepted_at,
+            memory: None,
+            audits: true,
+            are_timers: false,
+        };
+        let verdicts = decide(chain, events, run, &budget).await?;
         if let Some((comparison, check)) = compared.zip(check.clone()) {
             comparison.add(chain, events, &verdicts, Check::Admission(check));
         }
@@ -52,7 +58,7 @@ pub(crate) async fn run(
                 Ok(_) => Word::Delivered,
                 Err(_) => Word::Rejected,
             };
-            chain.count(verdict.stage, outcome);
+            chain.count(verdict.stage, outcome, false);
             admitted
         });
         Ok::<Vec<_>, PlanError>(admitted.collect())

@@ -145,6 +145,17 @@ typedef struct mr_entry {
  * There are no more when the answer is 0. */
 size_t mr_scan(mr_answer *answer, const char *prefix, const char *after, const mr_entry **entries);
 
+/* Timers by key, which are stored like changes of the state. A timer fires once, after all events
+ * accepted before its time and before all others: `mr_handle` gets an event with its data and time.
+ * `at_ms` must be later than the present event, and `data` may be NULL. Setting a key again
+ * replaces its timer. */
+void mr_set_timer(mr_answer *answer, const char *key, uint64_t at_ms, const char *data);
+void mr_cancel_timer(mr_answer *answer, const char *key);
+
+/* The key of the timer, if this is the event of one; otherwise NULL. The plugin must have asked for
+ * the attributes `type` and `subject`. */
+const char *mr_timer(const mr_event *event);
+
 /* What another version remembers under a key: for `ttl_ms` milliseconds, and for good if that is
  * 0. */
 typedef struct mr_old_entry {

@@ -1,13 +1,13 @@
 #!/usr/bin/env node
 // Makes a component of a plugin: millrace-plugin [SOURCE] [COMPONENT]
 import { existsSync } from 'node:fs';
-import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { pathToFileURL } from 'node:url';
 import { componentize } from 'componentize-qjs';
 import { bundle, polyfillsFor } from './bundle.js';
-import { functionsOf, methodOf, worldOf } from './component.js';
+import { functionsOf, hasTimers, methodOf, worldOf } from './component.js';
 
 /** The directory above a file that has the package.json, and so the `node_modules`. */
 function packageOf(file) {
@@ -20,13 +20,15 @@ function packageOf(file) {
 /** The module that the component is made of. A plugin that remembers gets its state. */
 function entry(Plugin, file, polyfills) {
   const state = "import * as store from 'millrace:plugin/state@0.1.0';";
+  const timers = "import * as timers from 'millrace:plugin/timers@0.1.0';";
   return `
     import { finishBuild } from './quickjs.js';
     ${polyfills.map((name) => `import '${name}';`).join('\n')}
     ${methodOf(Plugin) === 'handle' ? state : 'const store = undefined;'}
+    ${hasTimers(Plugin) ? timers : 'const timers = undefined;'}
     import { component } from './component.js';
     import Plugin from ${JSON.stringify(file)};
-    export const { ${functionsOf(Plugin).join(', ')} } = component(Plugin, store);
+    export const { ${functionsOf(Plugin).join(', ')} } = component(Plugin, store, timers);
     finishBuild();`;
 }
 
@@ -53,8 +55,11 @@ async function build(source, target, witPath) {
   globalThis.self ??= globalThis;
   const { default: Plugin } = await import(pathToFileURL(jsPath));
   const jsSource = await bundle(entry(Plugin, file, polyfillsFor(plugin)), root, jsPath);
-  const contract = fileURLToPath(new URL('../../wit', import.meta.url));
-  await cp(contract, join(witPath, 'deps/plugin'), { recursive: true });
+  const contract = await readFile(new URL('../../wit/plugin.wit', import.meta.url), 'utf8');
+  // The engine imports all of a world, and unused timers would still need consent and format 3.
+  const used = hasTimers(Plugin) ? contract : contract.replaceAll('import timers;', '');
+  await mkdir(join(witPath, 'deps/plugin'), { recursive: true });
+  await writeFile(join(witPath, 'deps/plugin/plugin.wit'), used);
   await writeFile(join(witPath, 'world.wit'), wit(worldOf(Plugin)));
   const options = { jsSource, jsPath, moduleRoot: root, witPath, world: 'plugin', sync: true };
   const { component } = await componentize(options);

@@ -30,6 +30,10 @@ export function methodOf(Plugin) {
 const migrates = (Plugin) =>
   methodOf(Plugin) === 'handle' && typeof Plugin.prototype.migrate === 'function';
 
+/** Whether a plugin has timers. Only then does its component import them. */
+export const hasTimers = (Plugin) =>
+  methodOf(Plugin) === 'handle' && typeof Plugin.prototype.onTimer === 'function';
+
 export const worldOf = (Plugin) =>
   migrates(Plugin) ? 'migrating' : METHODS[methodOf(Plugin)].world;
 
@@ -39,23 +43,27 @@ export const functionsOf = (Plugin) => {
   return migrates(Plugin) ? [...all, 'migrate'] : all;
 };
 
-/** The functions that a component exports. `store` has those of the state, for a plugin with one. */
-export function component(Plugin, store) {
+/** The functions that a component exports. `store` and `timers` are its imports, if it has them. */
+export function component(Plugin, store, timers) {
   const method = methodOf(Plugin);
   const { answer, failure } = METHODS[method];
   if (!Plugin.description) {
     throw new Error('a plugin says what it is: `static description = { name, version, summary }`');
   }
-  const state = store && new State(store);
+  const state = store && new State(store, timers);
   let plugin;
   let wishes;
-  let mediaTypeAt;
+  let names;
 
   function decide(event) {
     try {
-      const returned = plugin[method](new Event(wishes, event), state);
+      const attribute = (name) => event.attributes[names.indexOf(name)];
+      const returned =
+        timers && attribute('type') === 'millrace.timer'
+          ? plugin.onTimer(attribute('subject'), new Event(wishes, event), state)
+          : plugin[method](new Event(wishes, event), state);
       if (returned instanceof Promise) throw new TypeError(`${method} must not be async`);
-      return { tag: 'ok', val: answer(returned, event.attributes[mediaTypeAt]) };
+      return { tag: 'ok', val: answer(returned, attribute('datacontenttype')) };
     } catch (error) {
       return { tag: 'err', val: failure(expected(error)) };
     }
@@ -71,9 +79,9 @@ export function component(Plugin, store) {
         throw [{ pointer: error.pointer, message: error.message }];
       }
       wishes = { attributes: [], body: false, ...plugin.wishes };
-      const attributes = requested(method, wishes.attributes);
-      mediaTypeAt = attributes.indexOf('datacontenttype');
-      return { attributes, body: Boolean(wishes.body) };
+      const missing = ['type', 'subject'].filter((name) => !wishes.attributes.includes(name));
+      names = requested(method, timers ? [...wishes.attributes, ...missing] : wishes.attributes);
+      return { attributes: names, body: Boolean(wishes.body) };
     },
     [method]: store ? (event) => result(decide(event)) : (batch) => batch.map(decide),
     migrate(old) {

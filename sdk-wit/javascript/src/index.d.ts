@@ -65,6 +65,13 @@ export interface State {
   add(key: string, number?: number): number;
   /** All keys with this beginning in their order, with their values. */
   entries(prefix?: string): Iterable<[key: string, value: any]>;
+  /**
+   * Sets a timer, which replaces a pending one with this key. `at` must be later than the event; a
+   * number is milliseconds since 1970. `data` is any JSON value. The plugin must have `onTimer`.
+   */
+  setTimer(key: string, at: Date | number, data?: unknown): void;
+  /** Cancels the timer with this key, if it is pending. */
+  cancelTimer(key: string): void;
 }
 
 /** What another version of the plugin remembers under a key. */
@@ -98,6 +105,11 @@ export interface Transform extends Plugin {
 /** Makes events of an event as a transform does, and remembers what the events before have said. */
 export interface Stateful extends Plugin {
   handle(event: Event, state: State): Output[];
+  /**
+   * Called once for each timer, after all events accepted before its time and before all others.
+   * `event` has the timer's data, and its time as `acceptedAt`.
+   */
+  onTimer?(key: string, event: Event, state: State): Output[];
   /**
    * Has a deployment with `state: migrate`: called for each key that the version before remembers.
    * What it keeps in `state` is what the plugin remembers from then on. If it throws, the version

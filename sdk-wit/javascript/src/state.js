@@ -10,12 +10,19 @@ const REFUSALS = {
   'no-number': ['no_number', 'the value to add to is no number'],
 };
 
+const TIMER_REFUSALS = {
+  'bad-key': ['bad_key', "a timer's key has 1 to 256 bytes, and no control characters"],
+  'too-large': ['change_too_large', "the event's timers are too many or too large"],
+  full: ['state_full', 'the subscription has reached its limit of timers'],
+  'bad-time': ['bad_time', 'a timer must be later than its event, by at most 100 years'],
+};
+
 /** Makes a change, or fails the event. */
-function change(make) {
+function change(make, refusals = REFUSALS) {
   try {
     return make();
   } catch (error) {
-    const reason = REFUSALS[error.message];
+    const reason = refusals[error.message];
     throw reason ? new Reject(...reason) : error;
   }
 }
@@ -29,9 +36,28 @@ function text(key) {
 /** What a plugin remembers. `store` has the functions of the contract. */
 export class State {
   #store;
+  #timers;
 
-  constructor(store) {
+  constructor(store, timers) {
     this.#store = store;
+    this.#timers = timers;
+  }
+
+  setTimer(key, at, data) {
+    const ms = at instanceof Date ? at.getTime() : at;
+    if (!Number.isFinite(ms)) throw new TypeError("a timer's time must be a Date or a number");
+    const time = BigInt(Math.min(Math.max(Math.ceil(ms), 0), Number.MAX_SAFE_INTEGER));
+    const bytes = data === undefined ? new Uint8Array() : written(data);
+    change(() => this.#allowedTimers().set(text(key), time, bytes), TIMER_REFUSALS);
+  }
+
+  cancelTimer(key) {
+    change(() => this.#allowedTimers().cancel(text(key)), TIMER_REFUSALS);
+  }
+
+  #allowedTimers() {
+    if (this.#timers) return this.#timers;
+    throw new TypeError('a plugin with timers needs the method onTimer');
   }
 
   get(key) {

@@ -18,6 +18,8 @@ export class Harness {
   /** Throws what is wrong with the configuration, as a list. */
   constructor(Plugin: PluginClass, setup?: { config?: unknown; destinations?: string[] });
   run(event: TestEvent): Answer;
+  /** Advances the clock, which otherwise stands still, and returns the result of each timer. */
+  advance(ms: number): Answer[];
   /**
    * Has the plugin make its state of what another version remembers, values by key. Gives its new
    * state, or why it failed.

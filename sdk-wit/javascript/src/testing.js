@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { component, methodOf } from './component.js';
+import { component, hasTimers, methodOf } from './component.js';
 import { read, written } from './json.js';
-import { Store } from './store.js';
+import { Store, Timers } from './store.js';
 
 /** The answers, in the form that the files with cases have. */
 const ANSWERS = {
@@ -23,20 +23,37 @@ export class Harness {
   #wishes;
   #destinations;
   #store = new Store();
+  #timers = new Timers();
+  #now = BigInt(Date.UTC(2026, 0));
 
   constructor(Plugin, { config = {}, destinations = [] } = {}) {
     this.#method = methodOf(Plugin);
-    this.#plugin = component(Plugin, this.#method === 'handle' ? this.#store : undefined);
+    const store = this.#method === 'handle' ? this.#store : undefined;
+    this.#plugin = component(Plugin, store, hasTimers(Plugin) ? this.#timers : undefined);
     this.#destinations = destinations;
     this.#wishes = this.#plugin.configure({ config: JSON.stringify(config), destinations });
   }
 
   run(event) {
     const before = new Map(this.#store.values);
-    const answer = this.#checked(this.#decided(handed(event, this.#wishes)));
+    const pending = new Map(this.#timers.pending);
+    this.#timers.now = this.#now;
+    const answer = this.#checked(this.#decided(handed(event, this.#wishes, this.#now)));
     // Nothing that a failed event has changed is kept.
-    if (answer.reject) this.#store.values = before;
+    if (answer.reject) [this.#store.values, this.#timers.pending] = [before, pending];
     return answer;
+  }
+
+  advance(ms) {
+    const until = this.#now + BigInt(ms);
+    const answers = [];
+    for (let timer; (timer = this.#timers.take(until)); ) {
+      this.#now = timer.at;
+      const data = timer.data.length > 0 ? read(timer.data) : undefined;
+      answers.push(this.run({ type: 'millrace.timer', subject: timer.key, data }));
+    }
+    this.#now = until;
+    return answers;
   }
 
   migrate(old) {
@@ -88,11 +105,11 @@ export function testCases(Plugin, file) {
 }
 
 /** What the broker hands over of an event in CloudEvents JSON. */
-function handed(event, { attributes, body }) {
+function handed(event, { attributes, body }, acceptedAtMs) {
   const whole = { specversion: '1.0', id: '1', source: '/test', type: 'test', ...event };
   return {
     attributes: attributes.map((name) => (whole[name] == null ? null : String(whole[name]))),
-    acceptedAtMs: BigInt(Date.UTC(2026, 0)),
+    acceptedAtMs,
     body: body ? data(event) : null,
   };
 }

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from .instance import METHODS, kind_of
+from .instance import METHODS, has_timers, kind_of
 from .plugin import Migrating, Plugin
 
 SDK = Path(__file__).resolve().parents[1]
@@ -78,6 +78,10 @@ def main(module: str = "plugin", target: str = "plugin.wasm") -> None:
         Path(folder, "millrace_app.py").write_text(app)
         wit = Path(folder, "wit")
         shutil.copytree(WIT, wit / "deps/plugin")
+        if not has_timers(plugin):
+            # A component imports all of its world, and unused timers would still need format 3.
+            contract = wit / "deps/plugin/plugin.wit"
+            contract.write_bytes(contract.read_bytes().replace(b"import timers;", b""))
         (wit / "world.wit").write_text(WORLD % kind.__name__.lower())
         paths = ["-p", ".", "-p", str(SDK), "-p", folder]
         command = ["-q", "-d", str(wit), "-w", "plugin", "componentize", "millrace_app"]

@@ -15,7 +15,7 @@ from wit_world.imports import types as wit
 from . import entropy
 from .answer import SAME, Change, Output, text
 from .failure import Problem, Reject, Retry
-from .instance import METHODS, Forms, Instance, kind_of
+from .instance import METHODS, Forms, Instance, has_timers, kind_of
 from .plugin import Admission, Filter, Migrating, Plugin, Router, Stateful, Transform
 
 
@@ -26,6 +26,7 @@ def component(plugin: type[Plugin]) -> type:
     kind = kind_of(plugin)
     # Other kinds have no state, and their components not this module.
     store = import_module("wit_world.imports.state") if kind is Stateful else None
+    timers = import_module("wit_world.imports.timers") if has_timers(plugin) else None
 
     def describe(_: object) -> Any:
         said = plugin.description
@@ -38,7 +39,7 @@ def component(plugin: type[Plugin]) -> type:
         # Unlike the usual source, this one lets the broker reuse the instance.
         entropy.draw_from(insecure.get_insecure_random_bytes)
         try:
-            instance = Instance(plugin, setup.config, setup.destinations, FORMS, store)
+            instance = Instance(plugin, setup.config, setup.destinations, FORMS, store, timers)
         except Problem as problem:
             raise Err([wit.Problem(problem.pointer, problem.message)]) from problem
         return wit.Wishes(list(instance.wishes.attributes), instance.wishes.body)

@@ -26,6 +26,8 @@ METHODS: dict[type[Plugin], str] = {
 }
 """By which method the plugins of each kind decide."""
 
+TIMER_TYPE = "millrace.timer"
+
 WISHES_MAX = 64
 """The most attributes that a plugin may wish for."""
 
@@ -35,10 +37,15 @@ def kind_of(plugin: type[Plugin]) -> type[Plugin]:
     return next(kind for kind in METHODS if issubclass(plugin, kind))
 
 
+def has_timers(plugin: type[Plugin]) -> bool:
+    """Whether a plugin has timers. Only then does its component import them."""
+    return issubclass(plugin, Stateful) and plugin.on_timer is not Stateful.on_timer
+
+
 class Instance:
     """A configured plugin, which tells its answers in the form of whoever asks.
 
-    `store` has the functions of the state, for a plugin that remembers.
+    `store` and `timers` are the imports of a plugin that has them.
     """
 
     def __init__(
@@ -48,10 +55,15 @@ class Instance:
         destinations: Sequence[str],
         forms: Forms,
         store: Any = None,
+        timers: Any = None,
     ) -> None:
         made = plugin(json.loads(config), destinations)
         kind = kind_of(plugin)
         names = list(made.wishes.attributes)
+        self._timer_at = None
+        if timers is not None:
+            names += [name for name in ("type", "subject") if name not in names]
+            self._timer_at = (names.index("type"), names.index("subject"))
         # The encoding of new data depends on the media type.
         is_needed = kind not in (Filter, Router) and "datacontenttype" not in names
         if is_needed and len(names) < WISHES_MAX:
@@ -59,14 +71,24 @@ class Instance:
         self._media_type_at = names.index("datacontenttype") if "datacontenttype" in names else None
         self._plugin, self._kind, self.wishes = made, kind, Wishes(names, bool(made.wishes.body))
         self._decide, self._form = getattr(made, METHODS[kind]), forms[kind]
-        self._state = [State(store)] if kind is Stateful else []
+        self._state = [State(store, timers)] if kind is Stateful else []
 
     def decide(self, handed: Handed) -> Any:
         """The answer for one event. Raises `Reject` or `Retry`."""
         with failures():
-            result = self._decide(Event(self._plugin.wishes, handed), *self._state)
+            event, key = Event(self._plugin.wishes, handed), self._timer_key(handed)
+            if key is not None and isinstance(self._plugin, Stateful):
+                result: Any = self._plugin.on_timer(key, event, *self._state)
+            else:
+                result = self._decide(event, *self._state)
             at = self._media_type_at
             return self._form(self._encoded(result, None if at is None else handed.attributes[at]))
+
+    def _timer_key(self, handed: Handed) -> str | None:
+        if self._timer_at is None:
+            return None
+        kind, subject = (handed.attributes[at] for at in self._timer_at)
+        return subject if kind == TIMER_TYPE else None
 
     def _encoded(self, result: Any, media_type: str | None) -> Any:
         if self._kind is Filter:

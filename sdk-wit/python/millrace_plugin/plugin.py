@@ -79,6 +79,13 @@ class Stateful(Plugin):
     def handle(self, event: Event, state: State) -> Iterable[Output]:
         """What is delivered in place of the event. Without any output, the event is dropped."""
 
+    def on_timer(self, key: str, event: Event, state: State) -> Iterable[Output]:
+        """Called once for each timer, after all events accepted before its time and before all
+        others. `event` has the timer's data, and its time as `accepted_at`. Override it to use
+        `State.set_timer`.
+        """
+        raise NotImplementedError
+
 
 class Migrating(Stateful):
     """A `Stateful` whose state has another form than that of the version before.

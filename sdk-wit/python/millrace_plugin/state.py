@@ -1,8 +1,9 @@
 """What a plugin remembers."""
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, TypeVar
 
 from .answer import written
@@ -17,6 +18,13 @@ REFUSALS = {
     "NO_NUMBER": ("no_number", "the value to add to is no number"),
 }
 """Why the broker does not keep a change: the codes and details that the event fails with."""
+
+TIMER_REFUSALS = {
+    "BAD_KEY": ("bad_key", "a timer's key has 1 to 256 bytes, and no control characters"),
+    "TOO_LARGE": ("change_too_large", "the event's timers are too many or too large"),
+    "FULL": ("state_full", "the subscription has reached its limit of timers"),
+    "BAD_TIME": ("bad_time", "a timer must be later than its event, by at most 100 years"),
+}
 
 
 @dataclass(frozen=True)
@@ -36,8 +44,8 @@ class State:
     Values are all that JSON can have.
     """
 
-    def __init__(self, store: Any) -> None:
-        self._store = store
+    def __init__(self, store: Any, timers: Any = None) -> None:
+        self._store, self._timers = store, timers
 
     def get(self, key: str, default: Any = None) -> Any:
         """The value of a key, or `default` when there is none."""
@@ -63,15 +71,37 @@ class State:
             yield from ((entry.key, json.loads(entry.value)) for entry in page)
             page = self._store.scan(prefix, page[-1].key, 1000)
 
-    def _change(self, make: Callable[[], T]) -> T:
+    def set_timer(self, key: str, at: datetime, data: Any = None) -> None:
+        """Sets a timer, which replaces a pending one with this key.
+
+        `at` must be later than the event. The plugin must have `on_timer`.
+        """
+        if not isinstance(at, datetime) or at.utcoffset() is None:
+            raise TypeError("a timer's time must be a datetime with a time zone")
+        at_ms = max(round(at.timestamp() * 1000), 0)
+        body = b"" if data is None else written(data)
+        self._change(lambda: self._allowed_timers().set(_key(key), at_ms, body), TIMER_REFUSALS)
+
+    def cancel_timer(self, key: str) -> None:
+        """Cancels the timer with this key, if it is pending."""
+        self._change(lambda: self._allowed_timers().cancel(_key(key)), TIMER_REFUSALS)
+
+    def _allowed_timers(self) -> Any:
+        if self._timers is None:
+            raise TypeError("a plugin with timers needs the method on_timer")
+        return self._timers
+
+    def _change(
+        self, make: Callable[[], T], refusals: Mapping[str, tuple[str, str]] = REFUSALS
+    ) -> T:
         try:
             return make()
         except Exception as error:
             # The broker's refusal is the value of an error that only components have.
             refusal = getattr(getattr(error, "value", None), "name", "")
-            if refusal not in REFUSALS:
+            if refusal not in refusals:
                 raise
-            raise Reject(*REFUSALS[refusal]) from error
+            raise Reject(*refusals[refusal]) from error
 
 
 def _key(key: object) -> str:

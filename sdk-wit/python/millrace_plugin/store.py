@@ -1,6 +1,9 @@
 """The state of a plugin under tests, with the functions of the contract."""
 
+import unicodedata
 from types import SimpleNamespace
+
+TIMER_MS_MAX = 100 * 365 * 86_400_000
 
 
 class RefusedError(Exception):
@@ -41,3 +44,34 @@ class Store:
     def scan(self, prefix: str, after: str | None, limit: int) -> list[SimpleNamespace]:
         keys = sorted(key for key in self.values if key.startswith(prefix) and key > (after or ""))
         return [SimpleNamespace(key=key, value=self.values[key]) for key in keys[:limit]]
+
+
+class Timers:
+    """Pending timers: the due time and data by key."""
+
+    def __init__(self, now_ms: int) -> None:
+        self.pending: dict[str, tuple[int, bytes]] = {}
+        self.now_ms = now_ms
+
+    def set(self, key: str, at_ms: int, data: bytes) -> None:
+        if not 1 <= at_ms - self.now_ms <= TIMER_MS_MAX:
+            raise RefusedError("BAD_TIME")
+        if len(data) > 64 * 1024:
+            raise RefusedError("TOO_LARGE")
+        self.cancel(key)
+        self.pending[key] = (at_ms, data)
+
+    def cancel(self, key: str) -> None:
+        has_control = any(unicodedata.category(one) == "Cc" for one in key)
+        if has_control or not 1 <= len(key.encode()) <= 256:
+            raise RefusedError("BAD_KEY")
+        self.pending.pop(key, None)
+
+    def take(self, until_ms: int) -> tuple[str, bytes] | None:
+        """Removes the first timer that is due by then, and moves the clock to its time."""
+        due = [(at_ms, key) for key, (at_ms, _) in self.pending.items() if at_ms <= until_ms]
+        if not due:
+            self.now_ms = until_ms
+            return None
+        self.now_ms, key = min(due)
+        return key, self.pending.pop(key)[1]

@@ -13,9 +13,9 @@ from unittest import TestCase
 from .answer import SAME, Change, Output, written
 from .event import Handed
 from .failure import Reject, Retry
-from .instance import Forms, Instance
+from .instance import TIMER_TYPE, Forms, Instance, has_timers
 from .plugin import Admission, Filter, Plugin, Router, Stateful, Transform, Wishes
-from .store import Store
+from .store import Store, Timers
 
 USUAL = {"specversion": "1.0", "id": "1", "source": "/test", "type": "test"}
 """Attributes that an event has if a test does not say otherwise."""
@@ -33,22 +33,33 @@ class Harness:
     def __init__(
         self, plugin: type[Plugin], config: Any = None, destinations: Sequence[str] = ()
     ) -> None:
-        self._store = Store()
+        self._store, self._timers = Store(), Timers(ACCEPTED_AT_MS)
         config = json.dumps(config or {})
-        self._instance = Instance(plugin, config, destinations, FORMS, self._store)
+        timers = self._timers if has_timers(plugin) else None
+        self._instance = Instance(plugin, config, destinations, FORMS, self._store, timers)
         self._destinations = destinations
 
     def run(self, event: dict[str, Any]) -> dict[str, Any]:
         """The answer of the plugin for this event."""
-        before = dict(self._store.values)
+        before = dict(self._store.values), dict(self._timers.pending)
+        given = handed(event, self._instance.wishes)
+        given.accepted_at_ms = self._timers.now_ms
         try:
-            answer: dict[str, Any] = self._instance.decide(handed(event, self._instance.wishes))
+            answer: dict[str, Any] = self._instance.decide(given)
             self._check(answer)
         except (Reject, Retry) as failure:
             # Nothing that a failed event has changed is kept.
-            self._store.values = before
+            self._store.values, self._timers.pending = before
             return {"reject": vars(failure)}
         return answer
+
+    def advance(self, ms: int) -> list[dict[str, Any]]:
+        """Advances the clock, which otherwise stands still. Returns the result of each timer."""
+        until_ms, answers = self._timers.now_ms + ms, []
+        while timer := self._timers.take(until_ms):
+            body = {"data": json.loads(timer[1])} if timer[1] else {}
+            answers.append(self.run({"type": TIMER_TYPE, "subject": timer[0]} | body))
+        return answers
 
     def migrate(self, old: Mapping[str, Any]) -> dict[str, Any]:
         """Has the plugin make its state of what another version remembers, values by key.

@@ -95,6 +95,7 @@ pub mod migrating {
             "millrace:plugin/types@0.1.0": super::filter::millrace::plugin::types,
             "millrace:plugin/log@0.1.0": super::filter::millrace::plugin::log,
             "millrace:plugin/state@0.1.0": super::stateful::millrace::plugin::state,
+            "millrace:plugin/timers@0.1.0": super::stateful::millrace::plugin::timers,
         },
     });
 }

@@ -5,6 +5,9 @@ use serde::de::DeserializeOwned;
 use crate::bindings::filter::millrace::plugin::types::Event as Handed;
 use crate::{Failure, Wishes};
 
+/// The `type` of a timer's event.
+pub(crate) const TIMER_TYPE: &str = "millrace.timer";
+
 /// One event, reduced to what the plugin's [`Wishes`] asked for.
 #[derive(Clone, Copy, Debug)]
 pub struct Event<'a> {
@@ -38,6 +41,14 @@ impl<'a> Event<'a> {
     #[must_use]
     pub fn attribute_at(&self, position: usize) -> Option<&'a str> {
         self.handed.attributes.get(position)?.as_deref()
+    }
+
+    /// The key of the timer, if this is the event of one. Needs
+    /// [`Wishes::with_timers`].
+    #[must_use]
+    pub fn timer(&self) -> Option<&'a str> {
+        let is_timer = self.attribute("type") == Some(TIMER_TYPE);
+        self.attribute("subject").filter(|_| is_timer)
     }
 
     /// Milliseconds since 1970 UTC at which the broker took the event in.

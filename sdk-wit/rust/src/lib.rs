@@ -63,6 +63,7 @@ mod router;
 pub mod state;
 mod stateful;
 pub mod testing;
+pub mod timers;
 mod transform;
 mod wishes;
 

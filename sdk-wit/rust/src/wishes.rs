@@ -38,6 +38,13 @@ impl Wishes {
         }
     }
 
+    /// The same wishes, and the attributes that [`Event::timer`](crate::Event::timer) reads.
+    #[must_use]
+    pub fn with_timers(self) -> Self {
+        let names = self.attributes.iter().map(String::as_str);
+        Self::attributes(names.chain(["type", "subject"])).with_body(self.body)
+    }
+
     /// The same wishes, and the body when `wanted`.
     #[must_use]
     pub fn with_body(mut self, wanted: bool) -> Self {

@@ -9,3 +9,4 @@ pub(crate) mod parked;
 pub(crate) mod pipelines;
 pub(crate) mod safety;
 pub(crate) mod states;
+pub(crate) mod timers;

@@ -33,6 +33,20 @@ pub(crate) enum StateVerb {
         #[command(flatten)]
         list: ListArgs,
     },
+    /// List the pending timers
+    Timers {
+        #[command(flatten)]
+        on: Target,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Cancel a pending timer
+    CancelTimer {
+        #[command(flatten)]
+        on: Target,
+        /// Key of the timer
+        key: String,
+    },
     /// Show the value of a key
     Get {
         #[command(flatten)]
@@ -40,11 +54,11 @@ pub(crate) enum StateVerb {
         /// Key to look up
         key: String,
     },
-    /// Print all keys as JSON Lines, in the format that `import` reads
+    /// Print all keys and timers as JSON Lines, in the format that `import` reads
     ///
     /// Pause the subscription first to get a consistent snapshot.
     Export(Target),
-    /// Set keys from a file
+    /// Set keys and timers from a file
     ///
     /// Pause the subscription first, or the plugin may see a partial import.
     Import {
@@ -52,11 +66,11 @@ pub(crate) enum StateVerb {
         on: Target,
         /// File in the format of `export`
         file: PathBuf,
-        /// Delete all other keys
+        /// Delete all other keys and timers
         #[arg(long)]
         reset: bool,
     },
-    /// Delete all keys
+    /// Delete all keys and timers
     Reset(Target),
 }
 
@@ -68,6 +82,27 @@ impl StateVerb {
             Self::List { on, list } => {
                 let empty = "the plugin's state is empty";
                 list.run(client, out, endpoint(&on), &COLUMNS, empty).await
+            }
+            Self::Timers { on, list } => {
+                let page = client.get(list.query(timers(endpoint(&on)))).await?;
+                let columns = ["key", "due_at", "value", "value_base64"];
+                out.items(
+                    &page,
+                    &columns,
+                    &list.empty("the plugin has no pending timers"),
+                )
+            }
+            Self::CancelTimer { on, key } => {
+                let found = client
+                    .get(timers(endpoint(&on)).query("key", Some(&key)))
+                    .await?;
+                if decode::<Page<Value>>(&found)?.items.is_empty() {
+                    bail!("the plugin has no pending timer {key}");
+                }
+                let answer = client
+                    .post(endpoint(&on), &json!({"cancel_timers": [key]}))
+                    .await?;
+                out.done("the timer was cancelled", &answer)
             }
             Self::Get { on, key } => {
                 let answer = client.get(endpoint(&on).query("key", Some(&key))).await?;
@@ -92,14 +127,22 @@ fn endpoint(target: &Target) -> Endpoint {
     target.on.endpoint("state")
 }
 
+fn timers(state: Endpoint) -> Endpoint {
+    state.query("timers", Some(true))
+}
+
 async fn export(client: &mut Client, endpoint: &Endpoint) -> Result<()> {
-    let mut pages = Pages::new(endpoint.clone());
     let steps = Steps::new("exporting", None);
     let exporting = async {
-        while let Some(items) = pages.next(client).await? {
-            let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
-            steps.print(output::safe_json(&lines).as_bytes())?;
-            steps.advance(items.len() as u64);
+        // An older broker has no timers, and refuses the parameter.
+        let summary = client.get(endpoint.clone().query("limit", Some(1))).await?;
+        let timers = summary.get("timers").map(|_| timers(endpoint.clone()));
+        for mut pages in [endpoint.clone()].into_iter().chain(timers).map(Pages::new) {
+            while let Some(items) = pages.next(client).await? {
+                let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
+                steps.print(output::safe_json(&lines).as_bytes())?;
+                steps.advance(items.len() as u64);
+            }
         }
         Ok(())
     };
@@ -122,7 +165,7 @@ async fn import(
     let keys = json_file::values(&name, &text)?;
     let batches = json_file::batches(&keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |it| it);
     let steps = Steps::new("importing", Some(keys.len() as u64));
-    let mut answer = Value::Null;
+    let (mut answer, mut timers) = (Value::Null, 0);
     let importing = async {
         // An empty file still resets the state.
         for batch in batches.chain(keys.is_empty().then_some(&keys[..])) {
@@ -131,6 +174,7 @@ async fn import(
                 let item = serde_json::from_str(key.get());
                 items.push(item.with_context(|| format!("{name}: key {number} is not valid"))?);
             }
+            timers += items.iter().filter(|it| it.get("due_at").is_some()).count();
             let body = json!({"items": items, "reset": resets});
             answer = client.post(endpoint.clone(), &body).await?;
             steps.advance(batch.len() as u64);
@@ -147,7 +191,10 @@ async fn import(
     };
     steps.run(importing, resumption).await?;
     let Size { keys } = decode(&answer)?;
-    let sentence = format!("keys imported: {count}; keys in total: {keys}");
+    let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
+    if timers > 0 {
+        sentence += &format!("; timers imported: {timers}");
+    }
     out.done(&sentence, &answer)
 }
 

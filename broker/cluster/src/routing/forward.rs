@@ -26,6 +26,7 @@ use millrace_model::messaging::decision::Decisions;
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::messaging::partition::Handover;
 use millrace_model::messaging::state;
+use millrace_model::messaging::timer::TimerPage;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::report::Report;
@@ -260,6 +261,7 @@ pub(crate) enum AnswerForm {
     Handover(Handover),
     Vacancy(Vacancy),
     Footprint(Footprint),
+    Timers(TimerPage),
 }
 
 /// The wire form of `Unavailable`.
@@ -331,6 +333,7 @@ impl AnswerForm {
             Answer::Handover(position) => Self::Handover(position),
             Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
             Answer::Footprint(footprint) => Self::Footprint(footprint),
+            Answer::Timers(page) => Self::Timers(page),
             Answer::Catalog(_) | Answer::Audit(_) => return None,
         })
     }
@@ -360,6 +363,7 @@ impl From<AnswerForm> for Answer {
             AnswerForm::Handover(position) => Self::Handover(position),
             AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
             AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
+            AnswerForm::Timers(page) => Self::Timers(page),
         }
     }
 }

@@ -42,6 +42,7 @@ impl Machine<dyn Tables> {
         }
         self.topics.audit(&self.tables, &mut violations)?;
         self.cursors.audit(&self.tables, &mut violations)?;
+        self.timers.audit(&self.tables, &mut violations)?;
         self.audit_cursors(&mut violations)?;
         self.parked.audit(&self.tables, &mut violations)?;
         self.parked.audit_events(&self.tables, &mut violations)?;
@@ -130,6 +131,11 @@ impl Machine<dyn Tables> {
             let next = cursor.migration.as_ref().map(|it| it.size);
             [cursor.state].into_iter().chain(next)
         });
+        let states = states.chain(self.timers.iter().map(|(_, it)| it.size));
+        let mut owners = self.timers.iter().map(|(id, _)| id);
+        if let Some(id) = owners.find(|id| self.cursors.get(*id).is_none()) {
+            violations.push(format!("subscription {id} has timers, but no cursor"));
+        }
         let states = states.filter(|state| state.keys > 0);
         let said: BTreeMap<_, _> = states.map(|state| (state.space, state)).collect();
         if !said.values().eq(sizes.values().map(|(size, _)| size)) {

@@ -6,6 +6,7 @@ use millrace_model::log::query::{EventsWanted, MadeWanted};
 use millrace_model::messaging::decision::{EventOutputs, Verdict};
 use millrace_model::messaging::intake::Intake;
 use millrace_model::messaging::state::Size;
+use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{
     Decision, Decisions, Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables,
     TopicId, limit,
@@ -14,6 +15,23 @@ use millrace_model::{
 use super::payloads::take_payloads;
 use crate::machine::Machine;
 use crate::recall;
+
+/// How much of a step was applied.
+struct Progress {
+    /// The last finished event.
+    done: u64,
+    /// The number of timers that fired.
+    fired: u64,
+    stop: Option<Stop>,
+}
+
+/// Why the rest of a step was not applied.
+enum Stop {
+    /// The next plan has no room.
+    Refused(Refusal),
+    /// The next timer must wait, for the group's time or for an event that has just arrived.
+    NotDue,
+}
 
 impl Machine<dyn Tables> {
     /// Creates the cursor of a subscription. If it starts at the next event, no event is skipped or
@@ -50,6 +68,7 @@ impl Machine<dyn Tables> {
         if let Some(cursor) = self.cursors.remove(&mut self.tables, id) {
             self.topics.need(cursor.topic, id, None);
             self.forget_all(cursor.state);
+            self.drop_timers(id);
             self.forget_all(cursor.migration.unwrap_or_default().size);
         }
     }
@@ -91,26 +110,31 @@ impl Machine<dyn Tables> {
         };
         self.topics.write_fresh(&mut self.tables);
         let mut now = cursor.clone();
-        let (done, refusal) = self.run_events(advance, (&cursor, &mut now.state), places)?;
-        let is_stuck = refusal.is_none() && advance.obstacle.is_some();
+        let Progress { done, fired, stop } =
+            self.run_events(advance, (&cursor, &mut now.state), places)?;
+        let is_stuck = stop.is_none() && advance.obstacle.is_some();
         let reached = done + u64::from(is_stuck);
         if reached >= cursor.next {
-            self.expire_values(&mut now.state, cursor.topic, reached)?;
+            self.expire_values(&mut now.state, (cursor.topic, id), reached)?;
         }
         now.go_to(cursor.next.max(done + 1));
-        now.obstacle = match refusal {
-            Some(refusal) => Some(Obstacle {
+        now.obstacle = match stop {
+            Some(Stop::Refused(refusal)) => Some(Obstacle {
                 code: refusal.code().to_owned(),
                 detail: refusal.to_string(),
                 plugin: None,
             }),
+            Some(Stop::NotDue) => None,
             None => advance.obstacle.clone(),
         };
-        if now != cursor {
+        if now != cursor || fired > 0 {
             self.set_cursor(id, now)?;
         }
-        let cursor = self.cursors.get(id).expect("it was just looked at");
-        Ok(Outcome::Cursor(cursor.clone()))
+        let cursor = self.cursors.get(id).expect("it was just looked at").clone();
+        Ok(match advance.events.iter().any(|it| it.fired().is_some()) {
+            true => Outcome::Fired(cursor, fired),
+            false => Outcome::Cursor(cursor),
+        })
     }
 
     /// Removes some of the values that have expired for this event. Writes remove such values too,
@@ -118,7 +142,7 @@ impl Machine<dyn Tables> {
     fn expire_values(
         &mut self,
         state: &mut Size,
-        topic: TopicId,
+        (topic, id): (TopicId, SubscriptionId),
         sequence: u64,
     ) -> Result<(), Fault> {
         if state.keys == 0 {
@@ -126,34 +150,30 @@ impl Machine<dyn Tables> {
         }
         let wanted = EventsWanted::From(sequence);
         let found = self.topics.page(&self.tables, topic, wanted, 1)?.events;
-        let gaps = &mut self.state_gaps;
-        match found.first() {
-            Some(event) => recall::expire(&mut self.tables, gaps, state, (event.accepted_at, 0)),
-            None => Ok(()),
-        }
+        let Some(until) = found.first().map(|event| event.accepted_at) else {
+            return Ok(());
+        };
+        // A timer that has yet to fire before the event needs the values of its own time.
+        let timer = self.timer_page(id, &TimerSelection::Due { until, limit: 1 })?;
+        let at = timer.first_due().unwrap_or(until);
+        recall::expire(&mut self.tables, &mut self.state_gaps, state, (at, 0))
     }
 
-    /// Delivers events in order. Returns the last finished sequence, and the refusal if the next
-    /// event has no room.
+    /// Delivers events and fires timers, in order.
     fn run_events(
         &mut self,
         advance: &Advance,
         (cursor, state): (&Cursor, &mut Size),
         places: &[PayloadRef],
-    ) -> Result<(u64, Option<Refusal>), Fault> {
+    ) -> Result<Progress, Fault> {
         let (topic, next) = (cursor.topic, cursor.next);
         let last = advance.events.last().map_or(0, |event| event.sequence);
         let count = (last + 1).saturating_sub(next);
         let count = count.min(limit::PAGE_ITEMS_MAX.into()) as u32;
+        let wanted = EventsWanted::From(next);
         let kept = self
             .topics
-            .page(
-                &self.tables,
-                topic,
-                EventsWanted::From(next),
-                count as usize,
-            )?
-            .events;
+            .page(&self.tables, topic, wanted, count as usize)?;
         let records = self.records(&MadeWanted {
             topic,
             subscription: advance.subscription,
@@ -161,26 +181,43 @@ impl Machine<dyn Tables> {
             limit: count,
         })?;
         let (mut rest, mut decided) = (places, Vec::new());
-        let (mut done, mut refused) = (advance.upto.min(self.topics.last(topic)), None);
+        let end = self.topics.last(topic);
+        let (mut done, mut fired, mut stop) = (advance.upto.min(end), 0, None);
         for event in &advance.events {
             let own = take_payloads(&mut rest, event.payloads)?;
             let place = event.sequence.checked_sub(next);
-            let stored = place.and_then(|place| kept.get(usize::try_from(place).ok()?));
-            let stored = stored.ok_or_else(|| {
-                Fault::new("apply a plan", "it names an event that is not the next one")
-            })?;
-            let places = [&[stored.payload], own].concat();
-            let earlier = records.get(&event.sequence);
-            let decisions = match self.run_event((advance, topic), event, &places, earlier)? {
-                Ok(decisions) => decisions,
-                Err(refusal) => {
-                    (done, refused) = (event.sequence - 1, Some(refusal));
-                    break;
+            let stored = place.and_then(|place| kept.events.get(usize::try_from(place).ok()?));
+            // The group's time never goes back, so no later event can be accepted before it.
+            let now = (event.sequence == end + 1).then_some(self.state.at);
+            let at = stored.map(|it| it.accepted_at).or(now);
+            stop = match (event.fired(), stored) {
+                (Some(timer), _) if at.is_none_or(|at| at < timer.due) => Some(Stop::NotDue),
+                (Some(timer), _) => {
+                    let step = (advance, self.step_intake(advance.subscription, own));
+                    let result = self.fire(step, (event, timer), state, own)?;
+                    fired += u64::from(result.is_ok());
+                    result.err().map(Stop::Refused)
+                }
+                (None, Some(stored)) => {
+                    let places = [&[stored.payload], own].concat();
+                    let earlier = records.get(&event.sequence);
+                    let result = self.run_event((advance, topic), event, &places, earlier)?;
+                    if result.is_ok() {
+                        self.remember(state, &event.writes, stored.accepted_at)?;
+                        self.write_timers(advance.subscription, event.timer_writes())?;
+                    }
+                    let record =
+                        result.map(|it| (!it.made.is_empty()).then_some((event.sequence, it)));
+                    record.map(|it| decided.extend(it)).err().map(Stop::Refused)
+                }
+                (None, None) => {
+                    let why = "it names an event that is not the next one";
+                    return Err(Fault::new("apply a plan", why));
                 }
             };
-            self.remember(state, &event.writes, stored.accepted_at)?;
-            if !decisions.made.is_empty() {
-                decided.push((event.sequence, decisions));
+            if stop.is_some() {
+                done = event.sequence - 1;
+                break;
             }
         }
         if records.values().any(|made| made.parked.is_some()) {
@@ -188,7 +225,14 @@ impl Machine<dyn Tables> {
         }
         let place = (topic, self.state.at);
         self.topics.redrive(&mut self.tables, place, decided)?;
-        Ok((done, refused))
+        Ok(Progress { done, fired, stop })
+    }
+
+    fn step_intake(&self, id: SubscriptionId, places: &[PayloadRef]) -> Intake {
+        match self.cursors.get(id).is_some_and(|it| it.replay.is_some()) {
+            true => self.repair(places),
+            false => Intake::New,
+        }
     }
 
     /// Follows the plan of one event, if it fits. `earlier` is what the subscription made of the
@@ -205,12 +249,7 @@ impl Machine<dyn Tables> {
         let force = (advance.revision, &advance.elsewhere);
         let place = earlier.and_then(|made| made.parked);
         let parked = place.map(|at| self.parked.event(&self.tables, id, at));
-        let is_replay = self.cursors.get(id).is_some_and(|it| it.replay.is_some());
-        let intake = if is_replay {
-            self.repair(places)
-        } else {
-            Intake::New
-        };
+        let intake = self.step_intake(id, places);
         let placed = match place.zip(parked.transpose()?.flatten()) {
             Some((at, parked)) => self.replan_parked((id, at, &parked), event, force, places)?,
             None => self.replan(both, force, places, (Some((topic, event.sequence)), intake))?,

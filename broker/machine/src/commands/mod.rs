@@ -31,6 +31,7 @@ mod state;
 mod take_in;
 mod take_over;
 mod tick;
+mod timers;
 mod topic_move;
 
 use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};

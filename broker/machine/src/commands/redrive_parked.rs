@@ -55,6 +55,7 @@ impl Machine<dyn Tables> {
             outcome.redriven += 1;
             if let Some(cursor) = &mut cursor {
                 self.remember(&mut cursor.state, &event.writes, Timestamp(0))?;
+                self.write_timers(redrive.subscription, event.timer_writes())?;
             }
         }
         self.parked.advance(&self.tables, redrive.subscription)?;

@@ -40,6 +40,7 @@ impl Machine<dyn Tables> {
             return Ok(());
         };
         self.forget_all(std::mem::take(&mut cursor.state));
+        self.drop_timers(id);
         self.set_cursor(id, cursor)
     }
 
@@ -50,15 +51,19 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
         let before = cursor.state;
+        let mut timers = self.timers_size(set.subscription);
         if set.clears {
-            cursor.state = Size::default();
+            (cursor.state, timers) = Default::default();
         }
-        if let Some(refusal) = too_much(cursor.state, &set.writes) {
+        let refusal = too_much(cursor.state, &set.writes);
+        if let Some(refusal) = refusal.or_else(|| too_much(timers, &set.timers)) {
             return Ok(Outcome::Refused(refusal));
         }
         if set.clears {
             self.forget_all(before);
+            self.drop_timers(set.subscription);
         }
+        self.write_timers(set.subscription, &set.timers)?;
         self.remember(&mut cursor.state, &set.writes, Timestamp(0))?;
         self.set_cursor(set.subscription, cursor)?;
         let cursor = self.cursors.get(set.subscription);

@@ -37,6 +37,7 @@ impl Machine<dyn Tables> {
                 stage: TopicStage::Begin,
                 began_at: self.state.at,
                 spaces: BTreeMap::new(),
+                timer_spaces: BTreeMap::new(),
                 deferred: Vec::new(),
             })
         } else {

@@ -106,6 +106,8 @@ macro_rules! row_kinds {
                 CURSOR = b'X', NoPayload, Cursor;
                 /// `subscription`: its last redo.
                 REDO = b'_', NoPayload, Redo;
+                /// `subscription`: the space that holds its timers as values, and their number.
+                TIMERS = b'[', NoPayload, Timers;
                 /// `space key`: a value of a plugin's state.
                 VALUE = b'Y', NoPayload, Value;
                 /// `space expires key`: a value that expires then.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
 use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState};
 use millrace_model::messaging::state::{Size, StateSelection, Value, Write};
+use millrace_model::messaging::timer::TimerId;
 use millrace_model::{Answer, Command, Outcome, Query, Revision, SubscriptionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -49,6 +50,24 @@ pub(crate) fn events(line: &Line<'_>, payloads: &mut Vec<Bytes>) -> Vec<Replanne
         let event = events.iter_mut().find(|it| it.sequence == sequence);
         event.unwrap().writes.push(write(word));
     }
+    // `timers=0:a=x!9000` and `fires=1:a!9000` refer to plans by their index.
+    let indexed = |name| {
+        let words = line.option(name).into_iter().flat_map(|it| it.split(','));
+        let words = words.map(|it| it.split_once(':').unwrap());
+        words.map(|(index, word)| (index.parse::<usize>().unwrap(), word))
+    };
+    for (index, word) in indexed("timers") {
+        let timers = events[index].timers.get_or_insert_default();
+        timers.writes.push(write(word));
+    }
+    for (index, word) in indexed("fires") {
+        let (key, due) = word.split_once('!').unwrap();
+        let (key, due) = (key.to_owned(), Timestamp(due.parse().unwrap()));
+        let plan = &mut events[index];
+        plan.timers.get_or_insert_default().fired = Some(TimerId { due, key });
+        plan.deliveries.iter_mut().for_each(|it| it.payload -= 1);
+        plan.parked.iter_mut().for_each(|it| it.payload -= 1);
+    }
     events
 }
 
@@ -90,6 +109,7 @@ pub(crate) fn command(
             subscription: subscription(),
             clears: line.verb == "reset-state",
             writes: line.words[1..].iter().map(|word| write(word)).collect(),
+            timers: line.option("timers").into_iter().map(write).collect(),
         })),
         "migrate" => Some(Command::Migrate(Migrate {
             subscription: subscription(),

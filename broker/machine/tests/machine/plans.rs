@@ -200,5 +200,6 @@ pub(crate) fn replanned(
         deliveries,
         parked,
         writes: vec![],
+        timers: None,
     }
 }

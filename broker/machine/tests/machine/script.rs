@@ -3,6 +3,7 @@
 use millrace_model::log::command::Adopt;
 use millrace_model::log::query::{EventsWanted, States};
 use millrace_model::messaging::state::StateSelection;
+use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{
     Command, GroupId, KeyScope, Proposal, Query, QueueId, Revision, SubscriptionId, Timestamp,
     TopicId,
@@ -162,6 +163,17 @@ impl Script {
             "topology" => Query::Catalog,
             "moving" => Query::Moving(QueueId(line.id(0))),
             "cursor" => Query::Cursor(SubscriptionId(line.id(0))),
+            "timers" => Query::Timers {
+                subscription: SubscriptionId(line.id(0)),
+                step: None,
+                wanted: match line.number("now") {
+                    Some(now) => TimerSelection::Summary(Timestamp(now)),
+                    None => TimerSelection::Due {
+                        until: Timestamp::MAX,
+                        limit,
+                    },
+                },
+            },
             "state" => Query::State {
                 subscription: SubscriptionId(line.id(0)),
                 step: line.number("step"),

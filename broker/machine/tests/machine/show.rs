@@ -113,6 +113,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
             format!("redriven {}, parked {}", redriven.redriven, redriven.parked)
         }
         Outcome::Cursor(cursor) => cursors::shown(cursor),
+        Outcome::Fired(cursor, count) => format!("fired {count}, {}", cursors::shown(cursor)),
         Outcome::Imported(imported) => format!("{imported:?}"),
         Outcome::Redo(task) => redos::shown(task),
         Outcome::Ticked { work } => format!("did {work}"),
@@ -247,6 +248,12 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
         Answer::Cursor(cursor, last) => {
             let lag = cursor.lag(*last);
             vec![format!("{}, lag {lag}", cursors::shown(cursor))]
+        }
+        Answer::Timers(page) => {
+            let timers = page.entries.iter();
+            let timers = timers.map(|(key, it)| format!("{key} at {}", it.expires_at.unwrap().0));
+            let counts = format!("{} pending, {} overdue", page.size.keys, page.overdue);
+            timers.chain([counts]).collect()
         }
         Answer::State(entries) => {
             let entries = entries.iter();

@@ -144,6 +144,8 @@ pub enum Feature {
     AdmissionPipelines,
     /// A topic can accept signed webhooks.
     IncomingWebhooks,
+    /// Stateful plugins can set timers.
+    Timers,
 }
 
 impl Feature {
@@ -162,7 +164,8 @@ impl Feature {
             | Self::SchemaAnchors
             | Self::FlowControl
             | Self::AdmissionPipelines
-            | Self::IncomingWebhooks => FormatVersion(3),
+            | Self::IncomingWebhooks
+            | Self::Timers => FormatVersion(3),
             // This list is final since release 0.2.0.
             Self::CheckedTransactions
             | Self::BoundedOverflow

@@ -9,6 +9,7 @@ use crate::base::encoding::json_text;
 use crate::base::name::Name;
 use crate::document::JsonDocument;
 use crate::limit;
+use crate::messaging::timer;
 
 /// The type of a plugin: the world of the WIT package that its component targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -53,6 +54,14 @@ pub struct Description {
     pub destinations: Vec<PluginDestination>,
     /// Whether it can migrate the state of another version.
     pub migrates: bool,
+}
+
+impl Description {
+    /// Whether the plugin imports the interface `timers`.
+    #[must_use]
+    pub fn has_timers(&self) -> bool {
+        self.imports.iter().any(|it| it.starts_with(timer::IMPORT))
+    }
 }
 
 /// A destination that a plugin declares.

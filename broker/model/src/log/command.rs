@@ -41,7 +41,7 @@ pub use keyed::Keyed;
 pub use link::{Confirm, ConfirmWithTally, Pull, PullOrigin, Transfer, Transferred};
 pub use moving::{Moved, MovedAcked, Part, QueueDeparture, QueueHistory, StoredResult, TakeOver};
 pub use paired::Paired;
-pub use parked::{Discard, RedriveParked, Replanned};
+pub use parked::{Discard, RedriveParked, Replanned, TimerChanges};
 pub use publish::{
     Deduplication, Delivery, EventDeduplication, EventOptions, Park, Publish, Routed, Send,
 };

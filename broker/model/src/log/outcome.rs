@@ -201,6 +201,8 @@ pub enum Outcome {
         /// It is new.
         created: bool,
     },
+    /// The position of a subscription after a step with timers, and how many of them fired.
+    Fired(Cursor, u64),
 }
 
 /// The result of one step of a rewind.

@@ -20,6 +20,7 @@ use crate::messaging::partition::Handover;
 use crate::messaging::receipt::Receipt;
 use crate::messaging::stamp::Stamp;
 use crate::messaging::state;
+use crate::messaging::timer::{TimerPage, TimerSelection};
 use crate::rollout::redo::RedoTask;
 use crate::time::Timestamp;
 use std::sync::Arc;
@@ -164,6 +165,15 @@ pub enum Query {
         /// The maximum number of events.
         limit: u32,
     },
+    /// The pending timers of a subscription. Needs [`crate::Feature::Timers`].
+    Timers {
+        /// The subscription.
+        subscription: SubscriptionId,
+        /// The response must be as of this step of its cursor.
+        step: Option<u64>,
+        /// Which timers.
+        wanted: TimerSelection,
+    },
 }
 
 /// An estimate of what a move copies.
@@ -278,6 +288,8 @@ pub enum Answer {
     Vacancy(Vacancy),
     /// The size of a queue or topic.
     Footprint(Footprint),
+    /// Timers of a subscription.
+    Timers(TimerPage),
 }
 
 /// The deliveries that a subscription made of a range of retained events.

@@ -4,7 +4,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::base::future::BoxFuture;
-use crate::messaging::state::{Entry, Refusal, Value, Write};
+use crate::messaging::state::{Entry, Refusal, Value, Write, Writes};
+use crate::messaging::timer::Timer;
 use crate::time::Timestamp;
 
 /// The state changed after planning began, so the whole plan is invalid.
@@ -41,7 +42,7 @@ pub trait Memory: Debug + Send + Sync + 'static {
 
     /// Ends the event and returns its changes. If `holds` is false, the event failed and its
     /// changes are dropped.
-    fn end(&self, holds: bool) -> Vec<Write>;
+    fn end(&self, holds: bool) -> Writes;
 
     /// The values of keys, in order.
     ///
@@ -65,4 +66,22 @@ pub trait Memory: Debug + Send + Sync + 'static {
     /// # Errors
     /// [`Moved`].
     fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>>;
+
+    /// As [`Memory::write`], for a timer that is set or cancelled.
+    ///
+    /// # Errors
+    /// [`Moved`].
+    fn write_timer(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>>;
+
+    /// The pending timer with this key.
+    ///
+    /// # Errors
+    /// [`Moved`].
+    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>>;
+
+    /// The earliest timer that was set here, and is not committed.
+    fn next_timer(&self) -> Option<Timer>;
+
+    /// Removes a timer that fires now. Call it between two events.
+    fn remove_timer(&self, key: &str);
 }

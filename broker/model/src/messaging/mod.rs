@@ -13,5 +13,6 @@ pub mod partition;
 pub mod receipt;
 pub(crate) mod stamp;
 pub mod state;
+pub mod timer;
 pub mod totals;
 pub mod transaction;

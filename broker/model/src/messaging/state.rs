@@ -32,6 +32,28 @@ pub struct Write {
     pub value: Option<Value>,
 }
 
+/// The changes that a plugin makes for one event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Writes {
+    /// Changes of its state.
+    pub values: Vec<Write>,
+    /// Changes of its timers, in the form of [`super::timer::Timer::into_write`].
+    pub timers: Vec<Write>,
+}
+
+impl Writes {
+    /// The changes of both kinds.
+    pub fn iter(&self) -> impl Iterator<Item = &Write> {
+        self.values.iter().chain(&self.timers)
+    }
+
+    /// Appends later changes.
+    pub fn extend(&mut self, later: Self) {
+        self.values.extend(later.values);
+        self.timers.extend(later.timers);
+    }
+}
+
 /// A key with its value.
 pub type Entry = (String, Value);
 

@@ -18,7 +18,7 @@ use crate::log::command::{Delivery, Park};
 use crate::messaging::decision::{Decision, Verdict};
 use crate::messaging::memory::Memory;
 use crate::messaging::output::Output;
-use crate::messaging::state::{Entry, Write};
+use crate::messaging::state::{Entry, Write, Writes};
 use crate::problem::Problem;
 use crate::rollout::score::Both;
 use crate::rollout::trial::{TrialOutcome, TrialRequest};
@@ -59,8 +59,9 @@ pub trait Router: Send + Sync + 'static {
     }
 
     /// Runs two versions of a subscription on the same events, and delivers nothing: one
-    /// [`Compared`] per event, in order. With [`BacktestRequest::scratch`] it may stop after any
-    /// event. The states then have the writes of exactly the compared events.
+    /// [`Compared`] per event, in order. With [`BacktestRequest::scratch`] timers have results
+    /// between the events, and it may stop after any result. The states then have the writes of
+    /// exactly these results.
     ///
     /// # Errors
     /// As [`Router::plan`].
@@ -158,6 +159,9 @@ pub struct PlanRequest {
     pub explain: bool,
     /// Whether the same versions have planned these events before, and counted them then.
     pub is_repeat: bool,
+    /// Whether the events are those of the subscription's timers. They skip its filter, and the
+    /// stages before the stateful one.
+    pub are_timers: bool,
     /// The plugin state; `None` unless the plugin is stateful and the events are planned for its
     /// subscription alone.
     pub memory: Option<Arc<dyn Memory>>,
@@ -219,6 +223,8 @@ pub struct BacktestRequest {
     pub accepted_at: Vec<Timestamp>,
     /// A temporary state for each of `versions`, if either is stateful.
     pub scratch: Option<[Arc<dyn Memory>; 2]>,
+    /// After the last event, the timers in `scratch` fire up to this time.
+    pub until: Option<Timestamp>,
 }
 
 /// A subscription's results for one event, with its current plugin and with the candidate.
@@ -235,6 +241,8 @@ pub struct Compared {
     pub plans: Option<Box<[Plan; 2]>>,
     /// The outputs of the candidate; `None` if it failed.
     pub outputs: Option<Vec<Output>>,
+    /// Set if these are the results for a timer: 1 for each version in which it fired.
+    pub fired: Option<Both>,
 }
 
 /// The decisions of filters and plugins for one event.
@@ -261,8 +269,8 @@ pub struct Plan {
     pub explained: Vec<Explained>,
     /// Whether the plugin of a subscription failed on it.
     pub has_failed: bool,
-    /// Its changes to the subscription's plugin state.
-    pub writes: Vec<Write>,
+    /// Its changes to the subscription's plugin state and timers.
+    pub writes: Writes,
     /// Deliveries, by index, whose `deliverat` a plugin has changed or removed, with the new value.
     /// The service converts it to a delay, since that depends on the current time.
     pub rescheduled: Vec<(usize, Option<Timestamp>)>,

@@ -125,8 +125,24 @@ pub struct BacktestState {
     pub start: InitialState,
     /// Unexpired keys after the last compared event.
     pub keys: Both,
-    /// Bytes of these keys and their values.
+    /// Bytes of these keys and their values, and of the pending timers.
     pub bytes: Both,
+    /// The timers of the versions; absent if they set none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub timers: Option<BacktestTimers>,
+}
+
+/// The timers of a backtest. They fire until the next event after the range, or until now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BacktestTimers {
+    /// Firings that were compared, by key and due time. Each counts as one of the report's `events`,
+    /// with the sequence of the event before it. A version without that timer delivers nothing.
+    pub compared: u64,
+    /// Timers that fired.
+    pub fired: Both,
+    /// Timers that were not due yet.
+    pub pending: Both,
 }
 
 /// The state with which a version starts a backtest.

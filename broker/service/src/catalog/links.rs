@@ -12,6 +12,7 @@ use crate::base::error::ServiceError;
 use crate::base::feature::check_feature;
 use crate::base::precondition::Precondition;
 use crate::context::Context;
+use crate::messaging::plugin_state::has_timers;
 
 impl NamedResource for Link {
     fn stored_name(_: &Context, name: Name) -> Result<Name, ServiceError> {
@@ -77,6 +78,16 @@ impl NamedResource for Link {
             config.subscription(&parts),
             (parts.topic, parts.subscription),
         );
+        let with_shipped = change.api.context.fresh_with_shipped().await?;
+        if has_timers(&with_shipped, subscription.stages()) {
+            let detail = "a link cannot run a plugin with timers: run it in a subscription that \
+                          delivers to another topic, and link that topic";
+            return Err(ServiceError::problem(
+                "/plugins",
+                "conflicting_settings",
+                detail,
+            ));
+        }
         let (present, _) = change
             .api
             .check_subscription(

@@ -147,6 +147,7 @@ query_results! {
     Redrives => Vec<RedriveTask>,
     Remembered => Option<Vec<Result<Accepted, Refusal>>>,
     State => Vec<state::Entry>,
+    Timers => millrace_model::messaging::timer::TimerPage,
     Trail => Vec<ChainedRecord>,
     Vacancy => millrace_model::messaging::intake::Vacancy,
 }

@@ -1,10 +1,12 @@
 //! The state of a stateful plugin while one step of its subscription is planned.
 
 pub(crate) mod changes;
+mod layer;
+pub(crate) mod timers;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::pipeline::{PluginBinding, label};
@@ -12,8 +14,9 @@ use millrace_model::config::plugin::World;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::messaging::memory::{Memory, Moved, Scanned};
 use millrace_model::messaging::state::{
-    Entry, Migration, Refusal, Size, StateSelection, Value, Write,
+    Entry, Migration, Refusal, Size, StateSelection, Value, Write, Writes,
 };
+use millrace_model::messaging::timer::Timer;
 use millrace_model::{
     Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };
@@ -40,6 +43,8 @@ pub(crate) struct StepMemory {
     /// By prefix: a time, and the key up to which all committed values had expired by then. It
     /// saves each later event of the step from reading them again.
     expired: Mutex<BTreeMap<String, (Timestamp, String)>>,
+    /// The size of the committed timers, once it is needed.
+    timers_size: OnceLock<Size>,
     /// The state for the version that decides no events in a shadow or guarded switch.
     copy: Option<Arc<Self>>,
     /// Whether this is such a copy.
@@ -157,6 +162,7 @@ impl StepMemory {
             committed: None,
             changes: Mutex::default(),
             expired: Mutex::default(),
+            timers_size: OnceLock::new(),
             copy: None,
             is_copy: false,
         }
@@ -164,7 +170,7 @@ impl StepMemory {
 
     /// Gives the copy the changes of earlier steps, unless they are too many.
     pub(crate) fn resume_canary(&self, changed: Changes) {
-        let are_few = changed.left.len() <= COPY_KEYS_MAX && changed.bytes <= COPY_BYTES_MAX / 2;
+        let are_few = changed.keys() <= COPY_KEYS_MAX && changed.bytes() <= COPY_BYTES_MAX / 2;
         if let Some(copy) = self.copy.as_ref().filter(|_| are_few) {
             *copy.changes() = changed;
         }
@@ -175,7 +181,8 @@ impl StepMemory {
         self.copy.as_ref().map(|copy| copy.changes())
     }
 
-    /// Takes the changes in the copy for the events before `next`. The others will be handled
+    /// Takes the changes in the copy for the events and timers before the position `next`. The
+    /// others will be handled
     /// again, and must not find their own writes then.
     pub(crate) fn take_canary_changes(&self, next: u64) -> Option<Changes> {
         let mut changes = std::mem::take(&mut *self.copy_changes()?);
@@ -184,10 +191,12 @@ impl StepMemory {
         Some(changes)
     }
 
-    /// Frees the deleted and expired values of a state that is kept nowhere, and returns its size.
-    pub(crate) fn compact(&self) -> Size {
+    /// Frees the deleted and expired values of a state that is kept nowhere, and returns the sizes of
+    /// its values and its timers.
+    pub(crate) fn compact(&self) -> (Size, Size) {
         debug_assert!(self.committed.is_none(), "deletions hide committed values");
-        self.changes().compact()
+        let mut changes = self.changes();
+        (changes.values.compact(), changes.timers.compact())
     }
 
     /// The state, for whoever plans the step.
@@ -226,7 +235,7 @@ impl StepMemory {
 
     async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, Moved> {
         let (at, left): (_, Vec<_>) = {
-            let changes = self.changes();
+            let changes = &self.changes().values;
             let left = keys.iter().map(|key| changes.left.get(key).cloned());
             (changes.at, left.collect())
         };
@@ -254,12 +263,12 @@ impl StepMemory {
         limit: u32,
     ) -> Result<Scanned, Moved> {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let (mut most, at) = (limit, self.changes().at);
+        let (mut most, at) = (limit, self.changes().values.at);
         loop {
             let page = self.read_page(&prefix, after.clone(), most, at).await?;
             let end = page.last().map(|(key, _)| key.clone());
             let range = (after.as_deref(), end.as_deref());
-            let (changed, cut) = self.changes().part(&prefix, range, limit);
+            let (changed, cut) = self.changes().values.part(&prefix, range, limit);
             let end = cut.or(end);
             let page = page.into_iter().map(|(key, value)| (key, Some(value)));
             let mut part: BTreeMap<_, _> = page.filter(|it| Some(&it.0) <= end.as_ref()).collect();
@@ -310,21 +319,14 @@ impl StepMemory {
     /// Whether the state has room for this value.
     async fn has_capacity(&self, key: &str, value: &Value) -> Result<bool, Moved> {
         if self.is_copy {
-            return Ok(self.changes().bytes < COPY_BYTES_MAX);
+            return Ok(self.changes().bytes() < COPY_BYTES_MAX);
         }
         let size = self
             .committed
             .as_ref()
             .map(|it| it.size)
             .unwrap_or_default();
-        let (keys, bytes) = {
-            let changes = self.changes();
-            (changes.left.len() as u64, changes.bytes as u64)
-        };
-        let more = (key.len() + value.bytes.len()) as u64;
-        if size.keys + keys < limit::STATE_KEYS_MAX
-            && size.bytes + bytes + more <= limit::STATE_BYTES_MAX
-        {
+        if self.changes().values.has_capacity(size, key, value) {
             return Ok(true);
         }
         // Values that are there already may change as long as they do not grow.
@@ -345,7 +347,7 @@ impl StepMemory {
         {
             return Ok(Err(Refusal::Full));
         }
-        Ok(self.changes().write(write))
+        Ok(self.changes().values.write(write))
     }
 }
 
@@ -368,7 +370,7 @@ impl Memory for StepMemory {
         self.changes().begin(at);
     }
 
-    fn end(&self, holds: bool) -> Vec<Write> {
+    fn end(&self, holds: bool) -> Writes {
         self.changes().end(holds)
     }
 
@@ -388,6 +390,22 @@ impl Memory for StepMemory {
     fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
         Box::pin(self.change(write))
     }
+
+    fn write_timer(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+        Box::pin(self.change_timer(write))
+    }
+
+    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>> {
+        Box::pin(self.find_timer(key))
+    }
+
+    fn next_timer(&self) -> Option<Timer> {
+        self.changes().timers.next_timer()
+    }
+
+    fn remove_timer(&self, key: &str) {
+        self.changes().timers.remove(key);
+    }
 }
 
 /// Whether a version has a stateful stage.
@@ -396,6 +414,14 @@ pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
         .iter()
         .filter_map(|it| catalog.plugin(&it.name, &it.version));
     found.any(|version| version.description.world == World::Stateful)
+}
+
+/// Whether a version has a stage with timers.
+pub(crate) fn has_timers(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
+    let mut found = stages
+        .iter()
+        .filter_map(|it| catalog.plugin(&it.name, &it.version));
+    found.any(|version| version.description.has_timers())
 }
 
 /// Refuses to change a plugin's state while the next plugin migrates it.

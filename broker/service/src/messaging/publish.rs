@@ -322,6 +322,7 @@ impl Messaging<'_> {
             accepted_at: self.context.clock().now(),
             explain: false,
             is_repeat: false,
+            are_timers: false,
             memory: None,
         }
     }

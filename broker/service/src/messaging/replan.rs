@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, TopicRoute};
 use millrace_model::config::link::Path;
-use millrace_model::log::command::{Park, Replanned};
+use millrace_model::log::command::{Park, Replanned, TimerChanges};
 use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::timer;
 use millrace_model::router::{Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;
@@ -20,6 +21,24 @@ pub(crate) const SLICE_EVENTS: usize = 64;
 
 /// The time after which a request plans no further events.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Events that are planned together.
+pub(crate) struct Slice {
+    pub(crate) events: Arc<[Event]>,
+    pub(crate) accepted_at: Timestamp,
+    /// As [`PlanRequest::are_timers`].
+    pub(crate) are_timers: bool,
+}
+
+impl Slice {
+    pub(crate) fn of_events(events: &Arc<[Event]>, accepted_at: Option<Timestamp>) -> Self {
+        Self {
+            events: Arc::clone(events),
+            accepted_at: accepted_at.unwrap_or_default(),
+            are_timers: false,
+        }
+    }
+}
 
 impl Messaging<'_> {
     /// New plans of the first of these events, for one request. It ends early when its time is up,
@@ -35,9 +54,19 @@ impl Messaging<'_> {
         memory: Option<Arc<dyn Memory>>,
     ) -> Result<Vec<Plan>, ServiceError> {
         let until = Instant::now() + REQUEST_TIME_MAX;
-        let (mut events, mut all, mut bytes) = (events.into_iter(), Vec::new(), 0);
-        while events.len() > 0 {
-            let slice = (events.by_ref().take(SLICE_EVENTS).collect(), accepted_at);
+        let is_timer = |event: &Event| {
+            matches!(&scope, Scope::Redrive(it)
+                if it.is_follower() && timer::is_event_of(event, &place.1.topic.name, &it.name))
+        };
+        let runs = events.chunk_by(|one, next| is_timer(one) == is_timer(next));
+        let slices: Vec<_> = runs.flat_map(|run| run.chunks(SLICE_EVENTS)).collect();
+        let (mut all, mut bytes) = (Vec::new(), 0);
+        for events in slices {
+            let slice = Slice {
+                events: events.into(),
+                accepted_at,
+                are_timers: is_timer(&events[0]),
+            };
             let plans = match self
                 .replan(place, scope.clone(), slice, memory.clone())
                 .await
@@ -63,9 +92,10 @@ impl Messaging<'_> {
         self,
         (catalog, route): (&Arc<Catalog>, &Arc<TopicRoute>),
         scope: Scope,
-        (events, accepted_at): (Arc<[Event]>, Timestamp),
+        slice: Slice,
         memory: Option<Arc<dyn Memory>>,
     ) -> Result<Vec<Plan>, ServiceError> {
+        let events = slice.events;
         if events.is_empty() {
             return Ok(Vec::new());
         }
@@ -77,9 +107,10 @@ impl Messaging<'_> {
             route: Arc::clone(route),
             scope,
             events,
-            accepted_at,
+            accepted_at: slice.accepted_at,
             explain: false,
             is_repeat: false,
+            are_timers: slice.are_timers,
             memory,
         };
         let mut plans = self.plan(request).await?;
@@ -108,7 +139,8 @@ fn keep_path(plan: &mut Plan, input: &Event) {
 
 /// About how many bytes a plan adds to a command.
 fn command_bytes(plan: &Plan) -> usize {
-    let rows = plan.deliveries.len() + plan.parked.len() + plan.decisions.len() + plan.writes.len();
+    let rows = plan.deliveries.len() + plan.parked.len() + plan.decisions.len();
+    let rows = rows + plan.writes.iter().count();
     let values = plan.writes.iter().filter_map(|write| write.value.as_ref());
     let payloads = values.map(|value| &value.bytes).chain(&plan.bodies);
     rows * limit::ROW_BYTES + payloads.map(Bytes::len).sum::<usize>()
@@ -190,7 +222,13 @@ pub(crate) fn replanned(
         deliveries: plan.deliveries,
         parked: plan.parked,
         decisions: plan.decisions,
-        writes: plan.writes,
+        writes: plan.writes.values,
+        timers: (!plan.writes.timers.is_empty()).then(|| {
+            Box::new(TimerChanges {
+                fired: None,
+                writes: plan.writes.timers,
+            })
+        }),
     };
     Some((event, plan.bodies))
 }
@@ -210,5 +248,6 @@ pub(crate) fn stays(
         parked: vec![park],
         decisions: Vec::new(),
         writes: Vec::new(),
+        timers: None,
     }
 }

@@ -185,8 +185,12 @@ impl Observe<'_> {
     ) -> Option<(String, Obstacle)> {
         let read = self.jobs().cursor(principal, (topic, name.as_str()));
         let (cursor, last) = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
-        let has_backlog = cursor.lag(last) > 0;
-        let obstacle = cursor.obstacle.filter(|_| has_backlog)?;
+        let (lag, obstacle) = (cursor.lag(last), cursor.obstacle?);
+        if lag == 0 {
+            let read = self.jobs().timer_summary(principal, (topic, name.as_str()));
+            let timers = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
+            (timers.overdue > 0).then_some(())?;
+        }
         Some((format!("{topic}/{name}"), obstacle))
     }
 

@@ -8,6 +8,7 @@ mod links;
 pub(super) mod node_health;
 pub(super) mod plugin_runs;
 mod receivers;
+mod timers;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ impl Observe<'_> {
         loop {
             let reports = self.state.reports.reports().await;
             self.state.node_health.add(&reports);
+            timers::update(self, &mut aggregator.timers).await;
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
             let reports = (at, reports);
@@ -78,6 +80,7 @@ struct Aggregator {
     recent: BTreeMap<String, PluginFigures>,
     /// The subscriptions that dropped or rejected events meanwhile.
     losing: BTreeSet<SubscriptionId>,
+    timers: timers::TimerCounts,
     receivers: Receivers,
     topics: Topics,
     /// The revision of the catalog at which deleted things were last forgotten.
@@ -98,6 +101,7 @@ impl Aggregator {
             plugins: BTreeMap::new(),
             recent: BTreeMap::new(),
             losing: BTreeSet::new(),
+            timers: BTreeMap::new(),
             receivers: Receivers::default(),
             topics: Topics::default(),
             revision: None,
@@ -131,8 +135,15 @@ impl Aggregator {
             self.forget(catalog);
         }
         for (id, figures) in &self.subscriptions {
+            let (timers, timers_overdue) = self.timers.get(id).copied().unwrap_or_default();
+            let figures = SubscriptionFigures {
+                lag: figures.lag + timers_overdue,
+                timers,
+                timers_overdue,
+                ..*figures
+            };
             self.writer
-                .write(StatsKey::Subscription(*id), Some(figures));
+                .write(StatsKey::Subscription(*id), Some(&figures));
         }
         for (name, figures) in &self.plugins {
             self.writer.write(StatsKey::plugin(name), Some(figures));

@@ -10,7 +10,7 @@ use millrace_model::limit::{
 };
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::Decision;
-use millrace_model::messaging::state::Write;
+use millrace_model::messaging::state::Writes;
 use millrace_model::router::{Explained, Plan, PlanError, Rejection};
 use millrace_model::time::Timestamp;
 
@@ -150,9 +150,9 @@ impl Draft {
     pub(crate) fn record_writes(
         &mut self,
         budget: &PlanBudget<'_>,
-        writes: Vec<Write>,
+        writes: Writes,
     ) -> Result<(), PlanError> {
-        if self.hold(budget, writes_bytes(&writes))? {
+        if self.hold(budget, writes_bytes(writes.iter()))? {
             self.plan.writes = writes;
         }
         Ok(())
@@ -161,7 +161,7 @@ impl Draft {
     /// Notes that a plugin failed on the event: its state writes for the event are discarded.
     pub(crate) fn note_failure(&mut self) {
         self.plan.has_failed = true;
-        self.plan.writes.clear();
+        self.plan.writes = Writes::default();
     }
 
     /// Rejects the event, and releases its memory for other events.

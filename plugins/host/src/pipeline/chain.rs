@@ -12,6 +12,7 @@ use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::event::Event;
 use millrace_model::messaging::decision::Verdict as Word;
 use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::timer::Timer;
 use millrace_model::router::PlanError;
 use millrace_model::{Account, Catalog, Timestamp};
 
@@ -43,6 +44,8 @@ pub(crate) struct Run<'r> {
     pub(crate) memory: Option<&'r Arc<dyn Memory>>,
     /// Whether stateless stages are audited now and then.
     pub(crate) audits: bool,
+    /// Whether the events are those of timers, which enter at the stateful stage.
+    pub(crate) are_timers: bool,
 }
 
 impl Chain {
@@ -95,6 +98,7 @@ impl Chain {
             accepted_at,
             memory: None,
             audits: false,
+            are_timers: false,
         };
         self.decide(events, run, budget).await
     }
@@ -113,6 +117,7 @@ impl Chain {
             accepted_at: state.at,
             memory: Some(state.memory),
             audits: false,
+            are_timers: state.are_timers,
         };
         self.decide(events, run, budget).await
     }
@@ -128,6 +133,10 @@ impl Chain {
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let mut verdicts = match &self.stages[..] {
+            _ if run.are_timers && !self.has_timers() => {
+                let detail = "the event is that of a timer, but this version has no timers";
+                vec![Verdict::of(Err(Failure::new("no_timers", detail))); events.len()]
+            }
             [] => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
             [only] => run.stage(only, events, budget).await?,
             // Boxed: a single plugin pays nothing for it.
@@ -153,7 +162,7 @@ impl Chain {
         let mut flow = Flow::new(events, &self.site, self.stages.len(), is_stateful);
         // The outputs between two stages have a budget of their own, which is then released.
         let mut held = self.shared.plan_budget();
-        for (index, stage) in self.stages.iter().enumerate() {
+        for (index, stage) in self.stages_for(run.are_timers) {
             let stage_budget = self.shared.plan_budget();
             let inputs = flow.inputs();
             if inputs.is_empty() {
@@ -176,6 +185,25 @@ impl Chain {
     /// Whether a stage is stateful.
     pub(crate) fn is_stateful(&self) -> bool {
         self.stateful().is_some()
+    }
+
+    /// Whether the stateful stage has timers.
+    pub(crate) fn has_timers(&self) -> bool {
+        self.stateful().is_some_and(|stage| stage.has_timers())
+    }
+
+    /// The event with which a timer of this version fires.
+    pub(crate) fn timer_event(&self, timer: &Timer) -> Event {
+        timer.event(&self.site.topic, &self.site.subscription)
+    }
+
+    /// The stages that events or timers pass through, with their indexes.
+    fn stages_for(&self, are_timers: bool) -> impl Iterator<Item = (usize, &Arc<Binding>)> {
+        let first = self
+            .stages
+            .iter()
+            .position(|it| !are_timers || it.is_stateful());
+        self.stages.iter().enumerate().skip(first.unwrap_or(0))
     }
 
     /// Whether the version has no plugin.
@@ -206,8 +234,8 @@ impl Chain {
     }
 
     /// Counts the outcome of an event for its last stage. The stages before passed it on.
-    pub(crate) fn count(&self, last: usize, outcome: Word) {
-        for (index, stage) in self.stages.iter().enumerate().take(last + 1) {
+    pub(crate) fn count(&self, last: usize, outcome: Word, is_timer: bool) {
+        for (index, stage) in self.stages_for(is_timer).filter(|it| it.0 <= last) {
             let own = if index == last {
                 outcome
             } else {
@@ -245,7 +273,7 @@ impl Run<'_> {
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         if let Some(memory) = self.memory.filter(|_| stage.is_stateful()) {
-            let state = StateAt::new(memory, self.accepted_at);
+            let state = StateAt::new(memory, self.accepted_at).for_timers(self.are_timers);
             return stage.handle(events, state, budget).await;
         }
         let verdicts = stage.run(events, self.accepted_at, budget).await?;

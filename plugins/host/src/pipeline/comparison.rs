@@ -133,6 +133,19 @@ impl Comparison {
         }
     }
 
+    /// Counts timers that fired in the deciding version, if the other one is stateless.
+    pub(crate) fn count_unmatched_timers(
+        &self,
+        events: &[&Event],
+        verdicts: &[Verdict],
+        check: &OutputCheck,
+    ) {
+        let decided = events.iter().zip(verdicts);
+        for (event, verdict) in decided.filter(|it| !matches!(it.1.said, Ok(Decision::NoRoom))) {
+            self.count_both(event, verdict, Some(&Verdict::not_fired()), check);
+        }
+    }
+
     /// Counts an event that the caller gave to both versions. `other` is `None` if that version
     /// could not run.
     pub(crate) fn count_both(

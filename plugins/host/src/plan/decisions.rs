@@ -77,7 +77,13 @@ impl Planner<'_> {
                 self.send_outputs(here, outputs)
             }
             Ok(Decision::Handled(outputs, writes)) => {
+                let mut timers = writes.timers.iter();
+                let due = timers.find_map(|it| it.value.as_ref()?.expires_at);
                 self.drafts[here.routed.index].record_writes(&self.budget, writes)?;
+                if let Some(due) = due.filter(|_| outputs.is_empty()) {
+                    let reason = format!("the plugin set a timer for {due} in place of an output");
+                    return self.note(here, DecisionNote::of(Word::Dropped, Some(&reason)));
+                }
                 let said = Ok(Decision::Outputs(outputs));
                 self.follow(here, Verdict { said, ..verdict })
             }
@@ -395,7 +401,11 @@ impl Planner<'_> {
         note: DecisionNote<'_>,
     ) -> Result<(), PlanError> {
         if !self.is_repeat() {
-            here.count(&self.request.events, note.outcome);
+            here.count(
+                &self.request.events,
+                note.outcome,
+                self.are_timers(here.route),
+            );
         }
         self.is_taken |= note.outcome != Word::Filtered;
         if self.counts() {
@@ -442,12 +452,12 @@ impl<'h> EventAtSubscription<'h> {
     }
 
     /// Counts the outcome of an event that a plugin decided.
-    fn count(self, events: &[Event], outcome: Word) {
+    fn count(self, events: &[Event], outcome: Word, is_timer: bool) {
         if outcome == Word::Filtered || !self.ready.runs_plugin() {
             return;
         }
         if let Some(chain) = self.chain(events) {
-            chain.count(self.stage, outcome);
+            chain.count(self.stage, outcome, is_timer);
         }
     }
 }

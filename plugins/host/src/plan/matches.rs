@@ -85,6 +85,14 @@ impl Matcher {
 }
 
 impl Matches {
+    /// Matches the only subscription of a route, whatever its filter.
+    pub(crate) fn only() -> Self {
+        Self {
+            first: 1,
+            ..Self::default()
+        }
+    }
+
     fn find(route: &ReadyRoute, event: &Event, budget: &mut Budget) -> Result<Self, Exhausted> {
         budget.spend(route.places.read_steps(event))?;
         // The data is parsed when the first filter needs it.

@@ -19,12 +19,11 @@ use crate::plan::side_by_side::SideBySide;
 use crate::plan::throttle::Throttle;
 use crate::plan::yielding::Yielder;
 use futures::future::{try_join, try_join_all};
+use millrace_model::Name;
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
-use millrace_model::messaging::memory::Memory;
 use millrace_model::observe::trace::SPANS;
 use millrace_model::router::{Plan, PlanError, PlanRequest, Rejection, Scope};
-use millrace_model::{Name, Timestamp};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span, info_span};
 
@@ -85,7 +84,7 @@ impl<'p> Planner<'p> {
             drafts,
             budget: shared.plan_budget(),
             onward: BTreeMap::new(),
-            keeps: request.route.topic.settings.config.retention_bytes > 0,
+            keeps: request.route.topic.settings.config.retention_bytes > 0 && !request.are_timers,
             is_taken: false,
             pace: Yielder::default(),
             throttle: Throttle::default(),
@@ -101,6 +100,11 @@ impl<'p> Planner<'p> {
     /// Whether the events were planned, and counted, before.
     pub(crate) fn is_repeat(&self) -> bool {
         matches!(self.request.scope, Scope::Repeat(_)) || self.request.is_repeat
+    }
+
+    /// Whether the events at `route` are timers. At a later topic they are ordinary events.
+    pub(crate) fn are_timers(&self, route: &ReadyRoute) -> bool {
+        self.request.are_timers && *route.topic() == self.request.route.topic.name
     }
 
     /// Plans all events.
@@ -261,11 +265,14 @@ impl<'p> Planner<'p> {
         routed_events: &[RoutedEvent],
     ) -> Result<Vec<Matches>, PlanError> {
         let mut all = Vec::with_capacity(routed_events.len());
+        let are_timers = self.are_timers(route);
         for routed in routed_events {
             let draft = &mut self.drafts[routed.index];
             draft.arrives_at(route.since());
             let mut matches = Matches::default();
-            if draft.is_decided(&self.budget, route.subscriptions.len()) {
+            if are_timers {
+                matches = Matches::only();
+            } else if draft.is_decided(&self.budget, route.subscriptions.len()) {
                 let event = routed.event(&self.request.events);
                 match self
                     .matcher
@@ -300,12 +307,18 @@ impl<'p> Planner<'p> {
         }
         let event = |place: &usize| routed_events[*place].event(&request.events);
         let is_scored = !self.is_repeat();
+        let how = Run {
+            accepted_at: request.accepted_at,
+            memory: request.memory.as_ref(),
+            audits: true,
+            are_timers: self.are_timers(route),
+        };
         let runs = taken.into_iter().map(async |(at, places)| {
             let ready = &route.subscriptions[at];
             let check = || is_scored.then(|| output_check(request, route, ready));
-            if let Some(both) = SideBySide::of(ready, request.memory.as_ref(), check) {
+            if let Some(both) = SideBySide::of(ready, how, check) {
                 let events: Vec<&Event> = places.iter().map(event).collect();
-                let verdicts = decide_both(&both, &events, request.accepted_at, budget).await?;
+                let verdicts = decide_both(&both, &events, budget).await?;
                 let results: Vec<_> = places.into_iter().zip(verdicts).collect();
                 return Ok((at, results.into_iter().peekable()));
             }
@@ -321,13 +334,15 @@ impl<'p> Planner<'p> {
                 }
                 let chain = chain.as_ref().expect("only who has a plugin is asked");
                 let events: Vec<&Event> = places.iter().map(event).collect();
-                let memory = request.memory.as_ref();
-                let verdicts = decide(chain, &events, request.accepted_at, memory, budget).await?;
+                let verdicts = decide(chain, &events, how, budget).await?;
                 let comparison = ready.comparison.as_ref();
                 if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
                     && let Some(check) = check()
                 {
-                    it.add(chain, &events, &verdicts, Check::Subscription(check));
+                    match how.are_timers {
+                        true => it.count_unmatched_timers(&events, &verdicts, &check),
+                        false => it.add(chain, &events, &verdicts, Check::Subscription(check)),
+                    }
                 }
                 Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
             };
@@ -383,16 +398,10 @@ impl<'p> Planner<'p> {
 pub(crate) async fn decide(
     chain: &Chain,
     events: &[&Event],
-    accepted_at: Timestamp,
-    memory: Option<&Arc<dyn Memory>>,
+    run: Run<'_>,
     budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let span = begin(chain, events.len());
-    let run = Run {
-        accepted_at,
-        memory,
-        audits: true,
-    };
     let run = chain.decide(events, run, budget);
     let verdicts = run.instrument(span.clone()).await?;
     end(&span, &verdicts);
@@ -418,11 +427,10 @@ pub(crate) fn output_check(
 async fn decide_both(
     both: &SideBySide<'_>,
     events: &[&Event],
-    accepted_at: Timestamp,
     budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
     let span = begin(both.present, events.len());
-    let run = both.handle(events, accepted_at, budget);
+    let run = both.handle(events, budget);
     let verdicts = run.instrument(span.clone()).await?;
     end(&span, &verdicts);
     Ok(verdicts)

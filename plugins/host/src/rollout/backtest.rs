@@ -4,6 +4,8 @@
 //! Both versions agree on most events. Such events are neither planned nor reported: comparing two
 //! decisions costs far less than planning them.
 
+mod timers;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +28,13 @@ use crate::runtime::instance::{Decision, writes_bytes};
 /// their states.
 const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
+/// It also ends after this many timers, of which a gap between two events can have any number.
+const TIMERS_MAX: usize = 1_000;
+
 /// The subscription under each version, and the planner of the events on which they disagree.
 struct Versions<'v> {
-    shared: &'v Shared,
+    shared: &'v Arc<Shared>,
+    all_routes: &'v Routes,
     routes: [&'v ReadyRoute; 2],
     /// The acceptance time of each event.
     times: &'v [Timestamp],
@@ -53,6 +59,7 @@ pub(crate) async fn run(
     planner.keeps = false;
     let mut versions = Versions {
         shared,
+        all_routes: routes,
         routes: [&own, &other],
         times: &backtest.accepted_at,
         checks: [&*own, &other].map(|it| output_check(&request, it, &it.subscriptions[0])),
@@ -60,7 +67,7 @@ pub(crate) async fn run(
     };
     let taken = taken(&own, &backtest.events).await?;
     if let Some(scratch) = &backtest.scratch {
-        return versions.run_in_order(&taken, scratch).await;
+        return versions.run_in_order(&taken, scratch, backtest.until).await;
     }
     let mut all = vec![Compared::default(); backtest.events.len()];
     // The events of one call share a clock.
@@ -99,30 +106,35 @@ impl Versions<'_> {
         Ok(compared)
     }
 
-    /// Runs both versions on one event after the other, each on its own state. Stops before an
-    /// event that cannot be compared now, and fails only if that is the first one.
+    /// Runs both versions on one event or timer after the other, each on its own state. Stops
+    /// before one that cannot be compared now, and fails only if that is the first one.
     async fn run_in_order(
         &mut self,
         taken: &[usize],
         scratch: &[Arc<dyn Memory>; 2],
+        until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, PlanError> {
-        let mut all = vec![Compared::default(); self.times.len()];
-        let mut written = 0;
-        for &at in taken {
-            if written >= WRITTEN_BYTES_MAX {
-                all.truncate(at);
-                break;
-            }
+        let (mut all, mut written, mut at) = (Vec::new(), 0, 0);
+        while written < WRITTEN_BYTES_MAX && all.len() - at < TIMERS_MAX {
+            let due = timers::due(scratch, self.times.get(at).copied().or(until));
             scratch.iter().for_each(|state| state.save());
-            match self.compare_with_state(at, scratch, &mut written).await {
+            let compared = match due {
+                Some(timers) => self.compare_timers(timers, scratch, &mut written).await,
+                None if at == self.times.len() => break,
+                None if taken.binary_search(&at).is_err() => Ok(Compared::default()),
+                None => self.compare_with_state(at, scratch, &mut written).await,
+            };
+            match compared {
                 // The next call has more memory for plans, unless this event is the first.
-                Ok(compared) if at == 0 || !is_too_large(&compared) => all[at] = compared,
+                Ok(compared) if all.is_empty() || !is_too_large(&compared) => {
+                    at += usize::from(compared.fired.is_none());
+                    all.push(compared);
+                }
                 unfinished => {
                     scratch.iter().for_each(|state| state.undo());
-                    if at == 0 {
+                    if all.is_empty() {
                         unfinished?;
                     }
-                    all.truncate(at);
                     break;
                 }
             }
@@ -138,28 +150,46 @@ impl Versions<'_> {
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
         let (request, budget) = (self.planner.request, self.shared.plan_budget());
-        let (event, accepted_at) = (&request.events[at], self.times[at]);
         let mut verdicts = [(); 2].map(|()| Verdict::of(Ok(Decision::Keep(true))));
         for (side, verdict) in verdicts.iter_mut().enumerate() {
-            let (route, state) = (self.routes[side], &scratch[side]);
-            let ready = &route.subscriptions[0];
-            let Some(chain) = &ready.chain else { continue };
-            let state_at = StateAt::new(state, accepted_at);
-            let handled = chain.handle(&[event], state_at, &budget).await?;
-            *verdict = handled.into_iter().next().expect("one for each event");
-            let mut check = output_check(request, route, ready);
-            check.accepted_at = accepted_at;
-            match &verdict.said {
-                Ok(decision @ Decision::Handled(_, writes))
-                    if check.outputs(event, decision, false).is_some() =>
-                {
-                    *written += writes_bytes(writes);
-                }
-                // As in a deployment, an event that fails at any stage changes nothing.
-                _ => state.undo(),
-            }
+            let state = StateAt::new(&scratch[side], self.times[at]);
+            let handled = self.handle(side, (&request.events[at], state), &budget, written);
+            *verdict = handled.await?;
         }
         self.compare(at, verdicts)
+    }
+
+    /// Runs one version on its state, and adds the bytes of its writes to `written`.
+    async fn handle(
+        &mut self,
+        side: usize,
+        (event, state): (&Event, StateAt<'_>),
+        budget: &PlanBudget<'_>,
+        written: &mut usize,
+    ) -> Result<Verdict, PlanError> {
+        let Some(chain) = &self.routes[side].subscriptions[0].chain else {
+            return Ok(Verdict::of(Ok(Decision::Keep(true))));
+        };
+        let verdict = chain.handle(&[event], state, budget).await?.swap_remove(0);
+        let check = &mut self.checks[side];
+        check.accepted_at = state.at;
+        match &verdict.said {
+            Ok(decision @ Decision::Handled(_, writes))
+                if check.outputs(event, decision, false).is_some() =>
+            {
+                *written += writes_bytes(writes.iter());
+            }
+            // As in a deployment, an event that fails at any stage changes nothing, and a timer
+            // fires only once.
+            _ => {
+                state.memory.undo();
+                state.memory.save();
+                if let Some(key) = event.subject.as_ref().filter(|_| state.are_timers) {
+                    state.memory.remove_timer(key);
+                }
+            }
+        }
+        Ok(verdict)
     }
 }
 
@@ -179,6 +209,7 @@ fn rehearsal(backtest: &BacktestRequest) -> PlanRequest {
         accepted_at: backtest.accepted_at.first().copied().unwrap_or_default(),
         explain: true,
         is_repeat: false,
+        are_timers: false,
         memory: None,
     }
 }

@@ -39,7 +39,8 @@ pub(crate) async fn run(
             };
             return Ok(vec![tried; events.len()]);
         }
-        let verdicts = together.handle(&events, state, &budget);
+        // A case may have the type of a timer, to test what the plugin does when one fires.
+        let verdicts = together.handle(&events, state.for_timers(true), &budget);
         let verdicts = verdicts.await?.into_iter().zip(&events);
         let tried = verdicts.map(|(verdict, event)| TrialOutcome {
             fuel: verdict.fuel,

@@ -88,6 +88,11 @@ impl Configured {
         self.instance.lend(memory);
     }
 
+    /// Lets the plugin set timers for `event`, until the next [`Self::lend`].
+    pub(crate) fn allow_timers(&mut self, event: &Event) {
+        self.instance.allow_timers(event);
+    }
+
     /// Starts the next call in the slow lane.
     pub(crate) fn begin_slowly(&mut self, place: Permit) {
         self.instance.begin_slowly(place);

@@ -5,13 +5,15 @@
 //! component when it is loaded, so the two cannot drift apart unnoticed.
 
 use millrace_model::config::plugin::World;
+use millrace_model::messaging::timer;
 use wasmtime::component::{ComponentType, Lift, Lower};
 
 /// Interfaces that a plugin may import; everything else is refused at upload.
-pub(crate) const IMPORTS: [&str; 3] = [
+pub(crate) const IMPORTS: [&str; 4] = [
     "millrace:plugin/types@0.1.",
     "millrace:plugin/log@0.1.",
     STATE_PREFIX,
+    timer::IMPORT,
 ];
 
 /// The interface of stateful plugins.
@@ -20,10 +22,12 @@ const STATE_PREFIX: &str = "millrace:plugin/state@0.1.";
 /// The interfaces that are linked. `types` holds nothing but types.
 pub(crate) const LOG: &str = "millrace:plugin/log@0.1.0";
 pub(crate) const STATE: &str = "millrace:plugin/state@0.1.0";
+pub(crate) const TIMERS: &str = "millrace:plugin/timers@0.1.0";
 
 /// Whether a plugin of a world may import this.
 pub(crate) fn is_for(world: World, import: &str) -> bool {
-    world == World::Stateful || !import.starts_with(STATE_PREFIX)
+    let needs_state = import.starts_with(STATE_PREFIX) || import.starts_with(timer::IMPORT);
+    world == World::Stateful || !needs_state
 }
 
 /// The world that a component targets, determined from its exported functions.
@@ -246,6 +250,21 @@ pub(crate) enum StateRefusal {
     Full,
     #[component(name = "no-number")]
     NoNumber,
+}
+
+/// Why a change of a timer is refused. The order is part of the contract.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ComponentType, Lower)]
+#[component(enum)]
+#[repr(u8)]
+pub(crate) enum TimerRefusal {
+    #[component(name = "bad-key")]
+    BadKey,
+    #[component(name = "too-large")]
+    TooLarge,
+    #[component(name = "full")]
+    Full,
+    #[component(name = "bad-time")]
+    BadTime,
 }
 
 /// An entry of another version's state, as it is passed to a plugin.

@@ -7,9 +7,9 @@ use wasmtime::component::Linker;
 use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use crate::limits::Limits;
-use crate::runtime::contract::{LOG, STATE};
+use crate::runtime::contract::{LOG, STATE, TIMERS};
 use crate::runtime::guest::Guest;
-use crate::runtime::state;
+use crate::runtime::{state, timers};
 
 /// Guard region of each memory without a pool, in bytes. It is small, so that a host with little
 /// address space (`ulimit -v`) can still run plugins.
@@ -52,11 +52,12 @@ pub(crate) fn compiling(form: &Form) -> wasmtime::Result<Engine> {
     Engine::new(&base(form))
 }
 
-/// Links the host interfaces of plugins: `log` and `state`.
+/// Links the host interfaces of plugins: `log`, `state` and `timers`.
 pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Guest>> {
     let mut linker = Linker::new(engine);
     linker.instance(LOG)?.func_wrap("write", Guest::log)?;
     state::link(&mut linker.instance(STATE)?)?;
+    timers::link(&mut linker.instance(TIMERS)?)?;
     Ok(linker)
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::timer::{self, Attributes};
 use millrace_model::observe::plugin_log::Level;
 use millrace_model::{Event, Timestamp};
 use wasmtime::component::WasmStr;
@@ -52,6 +53,8 @@ pub(crate) struct Guest {
     random: Random,
     /// The plugin's state, while it handles an event.
     memory: Option<Arc<dyn Memory>>,
+    /// The attributes that timers inherit from the present event.
+    timer_attributes: Option<Attributes>,
 }
 
 /// The call exceeded its time limit.
@@ -96,12 +99,23 @@ impl Guest {
             now: Timestamp(0),
             random: Random::default(),
             memory: None,
+            timer_attributes: None,
         }
     }
 
     /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
-        self.memory = memory;
+        (self.memory, self.timer_attributes) = (memory, None);
+    }
+
+    /// Lets the plugin set timers for `event`, until the next [`Self::lend`].
+    pub(crate) fn allow_timers(&mut self, event: &Event) {
+        self.timer_attributes = Some(timer::inherited(event));
+    }
+
+    /// The attributes of a new timer; `None` if the plugin cannot set one now.
+    pub(crate) fn timer_attributes(&self) -> Option<&Attributes> {
+        self.timer_attributes.as_ref()
     }
 
     /// The plugin's state.

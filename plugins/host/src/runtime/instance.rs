@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_model::config::plugin::World;
 use millrace_model::limit::plugin_call_units;
 use millrace_model::messaging::memory::Memory;
-use millrace_model::messaging::state::Write;
+use millrace_model::messaging::state::{Write, Writes};
 use millrace_model::{Event as CloudEvent, Timestamp};
 use wasmtime::Store;
 use wasmtime::component::{self, ComponentNamedList, Func, Lift, Lower};
@@ -36,7 +36,7 @@ pub(crate) enum Decision {
     /// An admission plugin's refusal, with its reason.
     Refuse(millrace_model::Problem),
     /// The outputs of a stateful plugin, with its state writes for the event.
-    Handled(Vec<Output>, Vec<Write>),
+    Handled(Vec<Output>, Writes),
     /// No decision is kept: it was too large, or a stateful plugin stopped before this event.
     NoRoom,
 }
@@ -49,7 +49,7 @@ impl Decision {
             Self::To(names) => texts(names),
             Self::Outputs(outputs) => outputs.iter().map(output_bytes).sum(),
             Self::Handled(outputs, writes) => {
-                outputs.iter().map(output_bytes).sum::<usize>() + writes_bytes(writes)
+                outputs.iter().map(output_bytes).sum::<usize>() + writes_bytes(writes.iter())
             }
             Self::Refuse(why) => why.pointer.len() + why.code.len() + why.detail.len(),
         }
@@ -70,8 +70,8 @@ impl Decision {
 }
 
 /// Approximate memory of state writes, in bytes.
-pub(crate) fn writes_bytes(writes: &[Write]) -> usize {
-    let bytes = writes.iter().map(|write| {
+pub(crate) fn writes_bytes<'w>(writes: impl IntoIterator<Item = &'w Write>) -> usize {
+    let bytes = writes.into_iter().map(|write| {
         let value = write.value.as_ref().map_or(0, |value| value.bytes.len());
         size_of::<Write>() + write.key.len() + value
     });
@@ -260,6 +260,11 @@ impl Instance {
     /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
         self.store.data_mut().lend(memory);
+    }
+
+    /// Lets the plugin set timers for `event`, until the next [`Self::lend`].
+    pub(crate) fn allow_timers(&mut self, event: &CloudEvent) {
+        self.store.data_mut().allow_timers(event);
     }
 
     /// Starts the next call in the slow lane.

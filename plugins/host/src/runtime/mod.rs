@@ -23,4 +23,5 @@ pub(crate) mod random;
 pub(crate) mod sandbox;
 pub(crate) mod slow_lane;
 pub(crate) mod state;
+mod timers;
 pub(crate) mod wasi;

@@ -23,6 +23,7 @@ async fn compared(world: &World, plugin: Value, events: Vec<Event>) -> Vec<Compa
         accepted_at: vec![asked.accepted_at; asked.events.len()],
         events: asked.events,
         scratch: None,
+        until: None,
     };
     world.host.backtest(request).await.unwrap()
 }

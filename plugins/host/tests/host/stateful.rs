@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::messaging::memory::{Memory, Moved, Scanned};
-use millrace_model::messaging::state::{Refusal, Value, Write};
+use millrace_model::messaging::state::{Refusal, Value, Write, Writes};
+use millrace_model::messaging::timer::Timer;
 use millrace_model::router::{MigrateRequest, Migrated, Plan, PlanRequest, Rejection, Scope};
 use millrace_model::{BoxFuture, Event, Router, Timestamp};
 use serde_json::json;
@@ -43,7 +44,7 @@ impl Memory for Notes {
         self.end(false);
     }
 
-    fn end(&self, holds: bool) -> Vec<Write> {
+    fn end(&self, holds: bool) -> Writes {
         let mut notes = self.0.lock().unwrap();
         let Noted { now, before, .. } = &mut *notes;
         let mut writes = Vec::new();
@@ -57,8 +58,25 @@ impl Memory for Notes {
                 now.remove(&key);
             }
         }
-        writes
+        Writes {
+            values: writes,
+            timers: Vec::new(),
+        }
     }
+
+    fn write_timer(&self, _: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+        Box::pin(async { Ok(Err(Refusal::Full)) })
+    }
+
+    fn timer(&self, _: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn next_timer(&self) -> Option<Timer> {
+        None
+    }
+
+    fn remove_timer(&self, _: &str) {}
 
     fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
         let notes = self.0.lock().unwrap();
@@ -117,7 +135,7 @@ async fn plans(plugin: Vec<u8>, config: serde_json::Value, events: Vec<Event>) -
 
 /// What a plan leaves under its one key.
 fn left(plan: &Plan) -> Option<(&str, &str)> {
-    let write = plan.writes.first()?;
+    let write = plan.writes.values.first()?;
     let value = write.value.as_ref().expect("a value");
     Some((&write.key, str::from_utf8(&value.bytes).unwrap()))
 }

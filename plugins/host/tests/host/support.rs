@@ -251,6 +251,7 @@ impl World {
             accepted_at: Timestamp(1_700_000_000_000),
             explain: true,
             is_repeat: false,
+            are_timers: false,
             memory: None,
         }
     }

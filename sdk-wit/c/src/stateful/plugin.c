@@ -28,6 +28,14 @@ extern void __wasm_import_millrace_plugin_state_add(uint8_t *, size_t, int64_t, 
 __attribute__((__import_module__("millrace:plugin/state@0.1.0"), __import_name__("scan")))
 extern void __wasm_import_millrace_plugin_state_scan(uint8_t *, size_t, int32_t, uint8_t *, size_t, int32_t, uint8_t *);
 
+// Imported Functions from `millrace:plugin/timers@0.1.0`
+
+__attribute__((__import_module__("millrace:plugin/timers@0.1.0"), __import_name__("set")))
+extern void __wasm_import_millrace_plugin_timers_set(uint8_t *, size_t, int64_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("millrace:plugin/timers@0.1.0"), __import_name__("cancel")))
+extern void __wasm_import_millrace_plugin_timers_cancel(uint8_t *, size_t, uint8_t *);
+
 // Exported Functions from `stateful`
 
 __attribute__((__weak__, __export_name__("cabi_post_describe")))
@@ -283,6 +291,12 @@ void millrace_plugin_state_list_entry_free(millrace_plugin_state_list_entry_t *p
       millrace_plugin_state_entry_free(&list_ptr[i]);
     }
     free(list_ptr);
+  }
+}
+
+void millrace_plugin_timers_result_void_refusal_free(millrace_plugin_timers_result_void_refusal_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
   }
 }
 
@@ -647,6 +661,56 @@ void millrace_plugin_state_scan(plugin_string_t *prefix, plugin_string_t *maybe_
   uint8_t *ptr = (uint8_t *) &ret_area;
   __wasm_import_millrace_plugin_state_scan((uint8_t *) (*prefix).ptr, (*prefix).len, option, option1, option2, (int32_t) (limit), ptr);
   *ret = (millrace_plugin_state_list_entry_t) { (millrace_plugin_state_entry_t*)(*((uint8_t **) (ptr + 0))), (*((size_t*) (ptr + sizeof(void*)))) };
+}
+
+bool millrace_plugin_timers_set(plugin_string_t *key, uint64_t at_ms, plugin_list_u8_t *data, millrace_plugin_timers_refusal_t *err) {
+  __attribute__((__aligned__(1)))
+  uint8_t ret_area[2];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_millrace_plugin_timers_set((uint8_t *) (*key).ptr, (*key).len, (int64_t) (at_ms), (uint8_t *) (*data).ptr, (*data).len, ptr);
+  millrace_plugin_timers_result_void_refusal_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (int32_t) *((uint8_t*) (ptr + 1));
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool millrace_plugin_timers_cancel(plugin_string_t *key, millrace_plugin_timers_refusal_t *err) {
+  __attribute__((__aligned__(1)))
+  uint8_t ret_area[2];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_millrace_plugin_timers_cancel((uint8_t *) (*key).ptr, (*key).len, ptr);
+  millrace_plugin_timers_result_void_refusal_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (int32_t) *((uint8_t*) (ptr + 1));
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
 }
 
 __attribute__((__export_name__("describe")))

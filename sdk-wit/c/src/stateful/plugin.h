@@ -90,6 +90,25 @@ typedef struct {
   size_t len;
 } millrace_plugin_state_list_entry_t;
 
+// Why a change is refused.
+typedef uint8_t millrace_plugin_timers_refusal_t;
+
+// The key is empty, is longer than 256 bytes, or has a control character.
+#define MILLRACE_PLUGIN_TIMERS_REFUSAL_BAD_KEY 0
+// The data is larger than 64 KiB, or the event changes more than 1,000 timers or 1 MiB.
+#define MILLRACE_PLUGIN_TIMERS_REFUSAL_TOO_LARGE 1
+// The subscription has a million timers, or 1 GiB of them.
+#define MILLRACE_PLUGIN_TIMERS_REFUSAL_FULL 2
+// The time is not after `accepted-at-ms` of the present event, or more than 100 years after it.
+#define MILLRACE_PLUGIN_TIMERS_REFUSAL_BAD_TIME 3
+
+typedef struct {
+  bool is_err;
+  union {
+    millrace_plugin_timers_refusal_t err;
+  } val;
+} millrace_plugin_timers_result_void_refusal_t;
+
 typedef struct {
   plugin_option_string_t *ptr;
   size_t len;
@@ -305,6 +324,12 @@ extern bool millrace_plugin_state_add(plugin_string_t *key, int64_t number, int6
 // There may be fewer before the end; an empty list alone says that there are no more.
 extern void millrace_plugin_state_scan(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, millrace_plugin_state_list_entry_t *ret);
 
+// Imported Functions from `millrace:plugin/timers@0.1.0`
+// Sets a timer for `at-ms`, in milliseconds since 1970 UTC. It replaces a pending timer with this key.
+extern bool millrace_plugin_timers_set(plugin_string_t *key, uint64_t at_ms, plugin_list_u8_t *data, millrace_plugin_timers_refusal_t *err);
+// Cancels the timer with this key, if it is pending.
+extern bool millrace_plugin_timers_cancel(plugin_string_t *key, millrace_plugin_timers_refusal_t *err);
+
 // Exported Functions from `stateful`
 void exports_plugin_describe(plugin_description_t *ret);
 bool exports_plugin_configure(plugin_setup_t *setup, plugin_wishes_t *ret, plugin_list_problem_t *err);
@@ -331,6 +356,8 @@ void millrace_plugin_state_result_s64_refusal_free(millrace_plugin_state_result_
 void plugin_option_string_free(plugin_option_string_t *ptr);
 
 void millrace_plugin_state_list_entry_free(millrace_plugin_state_list_entry_t *ptr);
+
+void millrace_plugin_timers_result_void_refusal_free(millrace_plugin_timers_result_void_refusal_t *ptr);
 
 void plugin_list_option_string_free(plugin_list_option_string_t *ptr);
 

@@ -2,6 +2,7 @@
 #include "../millrace.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "plugin.h"
 
@@ -82,4 +83,44 @@ size_t mr_scan(mr_answer *answer, const char *prefix, const char *after, const m
     free(found.ptr);
     *entries = list;
     return found.len;
+}
+
+static void refuse_timer(mr_answer *answer, millrace_plugin_timers_refusal_t why)
+{
+    switch (why) {
+    case MILLRACE_PLUGIN_TIMERS_REFUSAL_BAD_KEY:
+        mr_reject(answer, "bad_key", "a timer's key has 1 to 256 bytes, and no control characters");
+        break;
+    case MILLRACE_PLUGIN_TIMERS_REFUSAL_TOO_LARGE:
+        mr_reject(answer, "change_too_large", "the event's timers are too many or too large");
+        break;
+    case MILLRACE_PLUGIN_TIMERS_REFUSAL_FULL:
+        mr_reject(answer, "state_full", "the subscription has reached its limit of timers");
+        break;
+    default:
+        mr_reject(answer, "bad_time", "a timer must be later than its event, by at most 100 years");
+    }
+}
+
+void mr_set_timer(mr_answer *answer, const char *key, uint64_t at_ms, const char *data)
+{
+    plugin_string_t name = named(key), text = named(data ? data : "");
+    plugin_list_u8_t bytes = {text.ptr, text.len};
+    millrace_plugin_timers_refusal_t why;
+    if (!millrace_plugin_timers_set(&name, at_ms, &bytes, &why))
+        refuse_timer(answer, why);
+}
+
+void mr_cancel_timer(mr_answer *answer, const char *key)
+{
+    plugin_string_t name = named(key);
+    millrace_plugin_timers_refusal_t why;
+    if (!millrace_plugin_timers_cancel(&name, &why))
+        refuse_timer(answer, why);
+}
+
+const char *mr_timer(const mr_event *event)
+{
+    const char *type = mr_attribute(event, "type");
+    return type && strcmp(type, "millrace.timer") == 0 ? mr_attribute(event, "subject") : NULL;
 }

@@ -10,6 +10,7 @@ use super::TestEvent;
 use super::harness::Harness;
 use super::store::{self, Store};
 use crate::bindings::filter::millrace::plugin::types::OldEntry;
+use crate::event::TIMER_TYPE;
 use crate::{Failure, Migrating, Output, Problem, Stateful, Wishes};
 
 /// Runs a [`Stateful`], with a state that begins empty.
@@ -50,6 +51,30 @@ impl<P: Stateful> StatefulHarness<P> {
         events.iter().map(|event| self.handle_one(event)).collect()
     }
 
+    /// Fires the timers that are due by `until_ms`, in order, and returns the result of each. Call
+    /// it before each event, with the time of that event.
+    #[must_use]
+    pub fn fire(&self, until_ms: u64) -> Vec<Result<Vec<Output>, Failure>> {
+        let events = std::iter::from_fn(|| self.take_timer(until_ms));
+        events.map(|event| self.handle_one(&event)).collect()
+    }
+
+    fn take_timer(&self, until_ms: u64) -> Option<TestEvent> {
+        let timers = &mut self.store.borrow_mut().timers;
+        let (at, key) = timers
+            .iter()
+            .map(|(key, (at, _))| (*at, key.clone()))
+            .min()?;
+        let (_, data) = (at <= until_ms).then(|| timers.remove(&key))??;
+        let event = TestEvent::new(TIMER_TYPE).attribute("subject", &key);
+        let event = event.accepted_at_ms(at);
+        Some(if data.is_empty() {
+            event
+        } else {
+            event.body(&data)
+        })
+    }
+
     fn handle_one(&self, event: &TestEvent) -> Result<Vec<Output>, Failure> {
         let handed = event.handed(&self.harness.wishes);
         store::lend(self.store.borrow().at(handed.accepted_at_ms));
@@ -69,7 +94,8 @@ impl<P: Stateful> StatefulHarness<P> {
     {
         store::lend(Store::default());
         self.harness.instance.migrate(old, P::migrate)?;
-        self.store.replace(store::take());
+        let before = self.store.replace(store::take());
+        self.store.borrow_mut().timers = before.timers;
         Ok(())
     }
 

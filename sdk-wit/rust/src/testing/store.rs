@@ -1,14 +1,17 @@
-//! The state of a plugin under tests. The functions are those of the interface `state`.
+//! The state of a plugin under tests. The functions are those of the interfaces `state` and
+//! `timers`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::bindings::stateful::millrace::plugin::state::{Entry, Refusal};
+use crate::bindings::stateful::millrace::plugin::timers::Refusal as TimerRefusal;
 
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 64 * 1024;
 const SCAN_MAX: usize = 1_000;
+const TIMER_MS_MAX: u64 = 100 * 365 * 86_400_000;
 
 /// A value with the time from which on no event finds it.
 #[derive(Clone)]
@@ -21,6 +24,8 @@ pub(super) struct Kept {
 #[derive(Clone, Default)]
 pub(super) struct Store {
     values: BTreeMap<String, Kept>,
+    /// The due time and data of each timer.
+    pub(super) timers: BTreeMap<String, (u64, Vec<u8>)>,
     now_ms: u64,
 }
 
@@ -50,6 +55,7 @@ impl Store {
             values: values
                 .map(|(key, kept)| (key.clone(), kept.clone()))
                 .collect(),
+            timers: self.timers.clone(),
             now_ms,
         }
     }
@@ -129,4 +135,24 @@ pub(crate) fn scan(prefix: &str, after: Option<&str>, limit: u32) -> Vec<Entry> 
         });
         entries.collect()
     })
+}
+
+pub(crate) fn set(key: &str, at_ms: u64, data: &[u8]) -> Result<(), TimerRefusal> {
+    if !(1..=TIMER_MS_MAX).contains(&at_ms.saturating_sub(PRESENT.with_borrow(|it| it.now_ms))) {
+        return Err(TimerRefusal::BadTime);
+    }
+    if data.len() > VALUE_BYTES_MAX {
+        return Err(TimerRefusal::TooLarge);
+    }
+    cancel(key)?;
+    PRESENT.with_borrow_mut(|store| store.timers.insert(key.to_owned(), (at_ms, data.to_vec())));
+    Ok(())
+}
+
+pub(crate) fn cancel(key: &str) -> Result<(), TimerRefusal> {
+    if !(1..=KEY_BYTES_MAX).contains(&key.len()) || key.contains(char::is_control) {
+        return Err(TimerRefusal::BadKey);
+    }
+    PRESENT.with_borrow_mut(|store| store.timers.remove(key));
+    Ok(())
 }

@@ -1,9 +1,10 @@
 //! The position of a subscription that runs from events, and its replay.
 
 use millrace_gateway::http::call::Call;
-use millrace_gateway::http::json;
+use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::response::Response;
 use millrace_model::jobs::cursor::{Cursor, Obstacle, Start};
+use millrace_model::messaging::timer::TimerPage;
 use millrace_service::ReplayOrder;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -29,10 +30,37 @@ pub(crate) struct CursorView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     migrated_keys: Option<u64>,
-    /// Why the next event could not be processed; it will be retried.
+    /// The timers of its plugin; absent if none is pending, and in the response to a replay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    timers: Option<TimersView>,
+    /// Why the next event or timer could not be processed; it will be retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     obstacle: Option<ObstacleView<'a>>,
+}
+
+/// The pending timers of a subscription.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct TimersView {
+    /// Number of timers, including the overdue ones.
+    pending: u64,
+    /// Number of timers that have not fired a second after their time, counted up to 10,000.
+    overdue: u64,
+    /// When the first one is due.
+    #[schema(format = DateTime)]
+    next_due_at: String,
+}
+
+impl TimersView {
+    /// `None` if no timer is pending.
+    pub(crate) fn of(summary: &TimerPage) -> Option<Self> {
+        Some(Self {
+            pending: summary.size.keys,
+            overdue: summary.overdue,
+            next_due_at: rfc3339::text(summary.first_due()?),
+        })
+    }
 }
 
 /// A replay that is running.
@@ -99,8 +127,10 @@ pub(crate) struct ReplayBody {
 /// Shows how far a subscription is.
 pub(crate) async fn show(call: Call) -> Reply {
     let place = call.subscription();
-    let found = call.service().jobs().cursor(call.principal, place).await?;
-    Ok(answer(&found))
+    let jobs = call.service().jobs();
+    let found = jobs.cursor(call.principal, place).await?;
+    let timers = jobs.timer_summary(call.principal, place).await?;
+    Ok(answer(&found, TimersView::of(&timers)))
 }
 
 /// Has a subscription go through a part of the past again, or pass over events.
@@ -114,10 +144,10 @@ pub(crate) async fn replay(mut call: Call) -> Reply {
     let place = call.subscription();
     let jobs = call.service().jobs();
     let found = jobs.replay(call.principal, place, order, key);
-    Ok(answer(&found.await?))
+    Ok(answer(&found.await?, None))
 }
 
-fn answer((cursor, last): &(Cursor, u64)) -> Response {
+fn answer((cursor, last): &(Cursor, u64), timers: Option<TimersView>) -> Response {
     let replay = cursor.replay.as_ref().map(|replay| ReplayView {
         to: replay.to,
         then: replay.then,
@@ -133,6 +163,7 @@ fn answer((cursor, last): &(Cursor, u64)) -> Response {
         missed: cursor.missed,
         migrated_keys: cursor.migration.as_ref().map(|it| it.size.keys),
         replay,
+        timers,
         obstacle: cursor.obstacle.as_ref().map(ObstacleView::from),
     };
     ok(&view)

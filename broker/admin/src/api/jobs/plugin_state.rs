@@ -7,19 +7,25 @@ use base64::engine::general_purpose::STANDARD;
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::{json, rfc3339};
-use millrace_model::Timestamp;
+use millrace_model::event::Event;
 use millrace_model::messaging::state::{Entry, Size, StateSelection, Value, Write};
-use millrace_service::ServiceError;
+use millrace_model::messaging::timer::{self, Attributes, Timer, TimerId};
+use millrace_model::{Timestamp, limit};
+use millrace_service::{ServiceError, StateChange};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::cursor::TimersView;
 use crate::api::param;
 use crate::api::reply::{Reply, ok};
+
+const TIME_FORMAT: &str = "must be a time as in 2026-12-31T23:00:00Z";
 
 /// The parameters of the list.
 pub(crate) const LIST: &[Param] = &[
     param::text("key", "Only this key."),
     param::text("prefix", "Only keys with this prefix."),
+    param::flag("timers", "List the pending timers instead of the values."),
     LIMIT,
     param::text(
         "after",
@@ -27,7 +33,7 @@ pub(crate) const LIST: &[Param] = &[
     ),
 ];
 
-/// A key with its value.
+/// A key with its value, or a timer with its data.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PluginStateItem<'a> {
@@ -46,6 +52,14 @@ pub(crate) struct PluginStateItem<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     expires_at: Option<String>,
+    /// Makes the item a timer, which fires at this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
+    due_at: Option<String>,
+    /// The extension attributes of a timer's event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>, nullable = false)]
+    attributes: Option<Attributes>,
 }
 
 /// A page of plugin state.
@@ -61,20 +75,28 @@ pub(crate) struct PluginStateView<'a> {
     keys: u64,
     /// Bytes of all keys and values.
     bytes: u64,
+    /// The timers; absent if none is pending.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    timers: Option<TimersView>,
 }
 
 /// An update of plugin state.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PluginStateBody {
-    /// Up to 1,000 keys with their new values; a key without a value is deleted.
+    /// Up to 1,000 keys with their new values, or timers; any other key without a value is deleted.
     #[serde(default)]
     #[schema(required = false)]
     items: Vec<PluginStateItem<'static>>,
-    /// Whether to delete all other keys.
+    /// Whether to delete all other keys and timers.
     #[serde(default)]
     #[schema(required = false)]
     reset: bool,
+    /// Up to 1,000 keys of timers to cancel.
+    #[serde(default)]
+    #[schema(required = false)]
+    cancel_timers: Vec<String>,
 }
 
 /// The size of a plugin's state.
@@ -106,13 +128,19 @@ pub(crate) async fn list(call: Call) -> Reply {
     };
     let place = call.subscription();
     let jobs = call.service().jobs();
-    let page = jobs.state(call.principal, place, wanted).await?;
+    let are_timers = query.flag("timers");
+    let page = match are_timers {
+        true => jobs.timers(call.principal, place, wanted).await?,
+        false => jobs.state(call.principal, place, wanted).await?,
+    };
+    let show = if are_timers { show_timer } else { show };
     let Size { keys, bytes, .. } = page.size;
     let view = PluginStateView {
         items: page.entries.iter().map(show).collect(),
         next: page.next.as_deref(),
         keys,
         bytes,
+        timers: TimersView::of(&page.timers),
     };
     let text = json::text(&view, page.bytes);
     Ok(json::charged(page.charge, text))
@@ -121,10 +149,19 @@ pub(crate) async fn list(call: Call) -> Reply {
 /// Sets keys, or has the plugin forget everything.
 pub(crate) async fn set(mut call: Call) -> Reply {
     let body: PluginStateBody = json::body(&mut call).await?;
-    let items = body.items.into_iter().enumerate();
-    let writes: Result<Vec<_>, ServiceError> = items.map(|(at, item)| write(at, item)).collect();
+    let mut change = StateChange {
+        clears: body.reset,
+        items: Vec::new(),
+        timers: Vec::new(),
+        cancelled: body.cancel_timers,
+    };
+    for (at, mut item) in body.items.into_iter().enumerate() {
+        match item.due_at.take() {
+            Some(due) => change.timers.push(read_timer(at, item, &due)?),
+            None => change.items.push((at, write(at, item)?)),
+        }
+    }
     let place = call.subscription();
-    let change = (body.reset, writes?);
     let jobs = call.service().jobs();
     let set = jobs.set_state(call.principal, place, change);
     let Size { keys, bytes, .. } = set.await?.state;
@@ -138,15 +175,78 @@ fn show((key, value): &Entry) -> PluginStateItem<'_> {
         value: text.map(Cow::Borrowed),
         value_base64: text.is_none().then(|| STANDARD.encode(&value.bytes)),
         expires_at: value.expires_at.map(rfc3339::text),
+        due_at: None,
+        attributes: None,
     }
+}
+
+fn show_timer(entry: &Entry) -> PluginStateItem<'_> {
+    let timer = Timer::from_entry(entry.clone());
+    let (attributes, data) = timer.parts();
+    let text = str::from_utf8(&data).ok();
+    PluginStateItem {
+        key: entry.0.as_str().into(),
+        value: text.map(|text| text.to_owned().into()),
+        value_base64: text.is_none().then(|| STANDARD.encode(&data)),
+        expires_at: None,
+        due_at: Some(rfc3339::text(timer.id.due)),
+        attributes: Some(attributes).filter(|it| !it.is_empty()),
+    }
+}
+
+fn wrong(at: usize, field: &str, detail: &str) -> ServiceError {
+    ServiceError::problem(&format!("/items/{at}/{field}"), "invalid_value", detail)
+}
+
+/// The timer that an item at this place of the list asks for.
+fn read_timer(
+    at: usize,
+    mut item: PluginStateItem<'static>,
+    due: &str,
+) -> Result<Timer, ServiceError> {
+    let due = Timestamp::read(due).ok_or_else(|| wrong(at, "due_at", TIME_FORMAT))?;
+    if item.expires_at.is_some() {
+        return Err(wrong(at, "expires_at", "a timer does not expire"));
+    }
+    let attributes = item.attributes.take().unwrap_or_default();
+    let event = Event {
+        id: "1".to_owned(),
+        source: "/".to_owned(),
+        kind: timer::EVENT_TYPE.to_owned(),
+        extensions: attributes.clone().into_iter().collect(),
+        ..Event::default()
+    };
+    if !event.problems().is_empty() || timer::inherited(&event) != attributes {
+        return Err(wrong(
+            at,
+            "attributes",
+            "must be extension attributes that a timer can inherit",
+        ));
+    }
+    let Write { key, value } = write(at, item)?;
+    if !timer::is_key(&key) {
+        return Err(wrong(
+            at,
+            "key",
+            "must be 1 to 256 bytes, without control characters",
+        ));
+    }
+    let data = value.map(|value| value.bytes).unwrap_or_default();
+    if data.len() > limit::STATE_VALUE_BYTES_MAX {
+        return Err(wrong(at, "value", "must be at most 64 KiB"));
+    }
+    Ok(Timer::new(TimerId { due, key }, &attributes, &data))
 }
 
 /// The change that an item asks for, which stands at this place of the list.
 fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceError> {
-    let wrong = |field: &str, detail| {
-        let pointer = format!("/items/{at}/{field}");
-        ServiceError::problem(&pointer, "invalid_value", detail)
-    };
+    let wrong = |field: &str, detail| wrong(at, field, detail);
+    if item.attributes.is_some() {
+        return Err(wrong(
+            "attributes",
+            "only a timer has attributes: set `due_at`",
+        ));
+    }
     let bytes = match (item.value, item.value_base64) {
         (Some(_), Some(_)) => {
             return Err(wrong(
@@ -165,10 +265,9 @@ fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceErro
         }
         (None, None) => None,
     };
-    let expires_at = item.expires_at.map(|text| {
-        let wanted = "must be a time as in 2026-12-31T23:00:00Z";
-        Timestamp::read(&text).ok_or_else(|| wrong("expires_at", wanted))
-    });
+    let expires_at = item
+        .expires_at
+        .map(|text| Timestamp::read(&text).ok_or_else(|| wrong("expires_at", TIME_FORMAT)));
     let expires_at = expires_at.transpose()?;
     Ok(Write {
         key: item.key.into_owned(),

@@ -42,6 +42,14 @@ struct Forecast {
 #[derive(Deserialize)]
 pub(super) struct States {
     keys: Versions,
+    timers: Option<Timers>,
+}
+
+#[derive(Deserialize)]
+struct Timers {
+    compared: u64,
+    fired: Versions,
+    pending: Versions,
 }
 
 #[derive(Default, Deserialize)]
@@ -121,7 +129,7 @@ fn summary(report: &Report) -> String {
         let events = output::count(redo.changed, "event");
         said += &format!("\na redo would change {events}, compared with what was delivered");
     }
-    if let Some(States { keys }) = &report.state {
+    if let Some(States { keys, timers }) = &report.state {
         said += &format!(
             "\neach version started with an empty state at sequence {}, and the new one ended \
              with {} (was {}); the stored state was not used or migrated",
@@ -129,6 +137,22 @@ fn summary(report: &Report) -> String {
             output::count(keys.to, "key"),
             keys.from
         );
+        if let Some(Timers {
+            compared,
+            fired,
+            pending,
+        }) = timers
+        {
+            said += &format!(
+                "\nthe events include {}: {} fired in the new version (was {}), and {} are not \
+                 due yet (was {})",
+                output::count(*compared, "timer"),
+                fired.to,
+                fired.from,
+                pending.to,
+                pending.from
+            );
+        }
     }
     said
 }

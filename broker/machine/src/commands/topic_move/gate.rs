@@ -63,6 +63,7 @@ impl Machine<dyn Tables> {
             Query::Made(it) => moves.phase(it.topic).is_some(),
             Query::Parked { subscription, .. }
             | Query::State { subscription, .. }
+            | Query::Timers { subscription, .. }
             | Query::Cursor(subscription)
             | Query::Redos(Some(subscription)) => moves.phase_of(*subscription).is_some(),
             // The response is final only once the topic is frozen.

@@ -137,11 +137,16 @@ impl Machine<dyn Tables> {
             TopicRow::Cursor => {
                 headers.extend(cursor.map(|it| (key(keys::CURSOR, id.0), row::encode(it))));
             }
+            TopicRow::Timers => {
+                let timers = self.timers.get(id);
+                headers.extend(timers.map(|it| (key(keys::TIMERS, id.0), row::encode(it))));
+            }
             TopicRow::Value => {
                 let next = cursor
                     .and_then(|it| it.migration.as_ref())
                     .map(|it| it.size);
                 let sizes = next.into_iter().chain(cursor.map(|it| it.state));
+                let sizes = sizes.chain([self.timers_size(id)]);
                 let spaces = sizes.filter(|it| it.keys > 0);
                 ranges.extend(spaces.map(|it| all_of(keys::VALUE, it.space)));
             }

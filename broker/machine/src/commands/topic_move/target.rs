@@ -13,6 +13,7 @@ use crate::keys::TopicRow;
 use crate::machine::Machine;
 use crate::parked::Parked;
 use crate::scan::damaged;
+use crate::timers::TimerSet;
 use crate::topic_moves::{Arrival, Phase};
 use crate::topics::Kept;
 use crate::{keys, recall};
@@ -107,6 +108,11 @@ impl Machine<dyn Tables> {
             TopicRow::Header => self.topics.continue_topic(topic, value)?,
             TopicRow::ParkedList => self.parked.continue_list(id()?, value)?,
             TopicRow::Cursor => self.take_cursor(arrival, id()?, row::decode(WHAT, value)?),
+            TopicRow::Timers => {
+                let set: TimerSet = row::decode(WHAT, value)?;
+                arrival.timer_spaces.insert(set.size.space, id()?);
+                self.take_timers(id()?, set);
+            }
             TopicRow::Value => self.take_value(arrival, key, value)?,
             TopicRow::Redo => *self.redos.touch(id()?) = row::decode(WHAT, value)?,
             TopicRow::Results => {
@@ -160,14 +166,16 @@ impl Machine<dyn Tables> {
     }
 
     fn take_value(&mut self, arrival: &Arrival, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let owner = keys::number(key).and_then(|space| arrival.spaces.get(&space));
-        let (&(id, is_next), key) = owner
-            .zip(keys::value_key(key))
-            .ok_or_else(|| damaged(WHAT))?;
+        let place = keys::number(key).zip(keys::value_key(key));
+        let (space, key) = place.ok_or_else(|| damaged(WHAT))?;
         let write = Write {
             key: key.to_owned(),
             value: Some(row::decode(WHAT, value)?),
         };
+        if let Some(id) = arrival.timer_spaces.get(&space) {
+            return self.write_timers(*id, &[write]);
+        }
+        let &(id, is_next) = arrival.spaces.get(&space).ok_or_else(|| damaged(WHAT))?;
         let cursor = self.cursors.touch(id);
         let size = match &mut cursor.migration {
             Some(migration) if is_next => &mut migration.size,

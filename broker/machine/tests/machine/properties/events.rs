@@ -55,6 +55,7 @@ impl Run {
             deliveries,
             parked,
             writes: vec![],
+            timers: None,
         }
     }
 

@@ -24,7 +24,8 @@ pub struct Advance {
     pub since: Revision,
     /// The plans' destinations in other groups.
     pub elsewhere: Elsewhere,
-    /// The events that have a destination, by their sequence in the topic.
+    /// The events that have a destination, by their sequence in the topic, and the timers that fire
+    /// between them.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,
     /// Why the next event is blocked, if it was tried.
@@ -62,8 +63,11 @@ pub struct Migrate {
 pub struct SetState {
     /// The subscription.
     pub subscription: SubscriptionId,
-    /// Whether to clear the state first.
+    /// Whether to clear the state and the timers first.
     pub clears: bool,
     /// The changes.
     pub writes: Vec<Write>,
+    /// Timers to set or cancel. Needs [`crate::Feature::Timers`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub timers: Vec<Write>,
 }

@@ -7,6 +7,7 @@ use crate::base::encoding;
 use crate::base::id::{Revision, SubscriptionId};
 use crate::messaging::decision::Decision;
 use crate::messaging::state::Write;
+use crate::messaging::timer::TimerId;
 
 /// Delivers parked events of one subscription by a new plan, atomically. The proposal's payloads
 /// are the changed forms, in event order.
@@ -46,6 +47,33 @@ pub struct Replanned {
     pub decisions: Vec<Decision>,
     /// Its changes to the subscription's plugin state.
     pub writes: Vec<Write>,
+    /// Its changes to the subscription's timers. Needs [`crate::Feature::Timers`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timers: Option<Box<TimerChanges>>,
+}
+
+/// The effect of a plan on timers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimerChanges {
+    /// Set if the plan is that of a timer, which fires before the event [`Replanned::sequence`].
+    /// Its payloads are then all its own, and are numbered from 0.
+    pub fired: Option<TimerId>,
+    /// The timers that the plugin set or cancelled.
+    pub writes: Vec<Write>,
+}
+
+impl Replanned {
+    /// The timer that fires with this plan.
+    #[must_use]
+    pub fn fired(&self) -> Option<&TimerId> {
+        self.timers.as_ref()?.fired.as_ref()
+    }
+
+    /// The timers that the plugin set or cancelled.
+    #[must_use]
+    pub fn timer_writes(&self) -> &[Write] {
+        self.timers.as_ref().map_or(&[], |it| &it.writes)
+    }
 }
 
 /// Permanently drops parked events of one subscription.

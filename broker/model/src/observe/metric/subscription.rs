@@ -21,10 +21,16 @@ numbers! {
         parked,
         /// Events that its plugin rejected at publish.
         rejected,
-        /// Events that it has not processed yet, if it processes retained events.
+        /// Events that it has not processed yet, and overdue timers.
         lag,
         /// Events that its topic dropped before it processed them.
         missed,
+        /// Its pending timers. Each node reads these itself, so reports omit them.
+        #[serde(skip)]
+        timers,
+        /// Its overdue timers.
+        #[serde(skip)]
+        timers_overdue,
     }
 }
 
@@ -33,7 +39,9 @@ type Row = Metric<SubscriptionFigures>;
 counted! { SubscriptionFigures, "subscription", [
     ("parked_events", "Events on the parked list of the subscription."),
     ("events", "Published events, by the subscription's decision."),
-    ("lag_events", "Retained events that an asynchronous subscription has not processed yet."),
+    ("lag_events", "Retained events that an asynchronous subscription has not processed yet, and overdue timers."),
+    ("timers", "Pending timers of the subscription's plugin."),
+    ("timers_overdue", "Timers that have not fired a second after their time, counted up to 10,000."),
 ], [
     Row::new("parked_events", State, Messages, Whole, |it| it.parked_events, "Events on the parked list").export("parked_events", "", ""),
     Row::new("delivered", Total, Messages, Whole, |it| it.delivered, "Events delivered to at least one destination").export("events", "outcome", "delivered"),
@@ -41,6 +49,8 @@ counted! { SubscriptionFigures, "subscription", [
     Row::new("dropped", Total, Messages, Whole, |it| it.dropped, "Events that the plugin dropped").export("events", "outcome", "dropped"),
     Row::new("parked", Total, Messages, Whole, |it| it.parked, "Events added to the parked list").export("events", "outcome", "parked"),
     Row::new("rejected", Total, Messages, Whole, |it| it.rejected, "Events that the plugin rejected at publish").export("events", "outcome", "rejected"),
-    Row::new("lag", State, Messages, Whole, |it| it.lag, "Events that the subscription has not processed yet").export("lag_events", "", ""),
+    Row::new("lag", State, Messages, Whole, |it| it.lag, "Events that the subscription has not processed yet, and overdue timers").export("lag_events", "", ""),
     Row::new("missed", Total, Messages, Whole, |it| it.missed, "Events that the topic dropped before the subscription processed them").export("events", "outcome", "missed"),
+    Row::new("timers", State, Messages, Whole, |it| it.timers, "Pending timers of the plugin").export("timers", "", ""),
+    Row::new("timers_overdue", State, Messages, Whole, |it| it.timers_overdue, "Timers that have not fired a second after their time").export("timers_overdue", "", ""),
 ]}

@@ -1,10 +1,12 @@
 //! Cursors and replays of subscriptions that read their topic's retained events.
 
+mod draft;
 mod migrate;
 mod pace;
 mod run;
 mod state;
 mod step;
+mod timers;
 
 use std::collections::BTreeSet;
 
@@ -20,7 +22,7 @@ use crate::context::idempotency::{Execution, Target};
 use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
 
 pub(crate) use pace::is_advisory;
-pub use state::StatePage;
+pub use state::{StateChange, StatePage};
 
 /// What is asked of a replay.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +87,11 @@ impl Jobs<'_> {
         ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
         if let Some(to) = order.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
+        }
+        if order.to.is_some() && timers::fires(&catalog, &found.settings.config) {
+            let detail = "the plugin has timers, and a part of its events would replace the \
+                          pending ones: omit `to`, so that the replay rebuilds them";
+            return Err(ServiceError::problem("/to", "conflicting_settings", detail));
         }
         self.check_replayed((route.topic.group, found.id), from, &order)
             .await?;

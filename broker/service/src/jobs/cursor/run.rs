@@ -9,17 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_lane::Tenant;
+use millrace_lane::{Tenant, Turn};
 use millrace_model::Proposal;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
-use millrace_model::log::command::{Advance, Paired as _};
+use millrace_model::log::command::Advance;
 use millrace_model::log::query::{EventsWanted, KeptEvent};
-use millrace_model::{Name, Refusal, Revision, SubscriptionId, limit};
+use millrace_model::{Name, Outcome, Refusal, Revision, SubscriptionId, limit};
 use tokio::time::timeout;
 
+use super::draft::{Here, Tried};
 use super::pace::{self, CursorTurns, Pace};
-use super::step::{Here, Tried};
+use super::timers;
 use crate::catalog::phase::Phase;
 use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
@@ -74,6 +75,8 @@ struct Known {
     copied: Option<(u64, Changes)>,
     /// Whether the last step that was committed changed nothing.
     was_in_vain: bool,
+    /// The timers that fired in the present step.
+    fired: u64,
     pace: Pace,
     /// An obstacle to store in the cursor before the next step.
     unreported: Option<Obstacle>,
@@ -136,17 +139,17 @@ impl Jobs<'_> {
             .messaging()
             .read_retained(&route.topic, wanted, most)
             .await?;
+        let here = Here {
+            catalog,
+            route,
+            subscription,
+            cursor: &cursor,
+            blocked: None,
+            now: None,
+        };
         let first = read.items.first().map(|(event, _)| event.sequence);
         if first.is_none() {
-            drop(turn);
-            let next = self
-                .context
-                .log()
-                .next_event(group, route.topic.id, cursor.next - 1);
-            // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
-            // have dropped what came: the group is asked for the cursor in any case.
-            let _ = timeout(EVENT_WAIT, next).await;
-            return Ok(None);
+            return self.idle(here, turn, known).await;
         }
         if first != Some(cursor.next) {
             // The topic has dropped what is between: the group knows how far the subscription is.
@@ -154,14 +157,29 @@ impl Jobs<'_> {
         }
         let last = cursor.replay.map_or(u64::MAX, |replay| replay.to);
         read.items.retain(|(event, _)| event.sequence <= last);
-        let here = Here {
-            catalog,
-            route,
-            subscription,
-            cursor: &cursor,
-            blocked: None,
-        };
         self.take_step(here, &read.items, known).await
+    }
+
+    /// Fires the due timers of a subscription that has no events left, or waits for either.
+    async fn idle(
+        self,
+        here: Here<'_>,
+        turn: (Option<Turn>, Turn),
+        known: &mut Known,
+    ) -> Result<Option<Duration>, ServiceError> {
+        let wait = self.timer_wait(here).await?.unwrap_or(EVENT_WAIT);
+        // An obstacle without an event is that of a timer, which may be gone.
+        if wait.is_zero() || here.cursor.obstacle.is_some() {
+            let now = wait.is_zero().then(|| self.context.clock().now());
+            return self.take_step(Here { now, ..here }, &[], known).await;
+        }
+        drop(turn);
+        let (topic, last) = (&here.route.topic, here.cursor.next - 1);
+        let next = self.context.log().next_event(topic.group, topic.id, last);
+        // A replay wakes nobody: it is noticed after `EVENT_WAIT` at the latest. The topic may
+        // have dropped what came: the group is asked for the cursor in any case.
+        let _ = timeout(wait.min(EVENT_WAIT), next).await;
+        Ok(None)
     }
 
     /// Stores an obstacle in the cursor by a step without events, if events are waiting.
@@ -184,6 +202,7 @@ impl Jobs<'_> {
             subscription,
             cursor: &cursor,
             blocked: Some(obstacle),
+            now: None,
         };
         self.take_step(here, &[], known).await
     }
@@ -209,7 +228,8 @@ impl Jobs<'_> {
         let stepped = stepped.await;
         // If a commit with an unknown outcome was applied, the cursor is at another step than this.
         let reached = known.cursor.as_ref().unwrap_or(here.cursor);
-        let changed = memory.and_then(|memory| memory.take_canary_changes(reached.next));
+        let position = reached.next + std::mem::take(&mut known.fired);
+        let changed = memory.and_then(|memory| memory.take_canary_changes(position));
         known.copied = changed.map(|changed| (reached.step, changed));
         known.counted = known.counted.split_off(&reached.next);
         known.cursor.take_if(|cursor| cursor.obstacle.is_some());
@@ -230,8 +250,11 @@ impl Jobs<'_> {
         let Advance { upto, obstacle, .. } = &step.command;
         // Each step removes some expired values, which may be what the plugin needs to go on.
         let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
-        if *upto < cursor.next && *obstacle == cursor.obstacle && !may_make_room {
-            return Ok(rest(obstacle.as_ref()));
+        let has_plans = !step.command.events.is_empty();
+        // Timers that do not fire although they are due by this node's clock must not spin.
+        let in_vain = here.now.map(|_| timers::SLACK);
+        if *upto < cursor.next && !has_plans && *obstacle == cursor.obstacle && !may_make_room {
+            return Ok(rest(obstacle.as_ref()).or(in_vain));
         }
         let (group, is_replay) = (here.route.topic.group, cursor.replay.is_some());
         let step = Proposal {
@@ -240,15 +263,15 @@ impl Jobs<'_> {
         };
         match self
             .context
-            .commit_as(group, step, is_replay, Advance::told)
+            .commit_as(group, step, is_replay, reached)
             .await?
         {
-            Ok(reached) => {
-                known.was_in_vain = reached.step == cursor.step;
-                if !events.is_empty() {
+            Ok((reached, fired)) => {
+                (known.was_in_vain, known.fired) = (reached.step == cursor.step, fired);
+                if !events.is_empty() || has_plans {
                     known.relayed = Some(reached.step);
                 }
-                let rest = rest(reached.obstacle.as_ref());
+                let rest = rest(reached.obstacle.as_ref()).or(in_vain.filter(|_| fired == 0));
                 known.cursor = Some(reached);
                 Ok(rest)
             }
@@ -256,6 +279,15 @@ impl Jobs<'_> {
             Err(Refusal::StalePlan(_)) => Ok(Some(PAUSE_MAX)),
             Err(refusal) => Err(refusal.into()),
         }
+    }
+}
+
+/// The cursor after a step, and the number of timers that fired.
+fn reached(outcome: Outcome) -> Option<(Cursor, u64)> {
+    match outcome {
+        Outcome::Cursor(cursor) => Some((cursor, 0)),
+        Outcome::Fired(cursor, fired) => Some((cursor, fired)),
+        _ => None,
     }
 }
 

@@ -3,9 +3,11 @@
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::SetState;
 use millrace_model::messaging::state::{Entry, Size, StateSelection, Write};
-use millrace_model::{Query, limit, messaging::state};
+use millrace_model::messaging::timer::{self, Timer, TimerPage, TimerSelection};
+use millrace_model::{Feature, GroupId, Query, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::messaging::plugin_state::check_not_migrating;
 use crate::{Charge, Jobs, Principal, ServiceError};
@@ -22,10 +24,25 @@ pub struct StatePage {
     pub next: Option<String>,
     /// How much there is in all.
     pub size: Size,
+    /// The summary of the timers.
+    pub timers: TimerPage,
     /// Bytes of the entries.
     pub bytes: usize,
     /// The room of the answer.
     pub charge: Charge,
+}
+
+/// A change of a plugin's state by a request.
+#[derive(Debug)]
+pub struct StateChange {
+    /// Whether all other values and timers are deleted.
+    pub clears: bool,
+    /// The values, each with its index in the request.
+    pub items: Vec<(usize, Write)>,
+    /// The timers to set.
+    pub timers: Vec<Timer>,
+    /// The keys of the timers to cancel first.
+    pub cancelled: Vec<String>,
 }
 
 impl Jobs<'_> {
@@ -36,8 +53,57 @@ impl Jobs<'_> {
     pub async fn state(
         self,
         principal: Principal,
-        (topic, name): (&str, &str),
+        place: (&str, &str),
         wanted: StateSelection,
+    ) -> Result<StatePage, ServiceError> {
+        self.state_page(principal, place, (wanted, false)).await
+    }
+
+    /// As [`Self::state`], for the pending timers. An entry expires when its timer is due.
+    ///
+    /// # Errors
+    /// As [`Self::state`].
+    pub async fn timers(
+        self,
+        principal: Principal,
+        place: (&str, &str),
+        wanted: StateSelection,
+    ) -> Result<StatePage, ServiceError> {
+        self.state_page(principal, place, (wanted, true)).await
+    }
+
+    /// How many timers of a subscription are pending and overdue, and the next one.
+    ///
+    /// # Errors
+    /// As [`Self::cursor`].
+    pub async fn timer_summary(
+        self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Result<TimerPage, ServiceError> {
+        let resource = Resource::Subscription(topic, name);
+        self.auth()
+            .authorize(principal, Action::Get, resource)
+            .await?;
+        let catalog = self.context.fresh_for_topic(topic).await?;
+        let (route, found) = lookup::subscription(&catalog, topic, name)?;
+        super::check_run(found)?;
+        self.summarize_timers((route.topic.group, found.id)).await
+    }
+
+    async fn summarize_timers(
+        self,
+        place: (GroupId, SubscriptionId),
+    ) -> Result<TimerPage, ServiceError> {
+        let wanted = TimerSelection::Summary(self.context.clock().now());
+        self.messaging().timers_of(place, wanted).await
+    }
+
+    async fn state_page(
+        self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+        (wanted, are_timers): (StateSelection, bool),
     ) -> Result<StatePage, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.auth()
@@ -54,14 +120,18 @@ impl Jobs<'_> {
             StateSelection::Keys(_) => usize::MAX,
             StateSelection::Prefix { limit, .. } => *limit as usize,
         };
-        let question = Query::State {
-            subscription: found.id,
-            step: None,
-            of_next: false,
-            wanted,
+        let entries: Vec<Entry> = if are_timers {
+            let (place, wanted) = ((route.topic.group, found.id), TimerSelection::ByKey(wanted));
+            self.messaging().timers_of(place, wanted).await?.entries
+        } else {
+            let question = Query::State {
+                subscription: found.id,
+                step: None,
+                of_next: false,
+                wanted,
+            };
+            self.context.read(route.topic.group, question).await??
         };
-        let entries = self.context.read(route.topic.group, question);
-        let entries: Vec<state::Entry> = entries.await??;
         let bytes = entries
             .iter()
             .map(|(key, value)| key.len() + value.bytes.len());
@@ -71,6 +141,7 @@ impl Jobs<'_> {
         Ok(StatePage {
             next: last.map(|(key, _)| key.clone()),
             size: cursor.state,
+            timers: self.summarize_timers((route.topic.group, found.id)).await?,
             bytes,
             charge: self.context.charge(bytes).await?,
             entries,
@@ -87,15 +158,36 @@ impl Jobs<'_> {
         self,
         principal: Principal,
         (topic, name): (&str, &str),
-        (clears, writes): (bool, Vec<Write>),
+        change: StateChange,
     ) -> Result<Cursor, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Put, resource)
             .await?;
         let most = limit::PAGE_ITEMS_MAX.into();
-        ServiceError::check_range("/items", writes.len() as u64, 0, most)?;
-        for (at, Write { key, value }) in writes.iter().enumerate() {
+        ServiceError::check_range("/cancel_timers", change.cancelled.len() as u64, 0, most)?;
+        let latest = self
+            .context
+            .clock()
+            .now()
+            .plus_ms(limit::DURATION_SECONDS_MAX * 1_000);
+        if change.timers.iter().any(|it| it.id.due > latest) {
+            let detail = "a timer must be due within 100 years";
+            return Err(ServiceError::problem("/items", "out_of_range", detail));
+        }
+        // No timer has such a key, and the tables take no long ones.
+        let cancelled = change
+            .cancelled
+            .into_iter()
+            .filter(|key| timer::is_key(key));
+        let cancelled = cancelled.map(|key| Write { key, value: None });
+        ServiceError::check_range(
+            "/items",
+            (change.items.len() + change.timers.len()) as u64,
+            0,
+            most,
+        )?;
+        for (at, Write { key, value }) in &change.items {
             let (place, most) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
             ServiceError::check_range(&place, key.len() as u64, 1, most as u64)?;
             let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
@@ -106,11 +198,17 @@ impl Jobs<'_> {
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         check_not_migrating(&found.settings.config)?;
+        let timers =
+            Vec::from_iter(cancelled.chain(change.timers.into_iter().map(Timer::into_write)));
+        if !timers.is_empty() {
+            check_feature(&catalog, Feature::Timers, "a timer")?;
+        }
         self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {
             subscription: found.id,
-            clears,
-            writes,
+            clears: change.clears,
+            writes: change.items.into_iter().map(|(_, write)| write).collect(),
+            timers,
         };
         let changed = self.change(self.context.topic_target(&route.topic, None), set);
         changed.await?.first()

@@ -1,156 +1,67 @@
-//! [`Changes`]: the writes of a plugin that are not in the committed state.
+//! [`Changes`]: the writes of a plugin that are not committed.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use millrace_model::Timestamp;
+use millrace_model::messaging::state::Writes;
 
-use millrace_model::messaging::state::{Refusal, Size, Value, Write};
-use millrace_model::{Timestamp, limit};
+use super::layer::Layer;
 
-/// What some keys had in [`Changes::left`] before they were written.
-type Before = BTreeMap<String, Option<Option<Value>>>;
-
-/// Uncommitted writes, layered over the committed state.
-#[derive(Default)]
+/// Uncommitted values and timers. They are kept and undone together.
 pub(crate) struct Changes {
-    /// When the present event was accepted.
-    pub(crate) at: Timestamp,
-    /// The values that the events have written, by key. `None` is a deletion.
-    pub(crate) left: BTreeMap<String, Option<Value>>,
-    /// Bytes written to `left` so far.
-    pub(crate) bytes: usize,
-    /// What stood in `left` before the present event.
-    before: Before,
-    /// Bytes that the present event has changed.
-    changed: usize,
-    /// The events that can still be undone, oldest first.
-    savepoints: Vec<Savepoint>,
+    pub(super) values: Layer,
+    pub(super) timers: Layer,
 }
 
-/// Undoes the writes of one event.
-struct Savepoint {
-    sequence: u64,
-    bytes: usize,
-    before: Before,
+impl Default for Changes {
+    fn default() -> Self {
+        Self {
+            values: Layer::default(),
+            timers: Layer::of_timers(),
+        }
+    }
 }
 
 impl Changes {
-    /// Begins an event that was accepted at `at`.
-    pub(crate) fn begin(&mut self, at: Timestamp) {
-        self.end(false);
-        (self.at, self.changed) = (at, 0);
+    fn each(&mut self, change: impl FnMut(&mut Layer)) {
+        [&mut self.values, &mut self.timers]
+            .into_iter()
+            .for_each(change);
     }
 
-    /// Changes a key for the present event, within the limits of one event.
-    pub(crate) fn write(&mut self, Write { key, value }: Write) -> Result<(), Refusal> {
-        let bytes = key.len() + value.as_ref().map_or(0, |value| value.bytes.len());
-        self.changed += bytes;
-        let is_new = !self.before.contains_key(&key);
-        if is_new && self.before.len() >= limit::STATE_EVENT_KEYS_MAX
-            || self.changed > limit::STATE_EVENT_BYTES_MAX
-        {
-            return Err(Refusal::TooLarge);
-        }
-        self.bytes += bytes;
-        let before = self.left.insert(key.clone(), value);
-        self.before.entry(key).or_insert(before);
-        Ok(())
+    /// As [`Layer::begin`].
+    pub(super) fn begin(&mut self, at: Timestamp) {
+        self.each(|layer| layer.begin(at));
     }
 
-    /// Ends the present event and returns its writes; undoes them unless the event `holds`.
-    pub(crate) fn end(&mut self, holds: bool) -> Vec<Write> {
-        let before = std::mem::take(&mut self.before);
-        if !holds {
-            self.restore(before);
-            return Vec::new();
-        }
-        let writes = before.keys().map(|key| Write {
-            key: key.clone(),
-            value: self.left[key].clone(),
-        });
-        let writes = writes.collect();
-        if let Some(savepoint) = self.savepoints.last_mut() {
-            for (key, value) in before {
-                savepoint.before.entry(key).or_insert(value);
-            }
-        }
-        writes
-    }
-
-    /// The next writes belong to the event with this sequence.
-    pub(crate) fn save(&mut self, sequence: u64) {
-        self.savepoints.push(Savepoint {
-            sequence,
-            bytes: self.bytes,
-            before: Before::new(),
-        });
-    }
-
-    /// Undoes the events from `sequence` on.
-    pub(crate) fn roll_back(&mut self, sequence: u64) {
-        self.end(false);
-        while let Some(savepoint) = self.savepoints.pop_if(|it| it.sequence >= sequence) {
-            self.bytes = savepoint.bytes;
-            self.restore(savepoint.before);
+    /// As [`Layer::end`].
+    pub(super) fn end(&mut self, holds: bool) -> Writes {
+        Writes {
+            values: self.values.end(holds),
+            timers: self.timers.end(holds),
         }
     }
 
-    /// Makes all events so far final.
-    pub(crate) fn release_savepoints(&mut self) {
-        self.savepoints.clear();
+    /// As [`Layer::save`].
+    pub(crate) fn save(&mut self, position: u64) {
+        self.each(|layer| layer.save(position));
     }
 
-    /// Makes all events final, and drops the deletions and the values that had expired for the last
-    /// one. Returns the size of the rest.
-    pub(crate) fn compact(&mut self) -> Size {
-        self.end(false);
-        self.release_savepoints();
-        let (at, mut bytes) = (self.at, 0);
-        self.left.retain(|key, value| {
-            let live = value.as_ref().filter(|value| value.is_there(at));
-            bytes += live.map_or(0, |value| key.len() + value.bytes.len());
-            live.is_some()
-        });
-        self.bytes = bytes;
-        Size {
-            space: 0,
-            keys: self.left.len() as u64,
-            bytes: bytes as u64,
-        }
+    /// As [`Layer::roll_back`].
+    pub(crate) fn roll_back(&mut self, position: u64) {
+        self.each(|layer| layer.roll_back(position));
     }
 
-    fn restore(&mut self, before: Before) {
-        for (key, value) in before {
-            match value {
-                Some(value) => self.left.insert(key, value),
-                None => self.left.remove(&key),
-            };
-        }
+    /// As [`Layer::release_savepoints`].
+    pub(super) fn release_savepoints(&mut self) {
+        self.each(Layer::release_savepoints);
     }
 
-    /// The changes of keys with a prefix that are behind `after`, and not behind `end`, up to the
-    /// one that makes `limit` live values. If a page of changes comes first, also returns the last
-    /// key of that page.
-    pub(crate) fn part(
-        &self,
-        prefix: &str,
-        (after, end): (Option<&str>, Option<&str>),
-        mut limit: u32,
-    ) -> (Vec<(String, Option<Value>)>, Option<String>) {
-        let from = match after.filter(|after| *after >= prefix) {
-            Some(after) => Bound::Excluded(after),
-            None => Bound::Included(prefix),
-        };
-        let mut part = Vec::new();
-        for (key, value) in self.left.range::<str, _>((from, Bound::Unbounded)) {
-            if limit == 0 || !key.starts_with(prefix) || end.is_some_and(|end| key.as_str() > end) {
-                break;
-            }
-            limit -= u32::from(value.as_ref().is_some_and(|it| it.is_there(self.at)));
-            part.push((key.clone(), value.clone()));
-            if part.len() == limit::PAGE_ITEMS_MAX as usize {
-                return (part, Some(key.clone()));
-            }
-        }
-        (part, None)
+    /// Keys that were written.
+    pub(super) fn keys(&self) -> usize {
+        self.values.left.len() + self.timers.left.len()
+    }
+
+    /// Bytes that were written.
+    pub(super) fn bytes(&self) -> usize {
+        self.values.bytes + self.timers.bytes
     }
 }

@@ -29,13 +29,13 @@ async fn an_event_sees_those_before_it_and_leaves_nothing_when_it_fails() {
     put(&memory, "a2", Some(value("y", Some(8)))).await;
     put(&memory, "b", Some(value("z", None))).await;
     put(&memory, "b", None).await;
-    assert_eq!(memory.end(true).len(), 3);
+    assert_eq!(memory.end(true).values.len(), 3);
     memory.begin(Timestamp(7));
     assert_eq!(keys(&memory, "a").await, ["a1", "a2"]);
     put(&memory, "a1", None).await;
     put(&memory, "c", Some(value("x", None))).await;
     assert_eq!(keys(&memory, "").await, ["a2", "c"]);
-    assert_eq!(memory.end(false), []);
+    assert_eq!(memory.end(false), Writes::default());
     memory.begin(Timestamp(8));
     assert_eq!(keys(&memory, "").await, ["a1"], "a2 has expired");
     let found = memory.get(vec!["a2".to_owned(), "a1".to_owned()]).await;
@@ -69,7 +69,7 @@ async fn a_version_that_is_tried_goes_on_with_its_own_changes() {
     for (sequence, key) in [(1, "a"), (2, "b")] {
         copy.changes().save(sequence);
         put(copy, key, Some(value("x", None))).await;
-        assert_eq!(copy.end(true).len(), 1);
+        assert_eq!(copy.end(true).values.len(), 1);
     }
     assert_eq!(keys(&first, "").await, [""; 0], "the present version");
     let next = tried();

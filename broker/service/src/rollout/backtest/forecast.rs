@@ -151,6 +151,7 @@ impl Rollout<'_> {
             events: Arc::new([event.clone()]),
             accepted_at: vec![kept.accepted_at],
             scratch: None,
+            until: None,
         };
         let compared = self.context.router().backtest(request).await?.pop();
         let outputs = compared.and_then(|compared| compared.outputs);

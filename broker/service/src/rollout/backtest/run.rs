@@ -10,10 +10,11 @@ use millrace_model::config::pipeline::NO_PLUGIN;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::log::query::{EventsWanted, KeptEvent};
 use millrace_model::rollout::backtest::{
-    Backtest, BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests as _,
+    Backtest, BacktestReport, BacktestTask, BacktestTimers, BacktestsWanted, LocalBacktests as _,
 };
+use millrace_model::rollout::score::Both;
 use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
-use millrace_model::{Catalog, Event, Refusal, limit};
+use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
 use tokio::sync::Mutex;
 
 use super::comparison::{self, Spent};
@@ -56,6 +57,47 @@ struct Found {
     search: Arc<Mutex<Search>>,
     /// The next event.
     next: u64,
+    /// The time up to which timers fire after the last event, once it is known.
+    until: Option<Timestamp>,
+    /// Whether they have.
+    has_fired_all: bool,
+}
+
+impl Found {
+    fn timers(&self) -> BacktestTimers {
+        let state = self.report.state.as_ref();
+        state.and_then(|state| state.timers).unwrap_or_default()
+    }
+
+    fn is_done(&self) -> bool {
+        let has_timers = self.timers().pending != Both::default() && !self.has_fired_all;
+        self.next > self.report.to_sequence && !has_timers
+    }
+
+    /// Adds the results for timers among `compared`, and returns those for events. The first event
+    /// has the sequence `next`.
+    fn add_timers(
+        &mut self,
+        states: &ScratchStates,
+        mut next: u64,
+        mut compared: Vec<Compared>,
+    ) -> Vec<Compared> {
+        let mut timers = self.timers();
+        compared.retain(|compared| {
+            let Some(fired) = compared.fired else {
+                next += 1;
+                return true;
+            };
+            timers.compared += 1;
+            timers.fired.from += fired.from;
+            timers.fired.to += fired.to;
+            comparison::add(&mut self.report, (next - 1, &Bytes::new()), compared);
+            self.spent.add(compared);
+            false
+        });
+        self.report.state = Some(states.compact(timers));
+        compared
+    }
 }
 
 impl Rollout<'_> {
@@ -99,7 +141,7 @@ impl Rollout<'_> {
             ..Found::default()
         };
         let (tenant, mut attempt) = (Tenant::of(&run.route.topic.name, task.id), 0);
-        while found.next <= task.report.to_sequence {
+        while !found.is_done() {
             let page = Box::pin(self.compare_next(run, found.clone()));
             let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
             match compared {
@@ -130,7 +172,7 @@ impl Rollout<'_> {
             if !tasks.note(task.id, processed, &found.report) {
                 return Ok(());
             }
-            if found.next <= task.report.to_sequence {
+            if !found.is_done() {
                 if let Some(state) = &found.report.state {
                     check_size(state, found.next - 1)?;
                 }
@@ -144,6 +186,9 @@ impl Rollout<'_> {
     async fn compare_next(self, run: &Run, mut found: Found) -> Result<Found, ServiceError> {
         self.check_backtested(run)?;
         let (next, last) = (found.next, found.report.to_sequence);
+        if let Some(states) = run.scratch.as_ref().filter(|_| next > last) {
+            return self.compare_last_timers(run, states, found).await;
+        }
         let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
         let most = left.min(limit::PAGE_ITEMS_MAX);
         let wanted = EventsWanted::From(next);
@@ -171,12 +216,12 @@ impl Rollout<'_> {
                 continue;
             }
             let events = events(&part).await?;
-            let compared = self.rehearse(run, &part, Arc::clone(&events)).await?;
+            let mut compared = self.rehearse(run, &part, Arc::clone(&events), None).await?;
             if let Some(states) = &run.scratch {
+                compared = found.add_timers(states, part[0].0.sequence, compared);
                 // The states have the writes of these events, so none of them may run again.
                 let next = part.get(compared.len());
                 found.next = next.map_or(found.next, |(event, _)| event.sequence);
-                found.report.state = Some(states.compact());
             } else if part.len() > 1 && compared.iter().any(is_past_room) {
                 let rest = part.split_off(part.len() / 2);
                 parts.extend([rest, part]);
@@ -201,6 +246,26 @@ impl Rollout<'_> {
         Ok(found)
     }
 
+    /// Fires some of the timers that are due before the event after the range, or by now.
+    async fn compare_last_timers(
+        self,
+        run: &Run,
+        states: &ScratchStates,
+        mut found: Found,
+    ) -> Result<Found, ServiceError> {
+        if found.until.is_none() {
+            let (now, wanted) = (self.context.clock().now(), EventsWanted::From(found.next));
+            let page = self.messaging().read_retained(&run.route.topic, wanted, 1);
+            let next = page.await?.items.pop();
+            found.until = Some(next.map_or(now, |(event, _)| event.accepted_at));
+        }
+        let compared = self.rehearse(run, &[], Arc::new([]), found.until).await?;
+        found.has_fired_all = compared.is_empty();
+        found.add_timers(states, found.next, compared);
+        found.report.costs = found.spent.costs();
+        Ok(found)
+    }
+
     /// A backtest ends with its subscription or topic.
     fn check_backtested(self, run: &Run) -> Result<(), ServiceError> {
         let catalog = self.context.log().catalog();
@@ -218,16 +283,21 @@ impl Rollout<'_> {
         }
     }
 
-    /// Runs both versions on one or more stored events, and returns a result for each. Stateful
-    /// versions may stop after any event.
+    /// Runs both versions on stored events, and returns a result for each. Stateful versions also
+    /// have results for timers, up to `until` after the last event, and may stop after any result.
     async fn rehearse(
         self,
         run: &Run,
         stored: &[(KeptEvent, Bytes)],
         events: Arc<[Event]>,
+        until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, ServiceError> {
         let count = events.len();
-        let fewest = if run.scratch.is_some() { 1 } else { count };
+        let fewest = if run.scratch.is_some() {
+            count.min(1)
+        } else {
+            count
+        };
         let (catalog, route) = (Arc::clone(&run.catalog), Arc::clone(&run.route));
         let router = self.context.router();
         let compared = match &run.versions {
@@ -238,6 +308,7 @@ impl Rollout<'_> {
                 events,
                 accepted_at: stored.iter().map(|(kept, _)| kept.accepted_at).collect(),
                 scratch: run.scratch.as_ref().map(ScratchStates::lend),
+                until,
             }),
             Versions::Admission(versions) => router.backtest_admission(AdmissionBacktest {
                 rules: self.messaging().topic_rules(&catalog, &route.topic),
@@ -249,7 +320,8 @@ impl Rollout<'_> {
             }),
         };
         let compared = compared.await?;
-        if !(fewest..=count).contains(&compared.len()) {
+        let events = compared.iter().filter(|it| it.fired.is_none()).count();
+        if compared.len() < fewest || events > count {
             return Err(ServiceError::bug("expected one result for each event"));
         }
         Ok(compared)

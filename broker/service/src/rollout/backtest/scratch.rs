@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::messaging::memory::Memory;
-use millrace_model::rollout::backtest::{BacktestState, InitialState};
+use millrace_model::rollout::backtest::{BacktestState, BacktestTimers, InitialState};
 use millrace_model::rollout::score::Both;
 
 use crate::ServiceError;
@@ -14,6 +14,9 @@ const STATE_BYTES_MAX: u64 = 32 << 20;
 
 /// About the memory that a key takes besides its text and value.
 const KEY_OVERHEAD_BYTES: u64 = 128;
+
+/// Most timers that fire in one backtest. The range of events does not bound them.
+const TIMERS_MAX: u64 = 1_000_000;
 
 /// A state for the current version and one for the candidate. Both start empty.
 pub(super) struct ScratchStates([Arc<StepMemory>; 2]);
@@ -28,14 +31,17 @@ impl ScratchStates {
         self.0.each_ref().map(StepMemory::lend)
     }
 
-    /// Frees expired and deleted values, and returns the size of the rest.
-    pub(super) fn compact(&self) -> BacktestState {
-        let [from, to] = self.0.each_ref().map(|state| state.compact());
+    /// Frees expired and deleted values, and returns the size of the rest. `timers` are those that
+    /// have fired so far.
+    pub(super) fn compact(&self, mut timers: BacktestTimers) -> BacktestState {
+        let [(from, from_timers), (to, to_timers)] = self.0.each_ref().map(|it| it.compact());
         let both = |from, to| Both { from, to };
+        timers.pending = both(from_timers.keys, to_timers.keys);
         BacktestState {
             start: InitialState::Empty,
             keys: both(from.keys, to.keys),
-            bytes: both(from.bytes, to.bytes),
+            bytes: both(from.bytes + from_timers.bytes, to.bytes + to_timers.bytes),
+            timers: Some(timers).filter(|it| *it != BacktestTimers::default()),
         }
     }
 }
@@ -44,9 +50,17 @@ impl ScratchStates {
 /// writes fail instead would report failures that a deployment would not have.
 pub(super) fn check_size(state: &BacktestState, sequence: u64) -> Result<(), ServiceError> {
     let BacktestState { keys, bytes, .. } = state;
+    let timers = state.timers.unwrap_or_default();
+    if timers.compared > TIMERS_MAX {
+        let detail = format!(
+            "more than {TIMERS_MAX} timers have fired after event {sequence}: backtest fewer or \
+             newer events, and check whether a timer sets itself again and again"
+        );
+        return Err(ServiceError::problem("", "limit_reached", detail));
+    }
     let sizes = [
-        ("current", keys.from, bytes.from),
-        ("new", keys.to, bytes.to),
+        ("current", keys.from + timers.pending.from, bytes.from),
+        ("new", keys.to + timers.pending.to, bytes.to),
     ];
     for (version, keys, bytes) in sizes {
         if bytes + keys * KEY_OVERHEAD_BYTES > STATE_BYTES_MAX {
@@ -84,11 +98,12 @@ mod tests {
             assert_eq!(new.write(Write { key, value }).await, Ok(Ok(())));
             new.end(true);
         }
-        let error = check_size(&states.compact(), 512).expect_err("32 MiB of values");
+        let error = check_size(&states.compact(BacktestTimers::default()), 512)
+            .expect_err("32 MiB of values");
         assert_eq!(error.code(), "limit_reached");
         assert!(error.to_string().contains("the new version"), "{error}");
         new.begin(Timestamp(21));
-        let state = states.compact();
+        let state = states.compact(BacktestTimers::default());
         assert_eq!(state.keys, Both { from: 0, to: 500 });
         check_size(&state, 513).expect("12 values have expired");
     }

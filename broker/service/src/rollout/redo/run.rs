@@ -30,7 +30,7 @@ use super::compare::compare;
 use super::remote::Recalled;
 use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
-use crate::messaging::replan::{delay_until, readable, replanned, stays};
+use crate::messaging::replan::{Slice, delay_until, readable, replanned, stays};
 use crate::rollout::backtest::with_pipeline;
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
 use crate::{Holder, Rollout, ServiceError};
@@ -260,7 +260,7 @@ impl Rollout<'_> {
         let accepted_at = taken.first().map(|((event, _), _)| event.accepted_at);
         let events: Arc<[Event]> = events.into();
         let scope = Scope::Redrive(Arc::clone(here.subscription));
-        let accepted = (Arc::clone(&events), accepted_at.unwrap_or_default());
+        let accepted = Slice::of_events(&events, accepted_at);
         let place = (here.catalog, here.route);
         let plans = self
             .messaging()

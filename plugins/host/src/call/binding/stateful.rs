@@ -8,6 +8,7 @@ use millrace_model::event::Event;
 use millrace_model::limit::{STATE_GET_KEYS_MAX, STATE_MIGRATED_BYTES_MAX};
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::state::Entry;
+use millrace_model::messaging::timer;
 use millrace_model::router::{Migrated, PlanError};
 use millrace_model::time::Timestamp;
 
@@ -28,11 +29,21 @@ const MIGRATING_TIME_MAX: Duration = Duration::from_millis(500);
 pub(crate) struct StateAt<'s> {
     pub(crate) memory: &'s Arc<dyn Memory>,
     pub(crate) at: Timestamp,
+    /// Whether the events are those of the subscription's timers.
+    pub(crate) are_timers: bool,
 }
 
 impl<'s> StateAt<'s> {
     pub(crate) fn new(memory: &'s Arc<dyn Memory>, at: Timestamp) -> Self {
-        Self { memory, at }
+        Self {
+            memory,
+            at,
+            are_timers: false,
+        }
+    }
+
+    pub(crate) fn for_timers(self, are_timers: bool) -> Self {
+        Self { are_timers, ..self }
     }
 }
 
@@ -40,6 +51,11 @@ impl Binding {
     /// Whether the plugin is of the world `stateful`.
     pub(crate) fn is_stateful(&self) -> bool {
         self.version.description.world == World::Stateful
+    }
+
+    /// Whether the plugin imports the interface `timers`.
+    pub(crate) fn has_timers(&self) -> bool {
+        self.version.description.has_timers()
     }
 
     /// Runs a stateful plugin up to the first event on which it fails. Later events get
@@ -106,13 +122,25 @@ impl Binding {
         event: &Event,
         state: StateAt<'_>,
     ) -> Result<(Verdict, Configured), NotReady> {
-        let StateAt { memory, at } = state;
+        let (StateAt { memory, at, .. }, has_timers) = (state, self.has_timers());
+        if has_timers && !state.are_timers && event.kind == timer::EVENT_TYPE {
+            let detail = format!(
+                "the plugin would mistake an event of the type {} for its own timer: give the \
+                 event another type",
+                timer::EVENT_TYPE
+            );
+            let failure = Failure::new("reserved_type", detail);
+            return Ok((Verdict::of(Err(failure)), instance));
+        }
         if instance.retains_random() {
             instance = self.renew(instance).await?;
         }
         loop {
             let was_fresh = instance.is_fresh();
             instance.lend(Some(Arc::clone(memory)));
+            if has_timers {
+                instance.allow_timers(event);
+            }
             memory.begin(at);
             match self.call(&mut instance, &[event], at).await? {
                 Ok(mut verdicts) => {
@@ -178,7 +206,7 @@ impl Binding {
         if old.is_empty() {
             return Ok(());
         }
-        let StateAt { memory, at } = state;
+        let StateAt { memory, at, .. } = state;
         let mut instance = self.fresh().await?;
         instance.lend(Some(Arc::clone(memory)));
         let (mut most, mut ran) = (STATE_GET_KEYS_MAX, Duration::ZERO);
@@ -187,7 +215,7 @@ impl Binding {
             memory.begin(at);
             let result = instance.migrate(part, at).await;
             let holds = matches!(result, Ok(Ok(())));
-            migrated.writes.extend(memory.end(holds));
+            migrated.writes.extend(memory.end(holds).values);
             if part.len() > 1 && matches!(result, Err(CallError::Failed(_))) {
                 // The limits of a call may be too tight for these keys together.
                 most = part.len() / 2;
@@ -207,6 +235,11 @@ impl Binding {
 }
 
 impl Verdict {
+    /// The verdict of a version in which a timer of the other version does not fire.
+    pub(crate) fn not_fired() -> Self {
+        Self::of(Ok(Decision::Outputs(Vec::new())))
+    }
+
     /// The verdict for an event that the plugin has not handled yet.
     pub(crate) fn over_budget() -> Self {
         Self::of(Ok(Decision::NoRoom))

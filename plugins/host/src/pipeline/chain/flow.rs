@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_model::Problem;
 use millrace_model::event::Event;
 use millrace_model::limit::{EVENT_FORMS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
-use millrace_model::messaging::state::Write;
+use millrace_model::messaging::state::Writes;
 use millrace_model::router::PlanError;
 
 use super::cost::Cost;
@@ -32,7 +32,7 @@ struct EventRun<'e> {
     original: &'e Event,
     /// The inputs of the next stage; none once the event is decided.
     pieces: Vec<Piece<'e>>,
-    writes: Vec<Write>,
+    writes: Writes,
     /// The costs so far, and the decision once there are no pieces.
     verdict: Verdict,
 }
@@ -59,7 +59,7 @@ impl<'e> Flow<'e> {
         let passages = events.iter().map(|original| EventRun {
             original,
             pieces: vec![Piece::of(original)],
-            writes: Vec::new(),
+            writes: Writes::default(),
             verdict: Verdict::of(Ok(Decision::Outputs(Vec::new()))),
         });
         Self {
@@ -219,7 +219,7 @@ impl<'e> EventRun<'e> {
             Decision::Outputs(outputs) => outputs,
             Decision::Handled(outputs, writes) => {
                 self.writes.extend(writes);
-                check_bytes(writes_bytes(&self.writes))?;
+                check_bytes(writes_bytes(self.writes.iter()))?;
                 outputs
             }
             Decision::NoRoom => return Err(Halt::NoRoom),

@@ -5,7 +5,7 @@
   import { Deed } from '../../deed.svelte'
   import type { Subscription } from '../../figures'
   import { SLOWING } from '../../health'
-  import { language, whole } from '../../language.svelte'
+  import { language, time, whole } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
   import { stages } from '../../pipeline'
   import { told } from '../../told.svelte'
@@ -66,6 +66,9 @@
           [text.nextEvent, whole(found.next)],
           [text.lag, whole(found.lag)],
           [text.missed, found.missed ? whole(found.missed) : undefined],
+          [text.timers, found.timers && whole(found.timers.pending)],
+          [text.overdueTimers, found.timers?.overdue ? whole(found.timers.overdue) : undefined],
+          [text.nextTimer, found.timers && time(found.timers.next_due_at)],
           [
             SLOWING.includes(found.obstacle?.code ?? '') ? text.slowed : text.obstacle,
             found.obstacle?.detail,

@@ -1,0 +1,262 @@
+//! [`Step`]: the plans of one step of a cursor, as they are collected into its command.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::config::subscription::OnFailure;
+use millrace_model::event::Attribute;
+use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::log::command::{Advance, Replanned};
+use millrace_model::messaging::timer::{Timer, TimerId};
+use millrace_model::router::Rejection;
+use millrace_model::{Event, Proposal, Revision, Timestamp, limit};
+use tokio::time::Instant;
+
+use crate::messaging::cross_group;
+use crate::messaging::replan::stays;
+
+/// The attribute of a stored timer that names the replay with new ids which set it.
+const REPLAY: &str = "millracereplay";
+
+/// How often a plugin gets an event with `on_failure: retry`.
+const ATTEMPTS_MAX: u32 = 10;
+
+/// A subscription at its next event.
+#[derive(Clone, Copy)]
+pub(super) struct Here<'h> {
+    pub(super) catalog: &'h Arc<Catalog>,
+    pub(super) route: &'h Arc<TopicRoute>,
+    pub(super) subscription: &'h Arc<Subscription>,
+    pub(super) cursor: &'h Cursor,
+    /// An obstacle that is known before the step is planned.
+    pub(super) blocked: Option<&'h Obstacle>,
+    /// For a step without events: the time up to which timers fire.
+    pub(super) now: Option<Timestamp>,
+}
+
+/// What earlier steps have tried.
+#[derive(Default)]
+pub(super) struct Tried {
+    /// The event that a plugin failed on last, or its timer before that event, and how often.
+    pub(super) sequence: u64,
+    timer: Option<TimerId>,
+    times: u32,
+    /// The last timer that was planned, and so counted in scores and tallies.
+    pub(super) counted_timer: Option<TimerId>,
+}
+
+/// An event or timer that was planned.
+pub(super) struct Planned {
+    /// For a timer, the sequence of the event after it.
+    pub(super) sequence: u64,
+    /// The timer, with its event.
+    pub(super) timer: Option<(TimerId, Event)>,
+    /// The new plan and the changed forms; nothing when the request had no room left.
+    pub(super) plan: Option<(Replanned, Vec<Bytes>)>,
+    /// Whether a stateful plugin failed on it. The plans of later events are then discarded.
+    pub(super) is_last: bool,
+}
+
+/// A step in the making.
+pub(super) struct Step {
+    pub(super) events: Vec<Replanned>,
+    pub(super) payloads: Vec<Bytes>,
+    /// About how many bytes the command has.
+    pub(super) bytes: usize,
+    /// The last event that is done.
+    pub(super) upto: u64,
+    /// The last revision that changed what the plans follow.
+    pub(super) since: Revision,
+    pub(super) obstacle: Option<Obstacle>,
+    /// The number of timers that are done.
+    pub(super) fired: u32,
+    /// When its time is up.
+    pub(super) until: Instant,
+}
+
+impl Here<'_> {
+    /// In a replay with new ids, gives events those ids: the same however often a step of it is
+    /// tried. Returns whether it did.
+    pub(super) fn rename(self, events: &mut [Event]) -> bool {
+        let Some(replay) = self.cursor.replay.filter(|replay| replay.has_new_ids) else {
+            return false;
+        };
+        let number = replay.number.to_string();
+        events.iter_mut().for_each(|it| self.give_id(it, &number));
+        true
+    }
+
+    fn give_id(self, event: &mut Event, replay: &str) {
+        let (topic, subscription) = (&self.route.topic.name, &self.subscription.name);
+        event.id = format!("{}#{topic}/{subscription}/r{replay}", event.id);
+        event.text = None;
+    }
+
+    /// The event with which a timer fires.
+    pub(super) fn timer_event(self, timer: &Timer) -> Event {
+        let mut event = timer.event(&self.route.topic.name, &self.subscription.name);
+        let tag = event.extensions.extract_if(.., |it| it.0 == REPLAY).next();
+        if !self.rename(std::slice::from_mut(&mut event))
+            && let Some((_, replay)) = tag
+        {
+            self.give_id(&mut event, &replay.text());
+        }
+        event
+    }
+}
+
+impl Tried {
+    /// Whether the plugin gets the event again after this failure.
+    fn again(&mut self, (sequence, timer): (u64, Option<&TimerId>), on_failure: OnFailure) -> bool {
+        if (self.sequence, self.timer.as_ref()) != (sequence, timer) {
+            (self.sequence, self.timer, self.times) = (sequence, timer.cloned(), 0);
+        }
+        self.times = self.times.saturating_add(1);
+        match on_failure {
+            OnFailure::Stop => true,
+            OnFailure::Retry => self.times < ATTEMPTS_MAX,
+            OnFailure::Park | OnFailure::Skip | OnFailure::Reject => false,
+        }
+    }
+}
+
+impl Planned {
+    /// An event that its subscription parks without asking a plugin.
+    pub(super) fn unreadable(event: Replanned) -> Self {
+        Self {
+            sequence: event.sequence,
+            timer: None,
+            plan: Some((event, Vec::new())),
+            is_last: false,
+        }
+    }
+}
+
+impl Step {
+    /// The position of an event, or of a timer before it, in the order of this step.
+    pub(super) fn position(&self, sequence: u64) -> u64 {
+        sequence + u64::from(self.fired)
+    }
+
+    /// Whether it is large enough, or its time is up.
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= self.until
+    }
+
+    /// Adds the next event or timer. Whether the step goes on behind it.
+    pub(super) fn add(&mut self, here: Here<'_>, planned: Planned, tried: &mut Tried) -> bool {
+        let subscription = here.subscription;
+        let sequence = planned.sequence;
+        let (mut event, mut bodies) = match planned.plan {
+            Some(plan) => plan,
+            // The event had no room in this step: it comes first in the next one.
+            None if self.position(sequence) > here.cursor.next => return false,
+            None => {
+                let too_large = Rejection::PlansTooLarge;
+                let (code, detail) = (too_large.code(), too_large.to_string());
+                (stays(sequence, subscription.id, code, detail), Vec::new())
+            }
+        };
+        let mut parks = event.parked.iter();
+        let failed = parks.find(|park| park.subscription == subscription.id);
+        let on_failure = subscription.settings.config.on_failure;
+        let item = (sequence, planned.timer.as_ref().map(|(id, _)| id));
+        if let Some(park) = failed.filter(|_| tried.again(item, on_failure)) {
+            let detail = item.1.map_or(park.detail.clone(), |timer| {
+                format!(
+                    "the timer {:?} failed: {}; `millrace plugin state cancel-timer` skips it",
+                    timer.key, park.detail
+                )
+            });
+            self.obstacle = Some(Obstacle {
+                code: park.code.clone(),
+                detail,
+                plugin: park.plugin.clone(),
+            });
+            return false;
+        }
+        if let Some(replay) = here.cursor.replay.filter(|replay| replay.has_new_ids) {
+            mark_replayed(&mut event, replay.number);
+        }
+        match planned.timer {
+            Some(timer) => {
+                self.fired += 1;
+                mark_fired((&mut event, &mut bodies), timer);
+            }
+            None => self.upto = sequence,
+        }
+        let rows = event.deliveries.len() + event.parked.len() + event.decisions.len();
+        let writes = event.writes.iter().chain(event.timer_writes());
+        let rows = rows + writes.clone().count() + usize::from(event.fired().is_some());
+        if rows > 0 {
+            let values = writes.filter_map(|write| write.value.as_ref());
+            let values = values.map(|value| value.bytes.len()).sum::<usize>();
+            let bodies_bytes = bodies.iter().map(Bytes::len).sum::<usize>();
+            self.bytes += rows * limit::ROW_BYTES + values + bodies_bytes;
+            self.events.push(event);
+            self.payloads.extend(bodies);
+        }
+        !planned.is_last
+    }
+
+    pub(super) fn finish(self, here: Here<'_>) -> Proposal<Advance> {
+        let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
+        let command = Advance {
+            subscription: here.subscription.id,
+            step: here.cursor.step,
+            upto: self.upto,
+            revision: here.catalog.revision,
+            since: self.since,
+            elsewhere: cross_group::elsewhere(here.catalog, here.route.topic.group, plans),
+            events: self.events,
+            obstacle: self.obstacle,
+        };
+        let payloads = self.payloads;
+        Proposal { command, payloads }
+    }
+}
+
+/// Makes a plan that of a timer. No topic stores its event, so the plan carries it if it needs it.
+fn mark_fired((plan, bodies): (&mut Replanned, &mut Vec<Bytes>), (id, event): (TimerId, Event)) {
+    plan.timers.get_or_insert_default().fired = Some(id);
+    let deliveries = plan.deliveries.iter_mut().map(|it| &mut it.payload);
+    let parks = plan.parked.iter_mut().map(|it| &mut it.payload);
+    let payloads: Vec<_> = deliveries.chain(parks).collect();
+    if payloads.iter().any(|payload| **payload == 0) {
+        bodies.insert(0, event.stored());
+        plan.payloads += 1;
+    } else {
+        payloads.into_iter().for_each(|payload| *payload -= 1);
+    }
+}
+
+/// Tags the timers that a replay with new ids sets, since they may fire after its end.
+fn mark_replayed(plan: &mut Replanned, number: u64) {
+    for write in plan.timers.iter_mut().flat_map(|it| &mut it.writes) {
+        if let Some(value) = write.value.take() {
+            let timer = Timer::from_entry((write.key.clone(), value));
+            let (mut attributes, data) = timer.parts();
+            attributes.insert(REPLAY.to_owned(), Attribute::Text(number.to_string()));
+            *write = Timer::new(timer.id, &attributes, &data).into_write();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plugin_gets_an_event_ten_times_or_until_it_takes_it() {
+        let tries = |on_failure: OnFailure| {
+            let mut tried = Tried::default();
+            assert!(tried.again((3, None), OnFailure::Stop), "an earlier event");
+            let again = (0..100).take_while(|_| tried.again((4, None), on_failure));
+            again.count() + 1
+        };
+        assert_eq!(tries(OnFailure::Retry), 10);
+        assert_eq!(tries(OnFailure::Stop), 101);
+        assert_eq!(tries(OnFailure::Park), 1);
+    }
+}

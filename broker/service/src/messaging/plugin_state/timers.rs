@@ -1,0 +1,140 @@
+//! The timers of a plugin while one step of its subscription is planned.
+
+use std::collections::VecDeque;
+
+use millrace_model::messaging::memory::{Memory as _, Moved};
+use millrace_model::messaging::state::{Refusal, StateSelection, Value, Write};
+use millrace_model::messaging::timer::{Timer, TimerPage, TimerSelection};
+use millrace_model::{Answer, Feature, GroupId, Query, SubscriptionId, Timestamp};
+
+use super::{COPY_BYTES_MAX, StepMemory};
+use crate::{Messaging, ServiceError};
+
+/// The timers that may fire in a step: a page of committed ones, merged with those that it sets.
+pub(crate) struct DueTimers<'m> {
+    memory: &'m StepMemory,
+    committed: VecDeque<Timer>,
+    /// Whether more committed timers may be due.
+    is_cut: bool,
+}
+
+/// What comes before an event.
+pub(crate) enum Next {
+    Timer(Timer),
+    /// No timer is due.
+    Event,
+    /// Only a later step can tell.
+    Unknown,
+}
+
+impl DueTimers<'_> {
+    /// The first timer that is due by `until`. It stays the first until it is removed from the
+    /// memory.
+    pub(crate) fn next(&mut self, until: Timestamp) -> Next {
+        {
+            let changed = &self.memory.changes().timers.left;
+            let is_changed = |timer: &mut Timer| changed.contains_key(&timer.id.key);
+            while self.committed.pop_front_if(is_changed).is_some() {}
+        }
+        if self.committed.is_empty() && self.is_cut {
+            return Next::Unknown;
+        }
+        let both = [self.committed.front().cloned(), self.memory.next_timer()];
+        let first = both.into_iter().flatten().min_by(|a, b| a.id.cmp(&b.id));
+        first
+            .filter(|it| it.id.due <= until)
+            .map_or(Next::Event, Next::Timer)
+    }
+}
+
+impl Messaging<'_> {
+    /// Reads the timers of a subscription. An older format has none.
+    pub(crate) async fn timers_of(
+        self,
+        (group, subscription): (GroupId, SubscriptionId),
+        wanted: TimerSelection,
+    ) -> Result<TimerPage, ServiceError> {
+        if !self.context.full_catalog().has(Feature::Timers) {
+            return Ok(TimerPage::default());
+        }
+        let query = Query::Timers {
+            subscription,
+            step: None,
+            wanted,
+        };
+        Ok(self.context.read(group, query).await??)
+    }
+}
+
+impl StepMemory {
+    /// Reads up to `limit` of the timers that are due by `until`.
+    pub(crate) async fn due_timers(
+        &self,
+        until: Timestamp,
+        limit: u32,
+    ) -> Result<DueTimers<'_>, Moved> {
+        let page = self
+            .read_timers(TimerSelection::Due { until, limit })
+            .await?;
+        Ok(DueTimers {
+            memory: self,
+            committed: page.entries.into_iter().map(Timer::from_entry).collect(),
+            is_cut: page.is_cut,
+        })
+    }
+
+    async fn read_timers(&self, wanted: TimerSelection) -> Result<TimerPage, Moved> {
+        let Some(committed) = &self.committed else {
+            return Ok(TimerPage::default());
+        };
+        let query = Query::Timers {
+            subscription: committed.subscription,
+            step: Some(committed.step),
+            wanted,
+        };
+        match committed.context.log().look(committed.group, query).await {
+            Ok(Answer::Timers(page)) => {
+                self.timers_size.get_or_init(|| page.size);
+                Ok(page)
+            }
+            _ => Err(Moved),
+        }
+    }
+
+    pub(super) async fn find_timer(&self, key: String) -> Result<Option<Timer>, Moved> {
+        let changed = self.changes().timers.left.get(&key).cloned();
+        if let Some(value) = changed {
+            return Ok(value.map(|value| Timer::from_entry((key, value))));
+        }
+        let wanted = TimerSelection::ByKey(StateSelection::Keys(vec![key]));
+        let found = self.read_timers(wanted).await?.entries.pop();
+        Ok(found.map(Timer::from_entry))
+    }
+
+    pub(super) async fn change_timer(&self, write: Write) -> Result<Result<(), Refusal>, Moved> {
+        if let Some(value) = &write.value
+            && !self.has_timer_capacity(&write.key, value).await?
+        {
+            return Ok(Err(Refusal::Full));
+        }
+        Ok(self.changes().timers.write(write))
+    }
+
+    async fn has_timer_capacity(&self, key: &str, value: &Value) -> Result<bool, Moved> {
+        if self.is_copy {
+            return Ok(self.changes().bytes() < COPY_BYTES_MAX);
+        }
+        let none = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
+        let size = match self.timers_size.get() {
+            Some(size) => *size,
+            None => self.read_timers(none).await?.size,
+        };
+        if self.changes().timers.has_capacity(size, key, value) {
+            return Ok(true);
+        }
+        // A pending timer may be moved as long as it does not grow.
+        let present = self.find_timer(key.to_owned()).await?;
+        let present = present.and_then(|timer| timer.into_write().value);
+        Ok(present.is_some_and(|present| present.bytes.len() >= value.bytes.len()))
+    }
+}

@@ -1,0 +1,106 @@
+//! Compares the timers of two versions by key and due time.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::output::{Original, Output};
+use millrace_model::messaging::timer::Timer;
+use millrace_model::rollout::score::Both;
+use millrace_model::router::{Compared, Plan, PlanError, PlanRequest};
+use millrace_model::{Event, Timestamp};
+
+use super::{Versions, costs, outputs};
+use crate::call::binding::{StateAt, Verdict};
+use crate::plan::planner::Planner;
+
+/// The next timer, as each version has it.
+pub(super) struct Due {
+    timers: [Timer; 2],
+    /// Whether it fires in each version. If not, `timers` has a copy of the other one.
+    fires: [bool; 2],
+}
+
+/// The next timer of either version, if it is due by `until`.
+pub(super) fn due(scratch: &[Arc<dyn Memory>; 2], until: Option<Timestamp>) -> Option<Due> {
+    let next = scratch.each_ref().map(|state| state.next_timer());
+    let first = next.iter().flatten().min_by_key(|it| &it.id)?.clone();
+    let next = next.map(|timer| timer.filter(|it| it.id == first.id));
+    (first.id.due <= until?).then(|| Due {
+        fires: next.each_ref().map(Option::is_some),
+        timers: next.map(|timer| timer.unwrap_or_else(|| first.clone())),
+    })
+}
+
+impl Versions<'_> {
+    pub(super) async fn compare_timers(
+        &mut self,
+        Due { timers, fires }: Due,
+        scratch: &[Arc<dyn Memory>; 2],
+        written: &mut usize,
+    ) -> Result<Compared, PlanError> {
+        let (id, budget) = (&timers[0].id, self.shared.plan_budget());
+        let (topic, name) = (&self.checks[0].topic, &self.checks[0].subscription.name);
+        let events = timers.each_ref().map(|timer| timer.event(topic, name));
+        let mut verdicts = [(); 2].map(|()| Verdict::not_fired());
+        for side in (0..2).filter(|side| fires[*side]) {
+            scratch[side].remove_timer(&id.key);
+            let state = StateAt::new(&scratch[side], id.due).for_timers(true);
+            verdicts[side] = self
+                .handle(side, (&events[side], state), &budget, written)
+                .await?;
+        }
+        let [from, to] = fires.map(u64::from);
+        let mut compared = Compared {
+            fired: Some(Both { from, to }),
+            ..costs(&verdicts[0], &verdicts[1])
+        };
+        let is_alike = match [0, 1].map(|side| self.resolved(side, &events[side], &verdicts[side]))
+        {
+            [Some(one), Some(other)] => Original::new(&events[0]).is_same(&one, &other),
+            [one, other] => one.is_none() && other.is_none(),
+        };
+        if !is_alike {
+            let plans = self.plans(events, id.due, verdicts)?;
+            let bodies = plans.iter().flat_map(|plan| &plan.bodies);
+            *written += bodies.map(Bytes::len).sum::<usize>();
+            compared.plans = Some(Box::new(plans));
+        }
+        Ok(compared)
+    }
+
+    /// The outputs of a version, independent of its event: the two timers may have different data.
+    fn resolved(&self, side: usize, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
+        let (mut all, original) = (
+            outputs(&self.checks[side], event, verdict)?,
+            Original::new(event),
+        );
+        all.iter_mut()
+            .for_each(|it| it.content = original.resolve(it.content));
+        Some(all)
+    }
+
+    /// The plans of both versions. Each has its timer's event as a body, since no topic stores it.
+    fn plans(
+        &self,
+        events: [Event; 2],
+        accepted_at: Timestamp,
+        [one, other]: [Verdict; 2],
+    ) -> Result<[Plan; 2], PlanError> {
+        let request = PlanRequest {
+            events: Arc::new(events),
+            accepted_at,
+            are_timers: true,
+            ..self.planner.request.clone()
+        };
+        let mut planner = Planner::new(self.shared, self.all_routes, &request);
+        let mut plan = |side: usize, verdict| {
+            let mut plan = planner.rehearse(self.routes[side], side, verdict)?;
+            plan.bodies.insert(0, request.events[side].stored());
+            let forms = plan.explained.iter_mut().flat_map(|it| &mut it.forms);
+            forms.for_each(|(payload, _)| *payload += 1);
+            Ok::<_, PlanError>(plan)
+        };
+        Ok([plan(0, one)?, plan(1, other)?])
+    }
+}

@@ -1,0 +1,256 @@
+//! Timers of stateful plugins, through the shipped plugin `window`.
+
+mod agreement;
+mod versions;
+
+use std::time::Duration;
+
+use millrace_tests::{Broker, Client, eventually};
+use serde_json::{Value, json};
+
+use crate::scene::{audit, consume, get, post_all, queue, receive, subscribe, topic, wait_for_job};
+
+const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Longer than any test, so that such a timer fires only when the test makes it due.
+const LONG_SECONDS: u64 = 3_600;
+
+fn window(config: &Value) -> Value {
+    json!({"name": "window", "version": "1.0.0", "config": config})
+}
+
+fn debounce(seconds: impl Into<Value>) -> Value {
+    window(&json!({"mode": "debounce", "seconds": seconds.into()}))
+}
+
+fn jq(expression: &str) -> Value {
+    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
+}
+
+fn running(plugins: &[Value]) -> Value {
+    json!({"run": "from_events", "plugins": plugins, "to": {"queue": "q"}})
+}
+
+fn start(config: &Value) -> (Broker, Client) {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "t");
+    queue(&client, "q");
+    subscribe(&client, "t", "s", config);
+    (broker, client)
+}
+
+fn event(key: &str, data: u64) -> Value {
+    json!({"specversion": "1.0", "id": data.to_string(), "source": "/shop", "type": "order",
+        "partitionkey": key, "data": data})
+}
+
+/// Publishes events at one time.
+fn publish(client: &Client, events: &[(&str, u64)]) {
+    let events = events.iter().map(|(key, data)| event(key, *data));
+    post_all(client, "topics/t", None, events);
+}
+
+fn read(client: &Client, path: &str) -> Value {
+    get(client, &format!("topics/t/subscriptions/s/{path}"))
+}
+
+fn wait_for_timers(client: &Client, pending: u64) {
+    eventually("the timers", PATIENCE, || {
+        let cursor = read(client, "cursor");
+        cursor["lag"] == 0 && cursor["timers"]["pending"].as_u64().unwrap_or(0) == pending
+    });
+}
+
+fn data(messages: &[Value]) -> Value {
+    messages
+        .iter()
+        .map(|it| it["event"]["data"].clone())
+        .collect()
+}
+
+fn backtest(client: &Client, subscription: &str, plugins: &[Value]) -> Value {
+    let path = format!("/v1/topics/t/subscriptions/{subscription}/backtests");
+    let task = client.post(&path, &json!({"plugins": plugins})).with(202);
+    let mut task = wait_for_job(client, &format!("{path}/{}", task.json()["id"]), PATIENCE);
+    assert_eq!(task["state"], "done", "{task}");
+    task["report"].take()
+}
+
+#[test]
+fn a_debounced_event_keeps_its_attributes() {
+    let (_broker, client) = start(&running(&[debounce(0.2)]));
+    let mut last = event("a", 2);
+    (last["subject"], last["priority"]) = (json!("o-2"), json!(3));
+    post_all(&client, "topics/t", None, [event("a", 1), last.clone()]);
+    let delivered = consume(&client, "q", 1).remove(0)["event"].take();
+    last["id"] = delivered["id"].clone();
+    (last["originalid"], last["windowcount"]) = (json!("2"), json!("2"));
+    assert_eq!(delivered, last);
+    assert_eq!(read(&client, "state")["keys"], 0);
+    let explained = get(&client, "topics/t/events/1?explain=true").to_string();
+    assert!(
+        explained.contains("the plugin set a timer for"),
+        "{explained}"
+    );
+}
+
+#[test]
+fn a_timer_skips_the_filter_and_the_stages_before_its_plugin() {
+    let batch = window(&json!({"mode": "batch", "seconds": 0.2}));
+    let mut config = running(&[jq(". * 10"), batch, jq("{sum: add}")]);
+    config["filter"] = json!({"match": {"type": ["order"]}});
+    let (_broker, client) = start(&config);
+    publish(&client, &[("a", 1), ("b", 2), ("a", 3)]);
+    assert_eq!(
+        data(&consume(&client, "q", 2)),
+        json!([{"sum": 40}, {"sum": 20}])
+    );
+}
+
+#[test]
+fn timers_wait_for_a_full_queue_and_show_as_overdue() {
+    let (mut broker, client) = start(&running(&[debounce(0.1)]));
+    let small = json!({"max_entries": 2});
+    client.put("/v1/queues/q", &small).expect(200);
+    publish(&client, &[("a", 1), ("b", 2), ("c", 3), ("d", 4)]);
+    eventually("overdue timers", PATIENCE, || {
+        let cursor = read(&client, "cursor");
+        cursor["timers"]["overdue"] == 2 && cursor["obstacle"]["code"] == "queue_full"
+    });
+    eventually("their series", PATIENCE, || {
+        let metrics = client.get("/metrics/objects?kind=subscription").text();
+        ["timers{", "timers_overdue{", "lag_events{"]
+            .iter()
+            .all(|name| {
+                let start = format!("millrace_subscription_{name}");
+                metrics
+                    .lines()
+                    .any(|it| it.starts_with(&start) && it.ends_with(" 2.0"))
+            })
+    });
+    assert_eq!(data(&consume(&client, "q", 4)), json!([1, 2, 3, 4]));
+    wait_for_timers(&client, 0);
+    assert_eq!(read(&client, "cursor")["obstacle"], Value::Null);
+    audit(&mut broker);
+}
+
+#[test]
+fn a_timer_that_fails_is_parked_once_and_can_be_redriven() {
+    let picky = jq(r#"if . == 1 then error("no") end"#);
+    let (_broker, client) = start(&running(&[debounce(0.1), picky]));
+    publish(&client, &[("a", 1), ("b", 2)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
+    let parked = read(&client, "parked")["items"].take();
+    assert_eq!(parked.as_array().map(Vec::len), Some(1), "{parked}");
+    assert_eq!(parked[0]["event"]["type"], "millrace.timer");
+    // The next window of the key leaves the failed one alone.
+    publish(&client, &[("a", 3)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
+    let fixed = running(&[jq("empty"), debounce(0.1)]);
+    client.put(SUBSCRIPTION, &fixed).expect(200);
+    let redriven = client.post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}));
+    assert_eq!(redriven.with(200).json()["redriven"], 1);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
+}
+
+#[test]
+fn a_batch_that_fails_takes_no_later_event_with_it() {
+    let batch = window(&json!({"mode": "batch", "seconds": LONG_SECONDS, "count": 2}));
+    let mut config = running(&[batch, jq(r#"if any(. == 1) then error("no") end"#)]);
+    config["on_failure"] = json!("stop");
+    let (broker, client) = start(&config);
+    publish(&client, &[("a", 1), ("a", 2), ("a", 3), ("a", 4)]);
+    let obstacle = || read(&client, "cursor")["obstacle"]["detail"].take();
+    eventually("the failure", PATIENCE, || obstacle().is_string());
+    let key = read(&client, "state?timers=true")["items"][0]["key"].take();
+    let key = key.as_str().expect("a key");
+    assert!(obstacle().to_string().contains(key), "{}", obstacle());
+    broker.cli("plugin state cancel-timer t/s").arg(key).ok();
+    wait_for_timers(&client, 0);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([[3, 4]]));
+}
+
+#[test]
+fn a_replay_is_whole_and_gives_its_last_timer_a_new_id() {
+    let (_broker, client) = start(&running(&[debounce(0.05)]));
+    publish(&client, &[("a", 1)]);
+    let id = || consume(&client, "q", 1).remove(0)["event"]["id"].take();
+    let (first, path) = (id(), format!("{SUBSCRIPTION}/replay"));
+    let part = client.post(&path, &json!({"from": {"sequence": 1}, "to": 1}));
+    part.refused(422, "conflicting_settings");
+    for (ids, is_same) in [("same", true), ("new", false)] {
+        client
+            .post(&path, &json!({"from": {"sequence": 1}, "ids": ids}))
+            .expect(200);
+        assert_eq!(id() == first, is_same, "{ids}");
+    }
+}
+
+#[test]
+fn a_published_event_cannot_pose_as_a_timer() {
+    let (_broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    let mut forged = event("a", 2);
+    (forged["type"], forged["subject"]) = (json!("millrace.timer"), json!("a"));
+    forged["source"] = json!("/topics/t/subscriptions/s");
+    post_all(&client, "topics/t", None, [event("a", 1), forged]);
+    wait_for_timers(&client, 1);
+    assert_eq!(read(&client, "parked")["items"][0]["code"], "reserved_type");
+    let redriven = client.post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}));
+    assert_eq!(redriven.with(200).json()["redriven"], 0);
+    assert!(receive(&client, "q", 1).is_empty());
+}
+
+#[test]
+fn timers_are_exported_reset_and_imported_with_the_state() {
+    let (mut broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    publish(&client, &[("a", 1), ("b", 2)]);
+    wait_for_timers(&client, 2);
+    let cli = |line: &str| broker.cli("plugin state").line(line).ok();
+    assert!(cli("timers t/s").contains("due at"));
+    let (before, folder) = (read(&client, "state?timers=true"), tempfile::tempdir());
+    assert_eq!(
+        before["items"][0]["attributes"],
+        json!({"partitionkey": "a"})
+    );
+    let folder = folder.expect("a folder");
+    let file = folder.path().join("state");
+    std::fs::write(&file, cli("export t/s")).expect("written");
+    cli("reset t/s");
+    wait_for_timers(&client, 0);
+    broker.cli("plugin state import t/s").arg(&file).ok();
+    assert_eq!(read(&client, "state?timers=true"), before);
+    for bad in [
+        json!({"key": "a\n", "due_at": "2030-01-01T00:00:00Z"}),
+        json!({"key": "a", "due_at": "soon"}),
+        json!({"key": "a", "due_at": "2030-01-01T00:00:00Z", "attributes": {"id": "1"}}),
+        json!({"key": "a", "due_at": "2030-01-01T00:00:00Z", "attributes": {"deliverat": "x"}}),
+        json!({"key": "a", "attributes": {}}),
+    ] {
+        let response = client.post(&format!("{SUBSCRIPTION}/state"), &json!({"items": [bad]}));
+        response.refused(400, "invalid_value");
+    }
+    audit(&mut broker);
+}
+
+#[test]
+fn many_timers_that_are_due_at_once_fire_in_order_before_a_later_event() {
+    let (_broker, client) = start(&running(&[debounce(0.001)]));
+    let mut paused = running(&[debounce(0.001)]);
+    paused["paused"] = json!(true);
+    client.put(SUBSCRIPTION, &paused).expect(200);
+    for first in [0, 1_000, 2_000] {
+        let events = (first..first + 1_000).map(|it| event(&format!("{it:04}"), it));
+        post_all(&client, "topics/t", None, events);
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    publish(&client, &[("2999", 3_000)]);
+    client
+        .put(SUBSCRIPTION, &running(&[debounce(0.001)]))
+        .expect(200);
+    assert_eq!(
+        data(&consume(&client, "q", 3_001)),
+        Value::from_iter(0..=3_000)
+    );
+}

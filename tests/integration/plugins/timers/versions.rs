@@ -1,0 +1,64 @@
+//! Timers in backtests, trials and changes of the version.
+
+use millrace_tests::eventually;
+use serde_json::json;
+
+use super::{
+    LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, jq, publish, read, running,
+    start, wait_for_timers,
+};
+use crate::scene::{consume, receive};
+
+#[test]
+fn a_backtest_compares_timers_and_reports_the_pending_ones() {
+    let (_broker, client) = start(&running(&[debounce(0.05)]));
+    publish(&client, &[("a", 1), ("a", 2), ("b", 3)]);
+    consume(&client, "q", 2);
+    let report = backtest(&client, "s", &[debounce(0.05), jq(". + 1")]);
+    assert_eq!([&report["events"], &report["edited"]["count"]], [5, 2]);
+    let report = backtest(&client, "s", &[debounce(LONG_SECONDS)]);
+    assert_eq!(report["rerouted"]["count"], 2, "{report}");
+    let timers =
+        json!({"compared": 2, "fired": {"from": 2, "to": 0}, "pending": {"from": 0, "to": 2}});
+    assert_eq!(report["state"]["timers"], timers);
+}
+
+#[test]
+fn a_shadow_has_timers_of_its_own() {
+    for (seconds, drifted) in [(0.2, 0), (0.1, 2)] {
+        let mut config = running(&[debounce(0.2)]);
+        let (_broker, client) = start(&config);
+        config["canary"] = json!({"plugins": [debounce(seconds), jq(".")], "share_percent": 0});
+        client.put(SUBSCRIPTION, &config).expect(200);
+        publish(&client, &[("a", 1)]);
+        assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
+        let score = || read(&client, "deployments")["items"][0]["score"].take();
+        eventually("the score", PATIENCE, || {
+            score()["events"] == 2 + drifted / 2
+        });
+        assert_eq!(score()["drifted"], drifted);
+    }
+}
+
+#[test]
+fn a_version_without_timers_holds_them() {
+    let (_broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    let mut shared = running(&[debounce(LONG_SECONDS)]);
+    shared["canary"] = json!({"plugin": jq("."), "share_percent": 50});
+    let response = client.put(SUBSCRIPTION, &shared);
+    response.refused(422, "conflicting_settings");
+    client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    let past = json!({"items": [{"key": "b", "due_at": "2020-01-01T00:00:00Z"}]});
+    client
+        .post(&format!("{SUBSCRIPTION}/state"), &past)
+        .expect(200);
+    publish(&client, &[("a", 2)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
+    assert_eq!(read(&client, "cursor")["timers"]["overdue"], 1);
+    let back = running(&[debounce(LONG_SECONDS)]);
+    client.put(SUBSCRIPTION, &back).expect(200);
+    wait_for_timers(&client, 1);
+    assert!(receive(&client, "q", 1).is_empty());
+}
