@@ -96,7 +96,7 @@ async fn whoever_may_do_everything_at_home_may_do_nothing_elsewhere_by_any_route
             .iter()
             .any(|access| kinds.iter().any(|kind| access.starts_with(kind)))
     };
-    let expected = all_that(|id| is_named(id) || of_broker(id));
+    let expected = all_that(|id| is_named(id) && !needed(id).is_empty() || of_broker(id));
     assert_eq!(refused(&root, named).await, expected);
     // At home, everything but the broker itself.
     let home = user(&node, BANK, "root", &json!({})).await;
