@@ -102,6 +102,7 @@ const FILES: &[(&str, &[u8])] = packed![
     "rust/src/testing/harness.rs",
     "rust/src/testing/stateful.rs",
     "rust/src/testing/store.rs",
+    "rust/src/timers.rs",
     "rust/src/transform.rs",
     "rust/src/wishes.rs",
 ];
