@@ -246,3 +246,23 @@ fn read(reader: &mut Reader<'_>, mut past: Past) -> Option<Past> {
     }
     Some(past)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_from_before_the_series_of_timers_opens() {
+        let (thing, old) = (StatsKey::Subscription(SubscriptionId(1)), [7; 8]);
+        let mut file = Vec::new();
+        for (object, count) in counts() {
+            let is_shorter = object == Object::Subscription;
+            bytes::put(&mut file, if is_shorter { 8 } else { count });
+        }
+        // No known times, and the sums of deleted queues and topics.
+        (0..=QueueFigures::COUNT + TopicFigures::COUNT).for_each(|_| bytes::put(&mut file, 0));
+        put_ring(&mut file, thing, &Ring::new(1_000, &old));
+        let past = read(&mut Reader(&file), Past::new(1 << 20)).expect("a history");
+        assert_eq!(*past.rings[&thing].now, [7, 7, 7, 7, 7, 7, 7, 7, 0, 0]);
+    }
+}
