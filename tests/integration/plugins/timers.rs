@@ -148,6 +148,16 @@ fn a_timer_that_fails_is_parked_once_and_can_be_redriven() {
     // The next window of the key leaves the failed one alone.
     publish(&client, &[("a", 3)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
+    client
+        .put(
+            SUBSCRIPTION,
+            &json!({"run": "from_events", "to": {"queue": "q"}}),
+        )
+        .expect(200);
+    client
+        .post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}))
+        .expect(200);
+    assert_eq!(read(&client, "parked")["items"][0]["code"], "no_timers");
     let fixed = running(&[jq("empty"), debounce(0.1)]);
     client.put(SUBSCRIPTION, &fixed).expect(200);
     let redriven = client.post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}));
@@ -186,6 +196,17 @@ fn a_replay_is_whole_and_gives_its_last_timer_a_new_id() {
             .expect(200);
         assert_eq!(id() == first, is_same, "{ids}");
     }
+    client
+        .put(SUBSCRIPTION, &running(&[debounce(LONG_SECONDS)]))
+        .expect(200);
+    publish(&client, &[("a", 2)]);
+    wait_for_timers(&client, 1);
+    let mixed = client.post(&path, &json!({"from": {"sequence": 1}}));
+    mixed.refused(422, "conflicting_settings");
+    let batch = window(&json!({"mode": "batch", "seconds": 0.05}));
+    client.put(SUBSCRIPTION, &running(&[batch])).expect(200);
+    publish(&client, &[("a", 3)]);
+    assert_eq!(data(&consume(&client, "q", 2)), json!([2, [3]]), "in order");
 }
 
 #[test]

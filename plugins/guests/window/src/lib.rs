@@ -79,7 +79,8 @@ impl Window {
             let detail = format!("the data alone exceeds the batch's max_bytes of {most}");
             return Err(Failure::reject("batch_too_large", &detail));
         }
-        if open.data_bytes() + bytes > most {
+        let is_full = |open: &Open| self.0.count.is_some_and(|count| open.head.count >= count);
+        if open.data_bytes() + bytes > most || is_full(&open) {
             end_now(key, open, now)?;
             open = Open::new(key, Mode::Batch, now);
         }
@@ -87,7 +88,7 @@ impl Window {
         open.append(&[separator, &item].concat())?;
         open.head.count += 1;
         open.head.attributes = attributes(event, &["source"]);
-        if self.0.count.is_some_and(|count| open.head.count >= count) {
+        if is_full(&open) {
             return end_now(key, open, now);
         }
         let due = self.deadline(&open, now);
@@ -118,7 +119,7 @@ impl Window {
     }
 }
 
-/// Ends a full batch. Its timer delivers it, so that a failure cannot take a later event with it.
+/// Ends a window early. Its timer delivers it, so that a failure cannot take a later event with it.
 fn end_now(key: &str, open: Open, now: u64) -> Result<(), Failure> {
     timers::set(&open.head.id, now + 1, &[])?;
     open.seal(key)
@@ -237,7 +238,8 @@ impl Stateful for Window {
 
     fn handle(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure> {
         if let Some(id) = event.timer() {
-            return Open::with_id(id)?.map(close).into_iter().collect();
+            let gone = || Failure::reject("window_gone", "the state no longer has this window");
+            return Ok(vec![close(Open::with_id(id)?.ok_or_else(gone)?)?]);
         }
         let (config, kind) = (&self.0, event.attribute("type"));
         let is_watched = [&config.after, &config.expect]
@@ -251,7 +253,11 @@ impl Stateful for Window {
         // A window is still here after its time if its timer has failed.
         let is_over = |open: &mut Open| open.head.due_ms <= now || open.head.mode != config.mode;
         if let Some(earlier) = open.take_if(is_over) {
-            earlier.seal(&key)?;
+            // After a change of the mode, it must not come behind the next window.
+            match earlier.head.due_ms > now && earlier.head.mode != Mode::Absent {
+                true => end_now(&key, earlier, now)?,
+                false => earlier.seal(&key)?,
+            }
         }
         let open = open.unwrap_or_else(|| Open::new(&key, config.mode, now));
         match config.mode {

@@ -134,8 +134,7 @@ impl Chain {
     ) -> Result<Vec<Verdict>, PlanError> {
         let mut verdicts = match &self.stages[..] {
             _ if run.are_timers && !self.has_timers() => {
-                let detail = "the event is that of a timer, but this version has no timers";
-                vec![Verdict::of(Err(Failure::new("no_timers", detail))); events.len()]
+                vec![Verdict::of(Err(Failure::no_timers())); events.len()]
             }
             [] => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
             [only] => run.stage(only, events, budget).await?,

@@ -38,6 +38,8 @@ impl Planner<'_> {
         } else if here.ready.subscription.settings.config.paused {
             let paused = Failure::new("paused", "the subscription is paused");
             self.park(here, paused)
+        } else if self.are_timers(here.route) {
+            self.park(here, Failure::no_timers())
         } else {
             self.send(here, Vec::new())
         }

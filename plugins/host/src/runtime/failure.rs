@@ -44,6 +44,12 @@ pub(crate) enum CallError {
 }
 
 impl Failure {
+    /// The failure of a parked timer that is redriven to a version without timers.
+    pub(crate) fn no_timers() -> Self {
+        let detail = "the event is that of a timer, but this version has no timers";
+        Self::new("no_timers", detail)
+    }
+
     /// A failure with one of the host's codes. The detail is truncated, since it may contain plugin
     /// output and is stored with each parked event.
     pub(crate) fn new(code: &str, detail: impl Into<String>) -> Self {

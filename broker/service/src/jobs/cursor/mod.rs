@@ -88,10 +88,9 @@ impl Jobs<'_> {
         if let Some(to) = order.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
-        if order.to.is_some() && timers::fires(&catalog, &found.settings.config) {
-            let detail = "the plugin has timers, and a part of its events would replace the \
-                          pending ones: omit `to`, so that the replay rebuilds them";
-            return Err(ServiceError::problem("/to", "conflicting_settings", detail));
+        if timers::fires(&catalog, &found.settings.config) {
+            self.check_timer_replay((route.topic.group, found.id), from, &order)
+                .await?;
         }
         self.check_replayed((route.topic.group, found.id), from, &order)
             .await?;
@@ -118,6 +117,33 @@ impl Jobs<'_> {
         self.auth()
             .conceal(principal, (topic, name), &mut cursor.obstacle);
         Ok((cursor, last))
+    }
+
+    /// Refuses a replay whose old times would mix with the present timers and state of a plugin.
+    async fn check_timer_replay(
+        self,
+        (group, id): (GroupId, SubscriptionId),
+        from: u64,
+        order: &ReplayOrder,
+    ) -> Result<(), ServiceError> {
+        let (cursor, _) = self.messaging().cursor_of(group, id).await??;
+        let pending = self.summarize_timers((group, id)).await?.size.keys;
+        let (pointer, detail) = if order.to.is_some() {
+            let detail = "the plugin has timers, which later events may cancel: omit `to`";
+            ("/to", detail)
+        } else if from < cursor.next && cursor.state.keys + pending > 0 {
+            let detail = "the plugin has timers, so old events must not meet its present state: \
+                          pause the subscription, reset its state, replay from before its \
+                          pending timers were set, and resume";
+            ("/from", detail)
+        } else {
+            return Ok(());
+        };
+        Err(ServiceError::problem(
+            pointer,
+            "conflicting_settings",
+            detail,
+        ))
     }
 
     /// Refuses the options of a replay if `from` only skips events.

@@ -1,5 +1,7 @@
 //! Reads and edits the state of a stateful plugin.
 
+use std::slice;
+
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::SetState;
 use millrace_model::messaging::state::{Entry, Size, StateSelection, Write};
@@ -9,7 +11,7 @@ use millrace_model::{Feature, GroupId, Query, SubscriptionId, limit};
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
-use crate::messaging::plugin_state::check_not_migrating;
+use crate::messaging::plugin_state::{check_not_migrating, has_timers};
 use crate::{Charge, Jobs, Principal, ServiceError};
 
 /// About how many bytes of values end a page.
@@ -91,7 +93,7 @@ impl Jobs<'_> {
         self.summarize_timers((route.topic.group, found.id)).await
     }
 
-    async fn summarize_timers(
+    pub(super) async fn summarize_timers(
         self,
         place: (GroupId, SubscriptionId),
     ) -> Result<TimerPage, ServiceError> {
@@ -200,6 +202,16 @@ impl Jobs<'_> {
         check_not_migrating(&found.settings.config)?;
         let timers =
             Vec::from_iter(cancelled.chain(change.timers.into_iter().map(Timer::into_write)));
+        let config = &found.settings.config;
+        let has_timers = config
+            .all_plugins()
+            .any(|it| has_timers(&catalog, slice::from_ref(it)));
+        // A timer delivers without an event, and makes its message of the state.
+        if timers.iter().any(|it| it.value.is_some()) || has_timers && !change.items.is_empty() {
+            self.catalog()
+                .authorize_destinations(principal, topic, config)
+                .await?;
+        }
         if !timers.is_empty() {
             check_feature(&catalog, Feature::Timers, "a timer")?;
         }
