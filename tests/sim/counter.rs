@@ -1,6 +1,6 @@
 //! A stand-in for a plugin that remembers: it counts the events of its subscription, and those of
 //! each key. What it makes of an event is called by the number of the event, and has the id of the
-//! event as its data. It also sets a timer for each event, and counts how they fire.
+//! event as its data. With odd seeds it also sets a timer for each event, and counts how they fire.
 
 use std::sync::Arc;
 
@@ -92,7 +92,7 @@ pub(crate) async fn plan(
 async fn keep_time(memory: &dyn Memory, event: &Event, request: &PlanRequest) -> Result<(), Moved> {
     let (at, is_timer) = (request.accepted_at, request.are_timers);
     let is_replayed = !is_timer && published_id(&event.id) != event.id;
-    if is_replayed || !request.catalog.has(Feature::Timers) {
+    if is_replayed || !scene().has_timers.get() || !request.catalog.has(Feature::Timers) {
         return Ok(());
     }
     // Timers are even and events odd, so a timer comes first within a millisecond.

@@ -69,6 +69,7 @@ fn put_topic(retention_bytes: u64) -> Proposal {
 }
 
 fn put_plugin((plugin, world): (&str, World), version: &str) -> Proposal {
+    let has_timers = world == World::Stateful && scene().has_timers.get();
     let component = Bytes::from_static(b"component");
     let version = PluginVersion {
         name: name(plugin),
@@ -78,7 +79,7 @@ fn put_plugin((plugin, world): (&str, World), version: &str) -> Proposal {
         uploaded_at: Timestamp(0),
         description: Description {
             world,
-            imports: Vec::from_iter((world == World::Stateful).then(|| format!("{IMPORT}0"))),
+            imports: Vec::from_iter(has_timers.then(|| format!("{IMPORT}0"))),
             description: String::new(),
             config_schema: JsonDocument(serde_json::json!({})),
             destinations: Vec::new(),
@@ -187,6 +188,11 @@ impl Client {
                     | Unavailable::StorageFull,
                 ),
             ) => followed.doubts -= 1,
+            Err(ServiceError::Problem(problem))
+                if problem.code == "conflicting_settings" && self.scene.has_timers.get() =>
+            {
+                followed.doubts -= 1;
+            }
             Err(ServiceError::Unavailable(_)) => {}
             Err(denied) => {
                 let what = format!("a replay of {follower} is refused: {denied}");

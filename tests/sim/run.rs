@@ -71,6 +71,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let snapshot_bytes = [30 << 10, 200 << 10, 128 << 20][usize::try_from(below(3)).unwrap()];
     let latency = Duration::from_millis(1 + below(20));
     let scene = Scene::new(nodes, groups, snapshot_bytes, verbose);
+    scene.has_timers.set(seed % 2 == 1);
     choose_workload(&scene, seed, plant, grows);
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"

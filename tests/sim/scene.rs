@@ -119,6 +119,8 @@ pub(crate) struct Scene {
     pub(crate) growth: RefCell<Growth>,
     /// Whether topics move, and queues get partitions.
     pub(crate) spreads: Cell<bool>,
+    /// Whether the counter has timers. Seeds without them cover replays, which timers restrict.
+    pub(crate) has_timers: Cell<bool>,
     pub(crate) disks: Cell<Disks>,
     pub(crate) linked: RefCell<crate::links::Linked>,
     pub(crate) flow: RefCell<Flow>,
@@ -200,6 +202,7 @@ impl Scene {
             change: RefCell::default(),
             growth: RefCell::default(),
             spreads: Cell::default(),
+            has_timers: Cell::default(),
             disks: Cell::default(),
             linked: RefCell::default(),
             flow: RefCell::default(),
