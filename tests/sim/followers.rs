@@ -201,7 +201,7 @@ impl Client {
         }
     }
 
-    /// How many events and timers a subscription has still to come to; how it stands when there are none.
+    /// Counts a subscription's pending events and timers, and records its state if there are none.
     pub(crate) async fn behind(&self, follower: &str) -> Option<u64> {
         let place = (PAST, follower);
         let (cursor, last) = self.service.jobs().cursor(CLIENT, place).await.ok()?;

@@ -145,7 +145,7 @@ fn a_timer_that_fails_is_parked_once_and_can_be_redriven() {
     let parked = read(&client, "parked")["items"].take();
     assert_eq!(parked.as_array().map(Vec::len), Some(1), "{parked}");
     assert_eq!(parked[0]["event"]["type"], "millrace.timer");
-    // The next window of the key leaves the failed one alone.
+    // The key's next window does not overwrite the parked one.
     publish(&client, &[("a", 3)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
     client

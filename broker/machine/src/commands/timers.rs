@@ -38,7 +38,7 @@ impl Machine<dyn Tables> {
         recall::write(&mut self.tables, &mut self.state_gaps, size, writes)
     }
 
-    /// Cancels all timers of a subscription. Ticks remove the rows.
+    /// Cancels all timers of a subscription. Later ticks delete their rows in the background.
     pub(crate) fn drop_timers(&mut self, id: SubscriptionId) {
         if self.timers.get(id).is_some() {
             self.forget_all(self.timers_size(id));

@@ -191,8 +191,8 @@ impl StepMemory {
         Some(changes)
     }
 
-    /// Frees the deleted and expired values of a state that is kept nowhere, and returns the sizes of
-    /// its values and its timers.
+    /// Frees the deleted and expired values of a state that is kept nowhere, and returns the sizes
+    /// of its values and its timers.
     pub(crate) fn compact(&self) -> (Size, Size) {
         debug_assert!(self.committed.is_none(), "deletions hide committed values");
         let mut changes = self.changes();

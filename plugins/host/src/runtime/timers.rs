@@ -10,7 +10,7 @@ use wasmtime::{Error, Result, StoreContextMut};
 use crate::runtime::contract::TimerRefusal;
 use crate::runtime::guest::Guest;
 
-/// The result of a change, with the reason for a refusal that the plugin receives.
+/// The result of setting or cancelling a timer. The error is returned to the plugin.
 type Changed<T> = std::result::Result<T, TimerRefusal>;
 
 #[derive(Debug, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! Fires the timers of a subscription between its events, and by the clock when it has none left.
+//! Fires a subscription's timers: between its events, or by the clock once it has caught up.
 
 use std::sync::Arc;
 use std::time::Duration;

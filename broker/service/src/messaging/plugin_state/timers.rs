@@ -132,7 +132,7 @@ impl StepMemory {
         if self.changes().timers.has_capacity(size, key, value) {
             return Ok(true);
         }
-        // A pending timer may be moved as long as it does not grow.
+        // At the limit, a timer may still replace a pending one that is no smaller.
         let present = self.find_timer(key.to_owned()).await?;
         let present = present.and_then(|timer| timer.into_write().value);
         Ok(present.is_some_and(|present| present.bytes.len() >= value.bytes.len()))
