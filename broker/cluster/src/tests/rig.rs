@@ -135,12 +135,25 @@ impl Rig {
         cluster
     }
 
-    /// Starts all nodes, and waits for their leaders.
+    /// Starts all nodes, and waits for their leaders. Unless the test has set their formats, it also
+    /// waits for the newest one, since commands have other effects until then.
     pub(super) async fn start_all(&mut self) {
         for node in self.dirs.keys().copied().collect::<Vec<_>>() {
             self.start(node).await;
         }
         self.settle().await;
+        if self.formats.is_empty() {
+            self.raised().await;
+        }
+    }
+
+    /// Waits until all running nodes are at the newest format.
+    pub(super) async fn raised(&self) {
+        self.wait("the raise on all nodes", || {
+            let mut nodes = self.running.values();
+            nodes.all(|node| node.catalog().version == FormatVersion::MAX)
+        })
+        .await;
     }
 
     pub(super) async fn formed(nodes: u64) -> Self {

@@ -31,14 +31,6 @@ impl Rig {
         self.settle().await;
     }
 
-    async fn raised(&self) {
-        self.wait("the raise on all nodes", || {
-            let mut nodes = self.running.values();
-            nodes.all(|node| node.catalog().version == NEWEST)
-        })
-        .await;
-    }
-
     fn assert_closed(&self) {
         for node in self.running.values() {
             assert_eq!(node.catalog().version, FIRST);
