@@ -35,6 +35,9 @@ const KEPT: [&str; 10] = [
     "messagetexts",
 ];
 
+/// The attributes that limit when one event is delivered.
+const SCHEDULE: [&str; 2] = ["deliverat", "expirytime"];
+
 /// Windows by `partitionkey`.
 #[derive(Debug)]
 pub struct Window(Config);
@@ -71,6 +74,11 @@ impl Window {
     }
 
     fn batch(&self, key: &str, mut open: Open, event: &Event<'_>) -> Result<(), Failure> {
+        if let Some(name) = SCHEDULE.iter().find(|it| event.attribute(it).is_some()) {
+            let detail =
+                format!("a batch cannot keep an event's {name}: remove it in a stage before");
+            return Err(Failure::reject("scheduled_event", &detail));
+        }
         let (item, now) = (item(event)?, event.accepted_at_ms());
         let most = self.0.max_bytes.unwrap_or(BATCH_BYTES_DEFAULT);
         // The item needs a bracket or comma before it, and the batch one at its end.

@@ -123,6 +123,16 @@ fn a_bad_event_fails_alone() {
             "no_key",
         ),
         (&batch, event("t", &"k".repeat(201)), "no_key"),
+        (
+            &batch,
+            event("t", "k").attribute("deliverat", "2030-01-01T00:00:00Z"),
+            "scheduled_event",
+        ),
+        (
+            &batch,
+            event("t", "k").attribute("expirytime", "2030-01-01T00:00:00Z"),
+            "scheduled_event",
+        ),
         (&batch, event("t", "k").body(b"\xff"), "invalid_data"),
         (
             &batch,
