@@ -7,7 +7,7 @@ use super::{
     LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, jq, publish, read, running,
     start, wait_for_timers,
 };
-use crate::scene::{consume, receive};
+use crate::scene::{consume, get, receive};
 
 #[test]
 fn a_backtest_compares_timers_and_reports_the_pending_ones() {
@@ -57,6 +57,11 @@ fn a_version_without_timers_holds_them() {
     publish(&client, &[("a", 2)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
     assert_eq!(read(&client, "cursor")["timers"]["overdue"], 1);
+    eventually("a finding for the held timers", PATIENCE, || {
+        let diagnosis = get(&client, "diagnosis");
+        let mut findings = diagnosis["findings"].as_array().unwrap().iter();
+        findings.any(|it| it["evidence"]["cause"] == "the version in force has no timers")
+    });
     let back = running(&[debounce(LONG_SECONDS)]);
     client.put(SUBSCRIPTION, &back).expect(200);
     wait_for_timers(&client, 1);

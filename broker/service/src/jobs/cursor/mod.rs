@@ -6,7 +6,7 @@ mod pace;
 mod run;
 mod state;
 mod step;
-mod timers;
+pub(crate) mod timers;
 
 use std::collections::BTreeSet;
 

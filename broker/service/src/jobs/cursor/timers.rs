@@ -29,7 +29,7 @@ pub(super) struct StepTimers<'s> {
 }
 
 /// Whether the versions that decide have timers. Otherwise the pending ones are held.
-pub(super) fn fires(catalog: &Catalog, config: &SubscriptionConfig) -> bool {
+pub(crate) fn fires(catalog: &Catalog, config: &SubscriptionConfig) -> bool {
     let switched = config.canary.as_ref().filter(|it| it.share_percent == 100);
     has_timers(catalog, switched.map_or(config.stages(), |it| it.stages()))
 }

@@ -11,6 +11,7 @@ use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::findings::{Fix, counted, finding};
 use crate::auth::access::Resource;
 use crate::base::lookup;
+use crate::jobs::cursor::timers;
 use crate::observe::survey::SubscriptionRow;
 use crate::{Observe, ParkedSelection};
 
@@ -77,6 +78,9 @@ impl Observe<'_> {
             let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
             all.push(held_up(&obstacle, row.lag).with(fix));
         }
+        if own.is_follower() && !timers::fires(scope.catalog, &own.settings.config) {
+            all.extend(self.held_timers(scope, (topic, name)).await);
+        }
         if row.parked == 0 {
             return all;
         }
@@ -105,6 +109,24 @@ impl Observe<'_> {
             format!("`millrace parked list {on}` shows why. Fix the cause, then redrive them.");
         all.push(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix));
         all
+    }
+
+    /// The finding for the timers of a subscription whose version has none.
+    async fn held_timers(self, scope: Scope<'_>, (topic, name): (&str, &str)) -> Option<Finding> {
+        let read = self.jobs().timer_summary(scope.principal, (topic, name));
+        let held = Some(read.await.ok()?.size.keys).filter(|it| *it > 0)?;
+        let cause = "the version in force has no timers";
+        let text = format!("Timers are held: {cause}. Timers that wait: {held}.");
+        let evidence = Evidence {
+            cause: Some(cause.into()),
+            ..counted(held)
+        };
+        let on = self.arguments(&format!("{topic}/{name}"));
+        let fix = format!(
+            "Deploy a version with timers to fire them. `millrace plugin state reset {on}` deletes \
+             them, and the state."
+        );
+        Some(finding(Cause::SubscriptionBlocked, Severity::Warn, text, evidence).with(fix))
     }
 
     /// The arguments of a command, with the account that they belong to.
