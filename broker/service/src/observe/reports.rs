@@ -38,7 +38,7 @@ impl Observe<'_> {
         loop {
             let reports = self.state.reports.reports().await;
             self.state.node_health.add(&reports);
-            timers::update(self, &mut aggregator.timers).await;
+            aggregator.timers.update(self).await;
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
             let reports = (at, reports);
@@ -101,7 +101,7 @@ impl Aggregator {
             plugins: BTreeMap::new(),
             recent: BTreeMap::new(),
             losing: BTreeSet::new(),
-            timers: BTreeMap::new(),
+            timers: timers::TimerCounts::default(),
             receivers: Receivers::default(),
             topics: Topics::default(),
             revision: None,
@@ -135,7 +135,7 @@ impl Aggregator {
             self.forget(catalog);
         }
         for (id, figures) in &self.subscriptions {
-            let (timers, timers_overdue) = self.timers.get(id).copied().unwrap_or_default();
+            let (timers, timers_overdue) = self.timers.of(*id);
             let figures = SubscriptionFigures {
                 lag: figures.lag + timers_overdue,
                 timers,

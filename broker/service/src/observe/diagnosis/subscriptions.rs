@@ -78,7 +78,7 @@ impl Observe<'_> {
             let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
             all.push(held_up(&obstacle, row.lag).with(fix));
         }
-        if own.is_follower() && !timers::fires(scope.catalog, &own.settings.config) {
+        if row.lag > 0 && !timers::fires(scope.catalog, &own.settings.config) {
             all.extend(self.held_timers(scope, (topic, name)).await);
         }
         if row.parked == 0 {

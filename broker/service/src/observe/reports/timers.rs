@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use millrace_model::SubscriptionId;
 use millrace_model::config::subscription::Canary;
 use millrace_model::messaging::timer::TimerSelection;
+use millrace_model::{Revision, SubscriptionId};
 
 use crate::Observe;
 use crate::messaging::plugin_state::is_stateful;
@@ -15,39 +15,60 @@ use crate::messaging::plugin_state::is_stateful;
 const READING_MAX: Duration = Duration::from_secs(1);
 const READS_MAX: usize = 64;
 
-/// The pending and overdue timers of each stateful subscription.
-pub(super) type TimerCounts = BTreeMap<SubscriptionId, (u64, u64)>;
+/// The pending and overdue timers of each subscription that has any.
+#[derive(Default)]
+pub(super) struct TimerCounts {
+    counts: BTreeMap<SubscriptionId, (u64, u64)>,
+    /// The revision of the catalog in the last round that read all subscriptions.
+    complete_at: Option<Revision>,
+}
 
-/// Updates `counts`. Subscriptions whose group does not respond keep theirs.
-pub(super) async fn update(observe: Observe<'_>, counts: &mut TimerCounts) {
-    let catalog = observe.context.full_catalog();
-    let mut groups = BTreeMap::new();
-    for route in catalog.topics.values() {
-        for follower in route.followers() {
-            let config = &follower.settings.config;
-            let mut versions = config
-                .canary
-                .iter()
-                .map(Canary::stages)
-                .chain([config.stages()]);
-            if versions.any(|stages| is_stateful(&catalog, stages)) {
-                groups.insert(follower.id, route.topic.group);
+impl TimerCounts {
+    pub(super) fn of(&self, id: SubscriptionId) -> (u64, u64) {
+        self.counts.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Reads the counts. Subscriptions whose group does not respond keep theirs.
+    pub(super) async fn update(&mut self, observe: Observe<'_>) {
+        let catalog = observe.context.full_catalog();
+        // A version without state holds the timers of an earlier one, so a deployment needs a read.
+        let reads_all = self.complete_at != Some(catalog.revision);
+        let mut groups = BTreeMap::new();
+        for route in catalog.topics.values() {
+            for follower in route.followers() {
+                let config = &follower.settings.config;
+                let tried = config.canary.iter().map(Canary::stages);
+                let mut versions = tried.chain([config.stages()]);
+                if reads_all
+                    || self.counts.contains_key(&follower.id)
+                    || versions.any(|stages| is_stateful(&catalog, stages))
+                {
+                    groups.insert(follower.id, route.topic.group);
+                }
             }
         }
-    }
-    counts.retain(|id, _| groups.contains_key(id));
-    let now = observe.context.clock().now();
-    let reads = groups.into_iter().map(move |(id, group)| async move {
-        let read = observe
-            .messaging()
-            .timers_of((group, id), TimerSelection::Summary(now));
-        Some((id, read.await.ok()?))
-    });
-    let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
-    let reading = async {
-        while let Some(read) = reads.next().await {
-            counts.extend(read.map(|(id, page)| (id, (page.size.keys, page.overdue))));
+        self.counts.retain(|id, _| groups.contains_key(id));
+        let (now, mut unread) = (observe.context.clock().now(), groups.len());
+        let reads = groups.into_iter().map(move |(id, group)| async move {
+            let read = observe
+                .messaging()
+                .timers_of((group, id), TimerSelection::Summary(now));
+            Some((id, read.await.ok()?))
+        });
+        let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
+        let reading = async {
+            while let Some(read) = reads.next().await {
+                let Some((id, page)) = read else { continue };
+                unread -= 1;
+                match page.size.keys {
+                    0 => self.counts.remove(&id),
+                    pending => self.counts.insert(id, (pending, page.overdue)),
+                };
+            }
+        };
+        let _ = tokio::time::timeout(READING_MAX, reading).await;
+        if unread == 0 {
+            self.complete_at = Some(catalog.revision);
         }
-    };
-    let _ = tokio::time::timeout(READING_MAX, reading).await;
+    }
 }
