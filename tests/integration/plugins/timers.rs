@@ -110,6 +110,21 @@ fn a_timer_skips_the_filter_and_the_stages_before_its_plugin() {
 }
 
 #[test]
+fn a_choice_that_a_timer_would_lose_parks_its_event() {
+    let chooser = jq(r#"if . == 1 then to("default") elif . == 2 then delay(100) end"#);
+    let (_broker, client) = start(&running(&[chooser, jq("."), debounce(0.1)]));
+    publish(&client, &[("a", 1), ("b", 2), ("c", 3)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
+    let parked = read(&client, "parked")["items"].take();
+    let codes = parked
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|it| &it["code"]);
+    assert_eq!(Vec::from_iter(codes), ["choice_before_timers"; 2]);
+}
+
+#[test]
 fn timers_wait_for_a_full_queue_and_show_as_overdue() {
     let (mut broker, client) = start(&running(&[debounce(0.1)]));
     let small = json!({"max_entries": 2});

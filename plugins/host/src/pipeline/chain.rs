@@ -158,7 +158,14 @@ impl Chain {
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let is_stateful = run.memory.is_some() && self.is_stateful();
-        let mut flow = Flow::new(events, &self.site, self.stages.len(), is_stateful);
+        let timers_at = self.stages.iter().position(|it| it.has_timers());
+        let mut flow = Flow::new(
+            events,
+            &self.site,
+            self.stages.len(),
+            is_stateful,
+            timers_at,
+        );
         // The outputs between two stages have a budget of their own, which is then released.
         let mut held = self.shared.plan_budget();
         for (index, stage) in self.stages_for(run.are_timers) {

@@ -25,6 +25,8 @@ pub(super) struct Flow<'e> {
     /// Whether the run ends at the first failure. Its state writes are dropped, so later events
     /// must not depend on them.
     is_stateful: bool,
+    /// The stage with timers.
+    timers_at: Option<usize>,
 }
 
 /// One event.
@@ -55,6 +57,7 @@ impl<'e> Flow<'e> {
         site: &'e Site,
         stages: usize,
         is_stateful: bool,
+        timers_at: Option<usize>,
     ) -> Self {
         let passages = events.iter().map(|original| EventRun {
             original,
@@ -67,6 +70,7 @@ impl<'e> Flow<'e> {
             site,
             stages,
             is_stateful,
+            timers_at,
         }
     }
 
@@ -114,7 +118,11 @@ impl<'e> Flow<'e> {
                 true => passage.conclude(results),
                 false => passage.pass_on(results, self.site),
             };
+            let precedes_timers = self.timers_at.is_some_and(|at| index < at);
             let halt = match passed {
+                Ok(_) if precedes_timers && passage.pieces.iter().any(Piece::has_choice) => {
+                    Some(Halt::Invalid(choice_before_timers()))
+                }
                 Ok(bytes) if budget.take(bytes)? => None,
                 Ok(_) => Some(Halt::NoRoom),
                 Err(halt) => Some(halt),
@@ -243,6 +251,13 @@ impl<'e> EventRun<'e> {
             Halt::NoRoom => Ok(Decision::NoRoom),
         };
     }
+}
+
+/// A timer skips the earlier stages, so its outputs would go to all destinations, and at once.
+fn choice_before_timers() -> Failure {
+    let detail = "a stage before a plugin with timers cannot choose destinations or a delay: \
+                  choose them in a stage after that plugin";
+    Failure::new("choice_before_timers", detail)
 }
 
 fn check_bytes(bytes: usize) -> Result<(), Halt> {

@@ -80,6 +80,11 @@ impl<'e> Piece<'e> {
         })
     }
 
+    /// Whether a stage has chosen destinations or a delay.
+    pub(super) fn has_choice(&self) -> bool {
+        !self.to.is_empty() || self.delay_ms.is_some()
+    }
+
     /// The delay of an output. One that edits `deliverat` has chosen its own time.
     fn delay_after(&self, output: &Output) -> Option<u64> {
         let has_time = || output.attributes.iter().any(|it| it.name == "deliverat");
