@@ -31,6 +31,10 @@ pub trait Memory: Debug + Send + Sync + 'static {
         None
     }
 
+    /// In the state of [`Memory::beside`]: keeps the changes so far, even if the deciding version
+    /// fails on the present event or timer.
+    fn keep(&self) {}
+
     /// Sets the savepoint for [`Memory::undo`], in place of an earlier one.
     fn save(&self);
 

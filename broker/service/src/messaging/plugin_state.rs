@@ -182,8 +182,7 @@ impl StepMemory {
     }
 
     /// Takes the changes in the copy for the events and timers before the position `next`. The
-    /// others will be handled
-    /// again, and must not find their own writes then.
+    /// others will be handled again, and must not find their own writes then.
     pub(crate) fn take_canary_changes(&self, next: u64) -> Option<Changes> {
         let mut changes = std::mem::take(&mut *self.copy_changes()?);
         changes.roll_back(next);
@@ -354,6 +353,10 @@ impl StepMemory {
 impl Memory for StepMemory {
     fn beside(&self) -> Option<Arc<dyn Memory>> {
         self.copy.as_ref().map(Self::lend)
+    }
+
+    fn keep(&self) {
+        self.changes().keep();
     }
 
     fn save(&self) {

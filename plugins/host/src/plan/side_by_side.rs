@@ -123,6 +123,8 @@ impl<'r> SideBySide<'r> {
                     .count_both(&own, &decided, verdict.as_ref(), check);
             }
         }
+        // If a failure undid these firings, they would be repeated and scored again.
+        copy.keep();
         let Some(id) = fired else {
             return self.run_other(event, StateAt::new(copy, at)).await;
         };
@@ -136,6 +138,7 @@ impl<'r> SideBySide<'r> {
 
     async fn fire_other(&self, copy: &Arc<dyn Memory>, timer: &Timer) -> (Event, Option<Verdict>) {
         copy.remove_timer(&timer.id.key);
+        copy.keep();
         let event = self.comparison.other().timer_event(timer);
         let state = StateAt::new(copy, timer.id.due).for_timers(true);
         let verdict = self.run_other(&event, state).await;

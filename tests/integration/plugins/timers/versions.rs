@@ -41,6 +41,24 @@ fn a_shadow_has_timers_of_its_own() {
 }
 
 #[test]
+fn a_timer_that_fails_is_scored_once() {
+    let picky = jq(r#"if . < 3 then error("no") end"#);
+    let mut config = running(&[debounce(0.2), picky.clone()]);
+    let (_broker, client) = start(&config);
+    config["canary"] = json!({"plugins": [debounce(0.2), picky, jq(".")], "share_percent": 0});
+    client.put(SUBSCRIPTION, &config).expect(200);
+    publish(&client, &[("a", 1), ("b", 2), ("c", 3)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
+    let score = || read(&client, "deployments")["items"][0]["score"].take();
+    eventually("the score", PATIENCE, || {
+        score()["events"].as_u64() >= Some(6)
+    });
+    let score = score();
+    assert_eq!([&score["events"], &score["drifted"]], [6, 0], "{score}");
+    assert_eq!(score["failed"], json!({"from": 2, "to": 2}));
+}
+
+#[test]
 fn a_version_without_timers_holds_them() {
     let (_broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
     publish(&client, &[("a", 1)]);

@@ -108,9 +108,8 @@ impl Jobs<'_> {
             {
                 break;
             }
-            let first = step.position(next.0);
             if let Some(mut copy) = copy() {
-                copy.save(first);
+                copy.save(step.position(next.0));
             }
             let subscription = Arc::clone(here.subscription);
             let scope = if is_repeat(&together[0]) {
@@ -124,7 +123,7 @@ impl Jobs<'_> {
             counted.extend(decided.map(|it| it.sequence));
             if let Some(mut copy) = copy().filter(|_| planned.iter().any(|it| it.is_last)) {
                 // A failed event leaves nothing in either state.
-                copy.roll_back(first);
+                copy.undo_failed();
             }
             let mut planned = planned.into_iter();
             let is_whole = planned.all(|planned| step.add(here, planned, tried));

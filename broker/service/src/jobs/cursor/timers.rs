@@ -128,7 +128,7 @@ impl StepTimers<'_> {
             }
             let has_failed = planned.iter().any(|it| it.is_last);
             if let Some(mut copy) = self.memory.copy_changes().filter(|_| has_failed) {
-                copy.roll_back(position);
+                copy.undo_failed();
             }
             let mut planned = planned.into_iter();
             if !planned.all(|planned| step.add(self.here, planned, tried)) || step.is_full() {

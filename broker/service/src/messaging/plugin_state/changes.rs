@@ -46,8 +46,18 @@ impl Changes {
     }
 
     /// As [`Layer::roll_back`].
-    pub(crate) fn roll_back(&mut self, position: u64) {
+    pub(super) fn roll_back(&mut self, position: u64) {
         self.each(|layer| layer.roll_back(position));
+    }
+
+    /// As [`Layer::keep`].
+    pub(super) fn keep(&mut self) {
+        self.each(Layer::keep);
+    }
+
+    /// As [`Layer::undo_failed`].
+    pub(crate) fn undo_failed(&mut self) {
+        self.each(Layer::undo_failed);
     }
 
     /// As [`Layer::release_savepoints`].

@@ -141,7 +141,26 @@ impl Layer {
     /// Undoes the events from `position` on.
     pub(crate) fn roll_back(&mut self, position: u64) {
         self.end(false);
-        while let Some(savepoint) = self.savepoints.pop_if(|it| it.position >= position) {
+        while self
+            .savepoints
+            .last()
+            .is_some_and(|it| it.position >= position)
+        {
+            self.undo_failed();
+        }
+    }
+
+    /// Exempts the changes so far from [`Self::undo_failed`], but not from [`Self::roll_back`].
+    pub(crate) fn keep(&mut self) {
+        if let Some(last) = self.savepoints.last() {
+            self.save(last.position);
+        }
+    }
+
+    /// Undoes the writes of the last event or timer.
+    pub(crate) fn undo_failed(&mut self) {
+        self.end(false);
+        if let Some(savepoint) = self.savepoints.pop() {
             self.bytes = savepoint.bytes;
             self.restore(savepoint.before);
         }
