@@ -40,10 +40,17 @@ pub(crate) fn own_score(node: &Node, deployment: DeploymentId) -> Score {
 
 pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
     let score = own_score(node, deployment);
-    let newly_failed = score.newly_failed;
-    Reply::FullScore {
-        score,
-        newly_failed,
+    let (newly_failed, timers) = (score.newly_failed, score.timers);
+    match timers.fired {
+        0 => Reply::FullScore {
+            score,
+            newly_failed,
+        },
+        _ => Reply::TimedScore {
+            score,
+            newly_failed,
+            timers,
+        },
     }
 }
 
@@ -66,6 +73,15 @@ pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u6
             newly_failed,
         } => Some(Score {
             newly_failed,
+            ..score
+        }),
+        Reply::TimedScore {
+            score,
+            newly_failed,
+            timers,
+        } => Some(Score {
+            newly_failed,
+            timers,
             ..score
         }),
         // Older nodes count only totals, whose difference is a lower bound.

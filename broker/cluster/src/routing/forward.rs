@@ -33,7 +33,7 @@ use millrace_model::observe::report::Report;
 use millrace_model::ports::{GroupStatus, Message};
 use millrace_model::rollout::backtest::BacktestsWanted;
 use millrace_model::rollout::redo::RedoTask;
-use millrace_model::rollout::score::{DeploymentId, Score};
+use millrace_model::rollout::score::{DeploymentId, Score, TimerScore};
 use millrace_model::{
     Answer, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, QueueId, Receipt, Refusal,
     Revision, SubscriptionId, Timestamp, Unavailable,
@@ -232,6 +232,12 @@ pub(crate) enum Reply {
     FullScore {
         score: Score,
         newly_failed: u64,
+    },
+    /// As [`Reply::FullScore`], once a timer has fired.
+    TimedScore {
+        score: Score,
+        newly_failed: u64,
+        timers: TimerScore,
     },
 }
 

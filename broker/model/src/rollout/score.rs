@@ -23,6 +23,32 @@ impl Guard {
         score.events.saturating_sub(shared) >= self.min_events
     }
 
+    /// Whether the timers suffice for a promotion. Until one fires, the later stages have not run.
+    #[must_use]
+    pub fn is_proven_by_timers(&self, timers: TimerScore) -> bool {
+        timers.fired >= self.min_events || timers.fired > 0 && timers.newly_failed == 0
+    }
+
+    /// Timers are also judged alone, since many events can lead to a single one.
+    fn broken_by_timers(&self, timers: TimerScore) -> Option<String> {
+        let TimerScore {
+            fired,
+            drifted,
+            newly_failed,
+        } = timers;
+        if fired < self.min_events {
+            return None;
+        }
+        if self.failures_percent.is_passed_by(newly_failed, fired) {
+            return Some(format!(
+                "only the new version failed on {newly_failed} of {fired} timers"
+            ));
+        }
+        let is_passed = |most: Decimal| most.is_passed_by(drifted, fired);
+        let reason = || format!("{drifted} of {fired} timers had different results");
+        self.drift_percent.is_some_and(is_passed).then(reason)
+    }
+
     /// The reason for a rollback, if the score violates the guard.
     #[must_use]
     pub fn broken_by(&self, score: &Score) -> Option<String> {
@@ -52,6 +78,9 @@ impl Guard {
             return Some(format!(
                 "{drifted} of {events} events had different results"
             ));
+        }
+        if let Some(reason) = self.broken_by_timers(score.timers) {
+            return Some(reason);
         }
         let (own, others) = (to.fuel.percentile(99), from.fuel.percentile(99));
         let is_passed = |most: Decimal| {
@@ -84,6 +113,20 @@ pub struct Score {
     /// form is that of format 2.
     #[serde(skip)]
     pub newly_failed: u64,
+    /// The timers among the events. Peers send them in the same way.
+    #[serde(skip)]
+    pub timers: TimerScore,
+}
+
+/// The timers that fired in the new version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimerScore {
+    /// All of them.
+    pub fired: u64,
+    /// Those with other results than in the current version.
+    pub drifted: u64,
+    /// Those on which only the new version failed.
+    pub newly_failed: u64,
 }
 
 /// The counters of one version.
@@ -102,6 +145,9 @@ impl Score {
         self.drifted += other.drifted;
         self.skipped += other.skipped;
         self.newly_failed += other.newly_failed;
+        self.timers.fired += other.timers.fired;
+        self.timers.drifted += other.timers.drifted;
+        self.timers.newly_failed += other.timers.newly_failed;
         self.is_impure |= other.is_impure;
         for (own, others) in [(&mut self.from, &other.from), (&mut self.to, &other.to)] {
             own.failed += others.failed;

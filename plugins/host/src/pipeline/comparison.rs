@@ -9,6 +9,7 @@ use std::sync::Arc;
 use millrace_lane::Tenant;
 use millrace_model::config::guard::Guard;
 use millrace_model::messaging::output::{Original, Output};
+use millrace_model::messaging::timer;
 use millrace_model::rollout::score::{DeploymentId, Score, Tally};
 use millrace_model::{Event, Timestamp};
 
@@ -220,12 +221,19 @@ impl Scorer {
     ) {
         let from = tally(&mut score.from, event, present, false, check);
         let to = tally(&mut score.to, event, new, true, check);
-        score.newly_failed += u64::from(from.is_some() && to.is_none());
+        let newly_failed = u64::from(from.is_some() && to.is_none());
+        score.newly_failed += newly_failed;
         let is_kept = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
         let both = from.zip(to).filter(|_| is_kept(present) && is_kept(new));
         let drifts = both.is_some_and(|(from, to)| !Original::new(event).is_same(&from, &to));
         score.events += 1;
         score.drifted += u64::from(drifts);
+        // A timer of only the present version runs nothing in the new one.
+        if event.kind == timer::EVENT_TYPE && (new.fuel > 0 || new.said.is_err()) {
+            score.timers.fired += 1;
+            score.timers.drifted += u64::from(drifts);
+            score.timers.newly_failed += newly_failed;
+        }
     }
 }
 

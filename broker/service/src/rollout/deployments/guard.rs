@@ -14,6 +14,7 @@ use millrace_model::{Catalog, Timestamp};
 
 use crate::catalog::deployable::Deployable;
 use crate::context::part::OwnedPart;
+use crate::messaging::plugin_state::has_timers;
 use crate::rollout::RolloutState;
 use crate::{Leadership, PluginTarget, Principal, Rollout, ServiceError, Supervisor, Task};
 
@@ -40,10 +41,15 @@ impl Rollout<'_> {
             return;
         };
         let now = self.context.clock().now();
+        let catalog = self.context.log().catalog();
+        let has_timers = open
+            .canary()
+            .is_some_and(|it| has_timers(&catalog, it.stages()));
+        drop(catalog);
         let Some(sentence) = open
             .history()
             .last()
-            .and_then(|it| sentence(it, &score, now))
+            .and_then(|it| sentence((it, has_timers), &score, now))
         else {
             return;
         };
@@ -128,8 +134,12 @@ fn all_open(catalog: &Catalog) -> Vec<Deployable> {
     open
 }
 
-/// What the guard says now.
-fn sentence(deployment: &Deployment, score: &Score, now: Timestamp) -> Option<GuardDecision> {
+/// What the guard says now. `has_timers` is about the new version.
+fn sentence(
+    (deployment, has_timers): (&Deployment, bool),
+    score: &Score,
+    now: Timestamp,
+) -> Option<GuardDecision> {
     let guard = &deployment.canary.as_ref()?.guard;
     if let Some(reason) = guard.broken_by(score) {
         return Some(GuardDecision::RollBack(reason));
@@ -138,6 +148,7 @@ fn sentence(deployment: &Deployment, score: &Score, now: Timestamp) -> Option<Gu
     if let Some(most) = guard.seconds
         && seconds >= most.into()
         && guard.is_proven_by(score)
+        && (!has_timers || guard.is_proven_by_timers(score.timers))
     {
         let events = score.events;
         let reason = format!("the guard held for {most} seconds and {events} events");
@@ -149,6 +160,7 @@ fn sentence(deployment: &Deployment, score: &Score, now: Timestamp) -> Option<Gu
 
 #[cfg(test)]
 mod tests {
+    use millrace_model::rollout::score::TimerScore;
     use serde_json::json;
 
     use super::*;
@@ -168,7 +180,7 @@ mod tests {
         };
         (score.to.failed, score.newly_failed) = (failed, failed);
         let now = Timestamp(seconds * 1_000);
-        sentence(&deployment(guard), &score, now).map(|sentence| match sentence {
+        sentence((&deployment(guard), false), &score, now).map(|sentence| match sentence {
             GuardDecision::Promote(_) => 'p',
             GuardDecision::RollBack(_) => 'r',
         })
@@ -182,9 +194,30 @@ mod tests {
         };
         (score.from.failed, score.to.failed) = (81, 81);
         let open = deployment(&json!({"seconds": 1}));
-        assert_eq!(sentence(&open, &score, Timestamp(9_000)), None);
+        assert_eq!(sentence((&open, false), &score, Timestamp(9_000)), None);
         score.events += 1;
-        assert!(sentence(&open, &score, Timestamp(9_000)).is_some());
+        assert!(sentence((&open, false), &score, Timestamp(9_000)).is_some());
+    }
+
+    #[test]
+    fn timers_are_judged_apart_from_the_events() {
+        let open = deployment(&json!({"seconds": 1, "drift_percent": 10}));
+        let promotes = |fired, newly_failed, drifted| {
+            let mut score = Score {
+                events: 100_000,
+                ..Score::default()
+            };
+            score.timers = TimerScore {
+                fired,
+                drifted,
+                newly_failed,
+            };
+            let decision = sentence((&open, true), &score, Timestamp(9_000));
+            decision.map(|it| matches!(it, GuardDecision::Promote(_)))
+        };
+        assert_eq!([promotes(0, 0, 0), promotes(19, 1, 0)], [None; 2]);
+        assert_eq!([promotes(1, 0, 0), promotes(100, 1, 10)], [Some(true); 2]);
+        assert_eq!([promotes(20, 1, 0), promotes(20, 0, 3)], [Some(false); 2]);
     }
 
     #[test]
