@@ -30,7 +30,9 @@ use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Catalog, Name, Query, TopicId};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::lookup;
 use crate::catalog::detach;
+use crate::jobs::cursor::timers;
 use crate::{Observe, Principal, ServiceError};
 use findings::Facts;
 use throughput::Throughput;
@@ -52,6 +54,9 @@ struct Relations<'r> {
     /// Whether to search the catalog for the subscriptions that deliver to it.
     has_feeds: bool,
 }
+
+/// Why timers are held.
+const NO_TIMERS: &str = "the version in force has no timers";
 
 impl Observe<'_> {
     /// Says what there is to say of a queue, the worst first; always something.
@@ -171,7 +176,20 @@ impl Observe<'_> {
         let mut reads = Vec::new();
         for feed in feeds {
             for name in feed.followers.iter().take(CURSORS_MAX - reads.len()) {
-                reads.push(self.obstacle(principal, &feed.name, name));
+                reads.push(async move {
+                    if let Some(found) = self.obstacle(principal, &feed.name, name).await {
+                        return Some(found);
+                    }
+                    self.held_timers(principal, (&feed.name, name.as_str()))
+                        .await?;
+                    let (code, detail) = ("timers_held".into(), NO_TIMERS.into());
+                    let obstacle = Obstacle {
+                        code,
+                        detail,
+                        plugin: None,
+                    };
+                    Some((format!("{}/{name}", feed.name), obstacle))
+                });
             }
         }
         join_all(reads).await.into_iter().flatten().collect()
@@ -192,6 +210,18 @@ impl Observe<'_> {
             (timers.overdue > 0).then_some(())?;
         }
         Some((format!("{topic}/{name}"), obstacle))
+    }
+
+    /// The number of a subscription's timers, if some are overdue and its version has none.
+    async fn held_timers(self, principal: Principal, (topic, name): (&str, &str)) -> Option<u64> {
+        let catalog = self.context.log().catalog();
+        let (_, own) = lookup::subscription(&catalog, topic, name).ok()?;
+        if timers::fires(&catalog, &own.settings.config) {
+            return None;
+        }
+        let read = self.jobs().timer_summary(principal, (topic, name));
+        let page = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
+        (page.overdue > 0).then_some(page.size.keys)
     }
 
     /// Whether a queue has ever had messages that were not dead letters.

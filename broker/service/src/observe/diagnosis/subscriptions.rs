@@ -7,11 +7,11 @@ use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::Object;
 
+use super::NO_TIMERS;
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
 use super::findings::{Fix, counted, finding};
 use crate::auth::access::Resource;
 use crate::base::lookup;
-use crate::jobs::cursor::timers;
 use crate::observe::survey::SubscriptionRow;
 use crate::{Observe, ParkedSelection};
 
@@ -78,8 +78,13 @@ impl Observe<'_> {
             let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
             all.push(held_up(&obstacle, row.lag).with(fix));
         }
-        if row.lag > 0 && !timers::fires(scope.catalog, &own.settings.config) {
-            all.extend(self.held_timers(scope, (topic, name)).await);
+        if row.lag > 0
+            && let Some(held) = self.held_timers(scope.principal, (topic, name)).await
+        {
+            all.push(timers_held(
+                held,
+                &self.arguments(&format!("{topic}/{name}")),
+            ));
         }
         if row.parked == 0 {
             return all;
@@ -109,24 +114,6 @@ impl Observe<'_> {
             format!("`millrace parked list {on}` shows why. Fix the cause, then redrive them.");
         all.push(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix));
         all
-    }
-
-    /// The finding for the timers of a subscription whose version has none.
-    async fn held_timers(self, scope: Scope<'_>, (topic, name): (&str, &str)) -> Option<Finding> {
-        let read = self.jobs().timer_summary(scope.principal, (topic, name));
-        let held = Some(read.await.ok()?.size.keys).filter(|it| *it > 0)?;
-        let cause = "the version in force has no timers";
-        let text = format!("Timers are held: {cause}. Timers that wait: {held}.");
-        let evidence = Evidence {
-            cause: Some(cause.into()),
-            ..counted(held)
-        };
-        let on = self.arguments(&format!("{topic}/{name}"));
-        let fix = format!(
-            "Deploy a version with timers to fire them. `millrace plugin state reset {on}` deletes \
-             them, and the state."
-        );
-        Some(finding(Cause::SubscriptionBlocked, Severity::Warn, text, evidence).with(fix))
     }
 
     /// The arguments of a command, with the account that they belong to.
@@ -160,4 +147,17 @@ fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
         ..counted(lag)
     };
     finding(cause, severity, text, evidence)
+}
+
+/// `on` names the subscription in a command.
+fn timers_held(held: u64, on: &str) -> Finding {
+    let text = format!("Timers are held: {NO_TIMERS}. Timers that wait: {held}.");
+    let evidence = Evidence {
+        cause: Some(NO_TIMERS.into()),
+        ..counted(held)
+    };
+    finding(Cause::SubscriptionBlocked, Severity::Warn, text, evidence).with(format!(
+        "Deploy a version with timers to fire them. `millrace plugin state reset {on}` deletes \
+         them, and the state."
+    ))
 }
