@@ -8,9 +8,12 @@ use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::subscription::Canary;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{StartRedo, StopRedo};
+use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::deployment::{Candidate, Candidates};
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoTask};
-use millrace_model::{Catalog, Feature, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId};
+use millrace_model::{
+    Catalog, Feature, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId, Timestamp,
+};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
@@ -18,7 +21,7 @@ use crate::base::lookup;
 use crate::catalog::phase::{Phase, destinations_of};
 use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
-use crate::messaging::plugin_state::is_stateful;
+use crate::messaging::plugin_state::{has_timers, is_stateful};
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
 
 /// What is asked of a redo.
@@ -116,6 +119,7 @@ impl Rollout<'_> {
         let pipeline = self.redo_pipeline(principal, &catalog, (route, found), &order);
         let mut pipeline = pipeline.await.map_err(|error| error.at_plugin("/with"))?;
         let (from, to) = self.redo_range(route, order.from, order.to).await?;
+        self.check_no_timers(&catalog, (route, found), from).await?;
         self.auth().store_shipped(principal, &pipeline).await?;
         for stage in pipeline.iter_mut() {
             stage.name = stage.name.full(self.context.account());
@@ -194,6 +198,42 @@ impl Rollout<'_> {
         self.auth()
             .conceal(principal, (topic, name), &mut last.found.failure);
         Ok(self.redone(&catalog, *last))
+    }
+
+    /// Refuses a range that a plugin with timers may have handled. The outputs of timers belong to
+    /// no event, so a redo would leave them in their queues and deliver the data again.
+    async fn check_no_timers(
+        self,
+        catalog: &Catalog,
+        (route, found): (&TopicRoute, &Subscription),
+        from: u64,
+    ) -> Result<(), ServiceError> {
+        let history = &found.deployments;
+        let last = history.iter().rposition(|it| {
+            let mut tried = it.canary.iter().filter(|it| it.share_percent > 0);
+            has_timers(catalog, &it.pipeline) || tried.any(|it| has_timers(catalog, it.stages()))
+        });
+        let Some(last) = last else {
+            return Ok(());
+        };
+        let ended = history.get(last + 1).map_or(Timestamp::MAX, |it| it.at);
+        let first = self
+            .messaging()
+            .read_retained(&route.topic, EventsWanted::From(from), 1);
+        if first
+            .await?
+            .items
+            .first()
+            .is_none_or(|(it, _)| it.accepted_at > ended)
+        {
+            return Ok(());
+        }
+        let detail = format!(
+            "deployment {} has timers, whose outputs a redo cannot retract: start after that \
+             deployment ended, or replay the subscription",
+            history[last].number
+        );
+        Err(ServiceError::problem("/from", "wrong_world", detail))
     }
 
     /// The version that decides in a redo. One that was not asked for is that of the subscription.
