@@ -12,12 +12,11 @@ use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
-use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::catalog::deployable::check_guard;
-use crate::catalog::phase;
 use crate::catalog::pipeline::{self, Proposed};
-use crate::messaging::plugin_state::{has_timers, is_stateful};
+use crate::catalog::{phase, timers};
+use crate::messaging::plugin_state::is_stateful;
 use crate::{CatalogApi, Precondition, Principal, Put, ServiceError, Span, Subscribed};
 
 impl CatalogApi<'_> {
@@ -113,6 +112,8 @@ impl CatalogApi<'_> {
         }
         self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
             .await?;
+        self.check_pending_timers((names.0.as_str(), names.1.as_str()), &config)
+            .await?;
         self.write_subscription(principal, names, config, found)
             .await
     }
@@ -163,7 +164,7 @@ impl CatalogApi<'_> {
                 .await?;
         }
         check_memory(&catalog, config)?;
-        check_timers(&catalog, config)?;
+        timers::check_versions(&catalog, config)?;
         Ok((route.subscriptions.get(name).cloned(), expect))
     }
 
@@ -355,25 +356,4 @@ fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), Se
         "conflicting_settings",
         detail,
     ))
-}
-
-/// Refuses versions whose timers could not fire in order.
-fn check_timers(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), ServiceError> {
-    let present = has_timers(catalog, config.stages());
-    let canary = config.canary.as_ref();
-    let next = canary.is_some_and(|it| has_timers(catalog, it.stages()));
-    if present || next {
-        check_feature(catalog, Feature::Timers, "a plugin with timers")?;
-    }
-    if present != next && canary.is_some_and(|it| (1..100).contains(&it.share_percent)) {
-        let detail = "only one of the two versions has timers, so they cannot share the events: \
-                      use a shadow, or a share of 100";
-        let pointer = "/canary/share_percent";
-        return Err(ServiceError::problem(
-            pointer,
-            "conflicting_settings",
-            detail,
-        ));
-    }
-    Ok(())
 }

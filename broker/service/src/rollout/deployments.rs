@@ -236,6 +236,14 @@ impl Rollout<'_> {
         precondition.check(next.revision())?;
         let catalog = self.catalog();
         catalog.check_deployable(principal, next).await?;
+        if let Some(own) = &next.subscription
+            && cause.old_state != OldState::Reset
+        {
+            let names = (next.topic.name.as_str(), own.name.as_str());
+            catalog
+                .check_pending_timers(names, &own.settings.config)
+                .await?;
+        }
         // The history of `next` is still that of the original.
         let score = catalog.score(next.on_trial()).await;
         cause.score = score.map(|score| score.figures());

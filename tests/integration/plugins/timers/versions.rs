@@ -59,6 +59,69 @@ fn a_timer_that_fails_is_scored_once() {
 }
 
 #[test]
+fn an_event_passes_the_stages_of_one_version() {
+    let (redact, window) = (jq("del(.card)"), debounce(LONG_SECONDS));
+    let (late, early) = (
+        [window.clone(), redact.clone()],
+        [redact.clone(), window.clone()],
+    );
+    let (_broker, client) = start(&running(&late));
+    let mut shared = running(&late);
+    shared["canary"] = json!({"plugins": early, "share_percent": 50});
+    client
+        .put(SUBSCRIPTION, &shared)
+        .refused(422, "conflicting_settings");
+    client
+        .put(SUBSCRIPTION, &running(&[jq("."), window.clone()]))
+        .expect(200);
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    let deployments = format!("{SUBSCRIPTION}/deployments");
+    for refused in [
+        client.put(SUBSCRIPTION, &running(&late)),
+        client.post(&deployments, &json!({"plugins": late})),
+        client.post(&format!("{deployments}/latest/rollback"), &json!({})),
+    ] {
+        refused.refused(422, "conflicting_settings");
+    }
+    client.put(SUBSCRIPTION, &running(&early)).expect(200);
+    let reset = client.post(&deployments, &json!({"plugins": late, "state": "reset"}));
+    reset.expect(201);
+}
+
+#[test]
+fn a_guard_rolls_back_a_version_that_fails_on_its_few_timers() {
+    let mut config = running(&[debounce(3)]);
+    let (_broker, client) = start(&config);
+    let guard = json!({"failures_percent": 50, "min_events": 1, "seconds": 1});
+    let plugins = [debounce(3), jq(r#"error("no")"#)];
+    config["canary"] = json!({"plugins": plugins, "share_percent": 100, "guard": guard});
+    client.put(SUBSCRIPTION, &config).expect(200);
+    publish(&client, &[("a", 1), ("a", 2), ("a", 3)]);
+    let reason = || read(&client, "deployments")["items"][0]["reason"].take();
+    eventually("the end of the trial", PATIENCE, || reason().is_string());
+    assert_eq!(reason(), "only the new version failed on 1 of 1 timers");
+}
+
+#[test]
+fn a_redo_starts_after_the_version_with_timers() {
+    let (_broker, client) = start(&running(&[debounce(0.1)]));
+    publish(&client, &[("a", 1)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
+    client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    let redo = |from: u64| {
+        client.post(
+            &format!("{SUBSCRIPTION}/redo"),
+            &json!({"from": {"sequence": from}}),
+        )
+    };
+    redo(1).refused(422, "wrong_world");
+    publish(&client, &[("a", 2)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
+    redo(2).expect(202);
+}
+
+#[test]
 fn a_version_without_timers_holds_them() {
     let (_broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
     publish(&client, &[("a", 1)]);
@@ -80,6 +143,8 @@ fn a_version_without_timers_holds_them() {
         let mut findings = diagnosis["findings"].as_array().unwrap().iter();
         findings.any(|it| it["evidence"]["cause"] == "the version in force has no timers")
     });
+    let found = get(&client, "queues/q/diagnosis").to_string();
+    assert!(found.contains("t/s is held up (timers_held)"), "{found}");
     let back = running(&[debounce(LONG_SECONDS)]);
     client.put(SUBSCRIPTION, &back).expect(200);
     wait_for_timers(&client, 1);
