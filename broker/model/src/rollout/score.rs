@@ -23,10 +23,13 @@ impl Guard {
         score.events.saturating_sub(shared) >= self.min_events
     }
 
-    /// Whether the timers suffice for a promotion. Until one fires, the later stages have not run.
+    /// Whether the timers suffice for a promotion. Until one that was set during the trial fires,
+    /// no event has passed all stages of the new version.
     #[must_use]
     pub fn is_proven_by_timers(&self, timers: TimerScore) -> bool {
-        timers.fired >= self.min_events || timers.fired > 0 && timers.newly_failed == 0
+        let is_clean =
+            timers.newly_failed == 0 && (timers.drifted == 0 || self.drift_percent.is_none());
+        timers.fired > timers.inherited && (is_clean || timers.fired >= self.min_events)
     }
 
     /// Timers are also judged alone, since many events can lead to a single one.
@@ -35,6 +38,7 @@ impl Guard {
             fired,
             drifted,
             newly_failed,
+            ..
         } = timers;
         if fired < self.min_events {
             return None;
@@ -123,6 +127,8 @@ pub struct Score {
 pub struct TimerScore {
     /// All of them.
     pub fired: u64,
+    /// Those that were set before the trial.
+    pub inherited: u64,
     /// Those with other results than in the current version.
     pub drifted: u64,
     /// Those on which only the new version failed.
@@ -146,6 +152,7 @@ impl Score {
         self.skipped += other.skipped;
         self.newly_failed += other.newly_failed;
         self.timers.fired += other.timers.fired;
+        self.timers.inherited += other.timers.inherited;
         self.timers.drifted += other.timers.drifted;
         self.timers.newly_failed += other.timers.newly_failed;
         self.is_impure |= other.is_impure;

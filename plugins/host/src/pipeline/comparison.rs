@@ -147,6 +147,11 @@ impl Comparison {
         }
     }
 
+    /// Notes that the next timer was set before the trial.
+    pub(crate) fn count_inherited_timer(&self) {
+        self.judge.score.count(|score| score.timers.inherited += 1);
+    }
+
     /// Counts an event that the caller gave to both versions. `other` is `None` if that version
     /// could not run.
     pub(crate) fn count_both(

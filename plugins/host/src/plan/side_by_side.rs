@@ -130,6 +130,10 @@ impl<'r> SideBySide<'r> {
         };
         match copy.timer(id.key.clone()).await.ok()? {
             Some(timer) if timer.id == id && self.comparison.other().has_timers() => {
+                let is_own = copy.next_timer().is_some_and(|it| it.id == id);
+                if !is_own && self.check.is_some() {
+                    self.comparison.count_inherited_timer();
+                }
                 self.fire_other(copy, &timer).await.1
             }
             _ => Some(Verdict::not_fired()),

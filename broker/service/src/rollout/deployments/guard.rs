@@ -202,22 +202,32 @@ mod tests {
     #[test]
     fn timers_are_judged_apart_from_the_events() {
         let open = deployment(&json!({"seconds": 1, "drift_percent": 10}));
-        let promotes = |fired, newly_failed, drifted| {
-            let mut score = Score {
-                events: 100_000,
-                ..Score::default()
-            };
-            score.timers = TimerScore {
+        // Timers that fired, were inherited, failed and drifted; and whether they promote.
+        for ([fired, inherited, newly_failed, drifted], promotes) in [
+            ([0, 0, 0, 0], None),
+            ([50, 50, 0, 0], None),
+            ([19, 0, 1, 0], None),
+            ([19, 0, 0, 1], None),
+            ([1, 0, 0, 0], Some(true)),
+            ([100, 99, 1, 10], Some(true)),
+            ([20, 20, 1, 0], Some(false)),
+            ([20, 0, 0, 3], Some(false)),
+        ] {
+            let timers = TimerScore {
                 fired,
+                inherited,
                 drifted,
                 newly_failed,
             };
+            let score = Score {
+                events: 100_000,
+                timers,
+                ..Score::default()
+            };
             let decision = sentence((&open, true), &score, Timestamp(9_000));
-            decision.map(|it| matches!(it, GuardDecision::Promote(_)))
-        };
-        assert_eq!([promotes(0, 0, 0), promotes(19, 1, 0)], [None; 2]);
-        assert_eq!([promotes(1, 0, 0), promotes(100, 1, 10)], [Some(true); 2]);
-        assert_eq!([promotes(20, 1, 0), promotes(20, 0, 3)], [Some(false); 2]);
+            let decision = decision.map(|it| matches!(it, GuardDecision::Promote(_)));
+            assert_eq!(decision, promotes, "{timers:?}");
+        }
     }
 
     #[test]
