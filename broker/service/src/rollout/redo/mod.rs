@@ -9,6 +9,7 @@ use millrace_model::config::subscription::Canary;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{StartRedo, StopRedo};
 use millrace_model::log::query::EventsWanted;
+use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::rollout::deployment::{Candidate, Candidates};
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoTask};
 use millrace_model::{
@@ -213,10 +214,18 @@ impl Rollout<'_> {
             let mut tried = it.canary.iter().filter(|it| it.share_percent > 0);
             has_timers(catalog, &it.pipeline) || tried.any(|it| has_timers(catalog, it.stages()))
         });
-        let Some(last) = last else {
-            return Ok(());
+        // The history may have been trimmed since a version set timers.
+        let (place, any) = (
+            (route.topic.group, found.id),
+            TimerSelection::Summary(Timestamp(0)),
+        );
+        let is_trimmed = history.first().is_some_and(|it| it.number > 1);
+        let next = match last {
+            Some(last) => last + 1,
+            None if is_trimmed && self.messaging().timers_of(place, any).await?.size.space > 0 => 0,
+            None => return Ok(()),
         };
-        let ended = history.get(last + 1).map_or(Timestamp::MAX, |it| it.at);
+        let ended = history.get(next).map_or(Timestamp::MAX, |it| it.at);
         let first = self
             .messaging()
             .read_retained(&route.topic, EventsWanted::From(from), 1);
@@ -228,11 +237,8 @@ impl Rollout<'_> {
         {
             return Ok(());
         }
-        let detail = format!(
-            "deployment {} has timers, whose outputs a redo cannot retract: start after that \
-             deployment ended, or replay the subscription",
-            history[last].number
-        );
+        let detail = "a version with timers may have handled these events, and a redo cannot \
+                      retract its outputs: start after it was replaced, or replay the subscription";
         Err(ServiceError::problem("/from", "wrong_world", detail))
     }
 
