@@ -173,6 +173,9 @@ fn a_timer_that_fails_is_parked_once_and_can_be_redriven() {
         .post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}))
         .expect(200);
     assert_eq!(read(&client, "parked")["items"][0]["code"], "no_timers");
+    client
+        .put(SUBSCRIPTION, &running(&[debounce(0.1)]))
+        .expect(200);
     let fixed = running(&[jq("empty"), debounce(0.1)]);
     client.put(SUBSCRIPTION, &fixed).expect(200);
     let redriven = client.post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}));

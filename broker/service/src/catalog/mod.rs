@@ -17,7 +17,7 @@ pub(crate) mod resource;
 pub(crate) mod schedules;
 pub(crate) mod subscriptions;
 mod ties;
-mod timers;
+pub(crate) mod timers;
 pub(crate) mod topics;
 pub(crate) mod usage;
 mod users;

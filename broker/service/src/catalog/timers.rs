@@ -4,14 +4,14 @@
 //! fires. If both parts changed in between, the result would be that of neither version, and could
 //! miss a redaction that both have.
 
-use millrace_model::config::subscription::{Destinations, PluginBinding};
-use millrace_model::messaging::timer::TimerSelection;
-use millrace_model::{Catalog, Feature, SubscriptionConfig, Timestamp};
+use millrace_model::catalog::Subscription;
+use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::rollout::deployment::OldState;
+use millrace_model::{Catalog, Feature, SubscriptionConfig};
 
+use crate::ServiceError;
 use crate::base::feature::check_feature;
-use crate::base::lookup;
 use crate::messaging::plugin_state::has_timers;
-use crate::{CatalogApi, ServiceError};
 
 type Version<'v> = (&'v [PluginBinding], &'v Destinations);
 
@@ -68,37 +68,37 @@ pub(super) fn check_versions(
     ))
 }
 
-impl CatalogApi<'_> {
-    /// Refuses a change that keeps the state, if its pending timers would mix two versions.
-    pub(crate) async fn check_pending_timers(
-        self,
-        (topic, name): (&str, &str),
-        next: &SubscriptionConfig,
-    ) -> Result<(), ServiceError> {
-        let catalog = self.context.fresh_with_shipped().await?;
-        let Ok((route, found)) = lookup::subscription(&catalog, topic, name) else {
-            return Ok(());
-        };
-        let [old, new] = [&found.settings.config, next].map(|it| (it.stages(), &it.to));
-        if !differ_on_both_sides(&catalog, old, new) {
-            return Ok(());
-        }
-        let (place, summary) = (
-            (route.topic.group, found.id),
-            TimerSelection::Summary(Timestamp(0)),
-        );
-        let pending = self.messaging().timers_of(place, summary).await?.size.keys;
-        if pending == 0 {
-            return Ok(());
-        }
-        let detail = format!(
-            "{BOTH_SIDES}. Pending timers: {pending}. Wait until they have fired, change one side \
-             at a time, or reset the state"
-        );
-        Err(ServiceError::problem(
-            "/plugins",
-            "conflicting_settings",
-            detail,
-        ))
+/// Refuses a change that keeps the state, if timers of `present` could mix two versions. Whether
+/// any are pending does not matter: they may be parked, or be set during the change.
+pub(crate) fn check_change(
+    catalog: &Catalog,
+    present: &Subscription,
+    next: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    let config = &present.settings.config;
+    let history = &present.deployments;
+    let reset = history
+        .iter()
+        .rposition(|it| it.old_state == OldState::Reset);
+    // A version without timers holds those of an earlier one, or of a trial that was rolled back.
+    let earlier = history[reset.unwrap_or(0)..].iter().rev().flat_map(|it| {
+        let tried = it.canary.iter().filter(|it| it.share_percent > 0);
+        tried.map(Canary::stages).chain([&it.pipeline[..]])
+    });
+    let mut versions = [config.stages()].into_iter().chain(earlier);
+    let stages = versions
+        .find(|it| has_timers(catalog, it))
+        .unwrap_or_default();
+    if !differ_on_both_sides(catalog, (stages, &config.to), (next.stages(), &next.to)) {
+        return Ok(());
     }
+    let detail = format!(
+        "{BOTH_SIDES}: change one side at a time, or cancel the timers by a deployment with \
+         `--state reset`"
+    );
+    Err(ServiceError::problem(
+        "/plugins",
+        "conflicting_settings",
+        detail,
+    ))
 }

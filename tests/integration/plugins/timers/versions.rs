@@ -71,12 +71,9 @@ fn an_event_passes_the_stages_of_one_version() {
     client
         .put(SUBSCRIPTION, &shared)
         .refused(422, "conflicting_settings");
-    client
-        .put(SUBSCRIPTION, &running(&[jq("."), window.clone()]))
-        .expect(200);
-    publish(&client, &[("a", 1)]);
-    wait_for_timers(&client, 1);
     let deployments = format!("{SUBSCRIPTION}/deployments");
+    let reset = client.post(&deployments, &json!({"plugins": early, "state": "reset"}));
+    reset.expect(201);
     for refused in [
         client.put(SUBSCRIPTION, &running(&late)),
         client.post(&deployments, &json!({"plugins": late})),
@@ -84,9 +81,33 @@ fn an_event_passes_the_stages_of_one_version() {
     ] {
         refused.refused(422, "conflicting_settings");
     }
-    client.put(SUBSCRIPTION, &running(&early)).expect(200);
-    let reset = client.post(&deployments, &json!({"plugins": late, "state": "reset"}));
-    reset.expect(201);
+    // A version without timers would hold them for the next one.
+    client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    client
+        .put(SUBSCRIPTION, &running(&late))
+        .refused(422, "conflicting_settings");
+    for one_side in [&[redact.clone(), window, redact][..], &late] {
+        client.put(SUBSCRIPTION, &running(one_side)).expect(200);
+    }
+}
+
+#[test]
+fn a_timer_from_before_the_trial_promotes_nothing() {
+    let mut config = running(&[debounce(3)]);
+    let (_broker, client) = start(&config);
+    let due = json!({"items": [{"key": "old", "due_at": "2020-01-01T00:00:00Z"}]});
+    let guard = json!({"min_events": 1, "seconds": 1});
+    let plugins = [jq("."), debounce(3)];
+    config["canary"] = json!({"plugins": plugins, "share_percent": 100, "guard": guard});
+    client.put(SUBSCRIPTION, &config).expect(200);
+    client
+        .post(&format!("{SUBSCRIPTION}/state"), &due)
+        .expect(200);
+    wait_for_timers(&client, 0);
+    publish(&client, &[("a", 1)]);
+    let reason = || read(&client, "deployments")["items"][0]["reason"].take();
+    eventually("the end of the trial", PATIENCE, || reason().is_string());
+    assert_eq!(reason(), "the guard held for 1 seconds and 3 events");
 }
 
 #[test]
