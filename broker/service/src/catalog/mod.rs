@@ -17,7 +17,7 @@ pub(crate) mod resource;
 pub(crate) mod schedules;
 pub(crate) mod subscriptions;
 mod ties;
-pub(crate) mod timers;
+mod timers;
 pub(crate) mod topics;
 pub(crate) mod usage;
 mod users;

@@ -109,7 +109,8 @@ impl CatalogApi<'_> {
         let found = found.await?;
         if let Some(present) = &found.0 {
             skip_finished_migration(present, &mut config);
-            timers::check_change(&*self.context.fresh_with_shipped().await?, present, &config)?;
+            self.check_timers_fit((names.0.as_str(), names.1.as_str()), &config)
+                .await?;
         }
         self.check_new_plugins(principal, names.0.as_str(), found.0.as_deref(), &config)
             .await?;

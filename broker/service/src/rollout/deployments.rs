@@ -14,11 +14,9 @@ use millrace_model::rollout::deployment::{Cause, Deploy, Deployment, Mode, OldSt
 use millrace_model::{Pipeline, Revision, limit, problem};
 
 use crate::auth::access::Action;
-use crate::base::lookup;
 use crate::catalog::deployable::{Deployable, check_guard};
 use crate::catalog::phase::Phase;
 use crate::catalog::pipeline::{check_admission_format, check_destinations_format};
-use crate::catalog::timers;
 use crate::messaging::plugin_state::check_not_migrating;
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
@@ -241,10 +239,10 @@ impl Rollout<'_> {
         if let Some(own) = &next.subscription
             && cause.old_state != OldState::Reset
         {
-            let all = self.context.fresh_with_shipped().await?;
-            let (_, present) =
-                lookup::subscription(&all, next.topic.name.as_str(), own.name.as_str())?;
-            timers::check_change(&all, present, &own.settings.config)?;
+            let names = (next.topic.name.as_str(), own.name.as_str());
+            catalog
+                .check_timers_fit(names, &own.settings.config)
+                .await?;
         }
         // The history of `next` is still that of the original.
         let score = catalog.score(next.on_trial()).await;

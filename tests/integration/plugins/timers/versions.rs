@@ -7,7 +7,7 @@ use super::{
     LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, jq, publish, read, running,
     start, wait_for_timers,
 };
-use crate::scene::{consume, get, receive};
+use crate::scene::{consume, get, queue, receive};
 
 #[test]
 fn a_backtest_compares_timers_and_reports_the_pending_ones() {
@@ -60,7 +60,7 @@ fn a_timer_that_fails_is_scored_once() {
 
 #[test]
 fn an_event_passes_the_stages_of_one_version() {
-    let (redact, window) = (jq("del(.card)"), debounce(LONG_SECONDS));
+    let (redact, window) = (jq("del(.card?)"), debounce(LONG_SECONDS));
     let (late, early) = (
         [window.clone(), redact.clone()],
         [redact.clone(), window.clone()],
@@ -81,7 +81,16 @@ fn an_event_passes_the_stages_of_one_version() {
     ] {
         refused.refused(422, "conflicting_settings");
     }
-    // A version without timers would hold them for the next one.
+    queue(&client, "other");
+    let mut rerouted = running(&early);
+    rerouted["filter"] = json!({"match": {"type": ["other"]}});
+    rerouted["to"] = json!({"queue": "other"});
+    client
+        .put(SUBSCRIPTION, &rerouted)
+        .refused(422, "conflicting_settings");
+    // A version without timers holds them for the next one.
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
     client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
     client
         .put(SUBSCRIPTION, &running(&late))
