@@ -90,7 +90,8 @@ impl Observe<'_> {
 }
 
 pub(super) fn hold(status: &Status) -> Option<Finding> {
-    let text = "the cluster is on hold: nothing expires, and pushes, schedules and links wait";
+    let text =
+        "the cluster is on hold: nothing expires, and pushes, schedules, timers and links wait";
     let held = finding(
         Cause::OnHold,
         Severity::Warn,
