@@ -179,9 +179,16 @@ pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
     client.send("POST", path, &headers, body.to_string().as_bytes())
 }
 
-/// Waits until the job or deployment at `path` no longer runs, and returns it.
+/// Waits until the job or deployment at `path` no longer runs, and returns it. Fails if it processes
+/// nothing for `most`: its total time depends on the machine.
 #[track_caller]
 pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
     let job = || client.get(path).with(200).json();
-    awaited(path, most, job, |job| job["state"] != "running")
+    let mut last = job();
+    while last["state"] == "running" {
+        let has_moved =
+            |job: &Value| job["state"] != "running" || job["processed"] != last["processed"];
+        last = awaited(path, most, job, has_moved);
+    }
+    last
 }
