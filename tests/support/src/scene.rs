@@ -179,8 +179,8 @@ pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
     client.send("POST", path, &headers, body.to_string().as_bytes())
 }
 
-/// Waits until the job or deployment at `path` no longer runs, and returns it. Fails if it processes
-/// nothing for `most`: its total time depends on the machine.
+/// Waits until the job or deployment at `path` no longer runs, and returns it. Fails if it
+/// processes nothing for `most`: its total time depends on the machine.
 #[track_caller]
 pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
     let job = || client.get(path).with(200).json();

@@ -135,8 +135,8 @@ impl Rig {
         cluster
     }
 
-    /// Starts all nodes, and waits for their leaders. Unless the test has set their formats, it also
-    /// waits for the newest one, since commands have other effects until then.
+    /// Starts all nodes, and waits for their leaders. Unless the test has set their formats, it
+    /// also waits for the newest one, since commands have other effects until then.
     pub(super) async fn start_all(&mut self) {
         for node in self.dirs.keys().copied().collect::<Vec<_>>() {
             self.start(node).await;

@@ -32,7 +32,7 @@ impl Guard {
         timers.fired > timers.inherited && (is_clean || timers.fired >= self.min_events)
     }
 
-    /// Timers are also judged alone, since many events can lead to a single one.
+    /// Applies the thresholds to timers only, so that a high event count cannot hide failures.
     fn broken_by_timers(&self, timers: TimerScore) -> Option<String> {
         let TimerScore {
             fired,

@@ -76,7 +76,7 @@ fn conflict(pointer: &str, detail: impl Into<String>) -> Result<(), ServiceError
     ))
 }
 
-/// Refuses a trial whose versions could not share their timers.
+/// Refuses timers in an older format, and a canary that is incompatible with the current timers.
 pub(super) fn check_versions(
     catalog: &Catalog,
     config: &SubscriptionConfig,
@@ -132,7 +132,7 @@ impl CatalogApi<'_> {
         if Some(new.before.1) == last_earlier_stages(&catalog, present) {
             return Ok(());
         }
-        // Pending and parked timers alike leave a space, until the state is reset.
+        // The storage space exists from the first timer until a reset, so it covers parked timers.
         let (place, any) = (
             (route.topic.group, present.id),
             TimerSelection::Summary(Timestamp(0)),
@@ -148,7 +148,7 @@ impl CatalogApi<'_> {
     }
 }
 
-/// The stages before the timers, in the last version of the history that could set any.
+/// The stages before the timer plugin in the most recent deployed version that had one.
 fn last_earlier_stages<'s>(
     catalog: &Catalog,
     found: &'s Subscription,

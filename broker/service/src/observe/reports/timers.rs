@@ -19,7 +19,7 @@ const READS_MAX: usize = 64;
 #[derive(Default)]
 pub(super) struct TimerCounts {
     counts: BTreeMap<SubscriptionId, (u64, u64)>,
-    /// The revision of the catalog in the last round that read all subscriptions.
+    /// The catalog revision of the last update in which every read succeeded.
     complete_at: Option<Revision>,
 }
 
@@ -31,7 +31,7 @@ impl TimerCounts {
     /// Reads the counts. Subscriptions whose group does not respond keep theirs.
     pub(super) async fn update(&mut self, observe: Observe<'_>) {
         let catalog = observe.context.full_catalog();
-        // A version without state holds the timers of an earlier one, so a deployment needs a read.
+        // A stateless version can have timers left from an earlier one: check after each change.
         let reads_all = self.complete_at != Some(catalog.revision);
         let mut groups = BTreeMap::new();
         for route in catalog.topics.values() {

@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn timers_are_judged_apart_from_the_events() {
         let open = deployment(&json!({"seconds": 1, "drift_percent": 10}));
-        // Timers that fired, were inherited, failed and drifted; and whether they promote.
+        // `Some(true)` is a promotion, `Some(false)` a rollback, and `None` no decision yet.
         for ([fired, inherited, newly_failed, drifted], promotes) in [
             ([0, 0, 0, 0], None),
             ([50, 50, 0, 0], None),
