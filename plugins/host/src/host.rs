@@ -20,7 +20,7 @@ use crate::call::binding::Binding;
 use crate::call::inspect::{InspectError, inspect};
 use crate::call::instance_metrics::Instances;
 use crate::call::shared::Shared;
-use crate::compile::compiler::Compiler;
+use crate::compile::compiler::{Compiler, digest};
 use crate::compile::components::Components;
 use crate::compile::jobs::CompileError;
 use crate::compile::prepared::Prepared;
@@ -33,7 +33,6 @@ use crate::plan::ready_route::Routes;
 use crate::rollout::backtest;
 use crate::rollout::migration;
 use crate::rollout::trial;
-use crate::runtime::compiled;
 use crate::runtime::failure::problem;
 use crate::runtime::sandbox::Sandbox;
 
@@ -108,7 +107,7 @@ impl Host {
         if bytes > limit {
             return Err(InvalidComponent::TooLarge { bytes, limit });
         }
-        let digest = compiled::digest(&component);
+        let digest = digest(component.clone()).await.map_err(refused)?;
         let compiler = &self.shared.compiler;
         let (shape, compiled) = compiler.upload(&digest, component).await.map_err(refused)?;
         let inspected = inspect(&self.shared, shape, &compiled, digest.clone()).await;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::compile::cache::{Cache, CacheLookup};
@@ -16,7 +17,7 @@ use crate::compile::priority::CompileQueue;
 use crate::compile::process::{Compilation, CompilerProcess, ProcessError};
 use crate::compile::shape::Shape;
 use crate::observe::stats::CompilerStats;
-use crate::runtime::compiled::{self, Compiled};
+use crate::runtime::compiled::Compiled;
 use crate::runtime::sandbox::Sandbox;
 
 /// Where the bytes of a component are.
@@ -310,7 +311,7 @@ impl Compiler {
         }
         let bytes = self.components.component(digest).await;
         let bytes = bytes.map_err(CompileError::Unavailable)?;
-        if compiled::digest(&bytes) == digest {
+        if self::digest(bytes.clone()).await? == digest {
             Ok(bytes)
         } else {
             let why = format!("the stored component does not match the digest {digest}");
@@ -328,6 +329,13 @@ fn outcome(done: Result<(), ProcessError>, time: Duration) -> Outcome {
         )),
         ProcessError::Failed(why) => CompileError::Unavailable(why),
     })
+}
+
+/// `sha256:` and the hex digest of a component. Hashing a large one would stall other requests.
+pub(crate) async fn digest(component: Bytes) -> Result<String, CompileError> {
+    let digest = run_blocking(move || Sha256::digest(component)).await?;
+    let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    Ok(format!("sha256:{hex}"))
 }
 
 /// Runs blocking work on a thread of the blocking pool.

@@ -1,7 +1,6 @@
 //! [`Compiled`]: a component that was checked and compiled, ready to be instantiated.
 
 use millrace_model::config::plugin::World;
-use sha2::{Digest as _, Sha256};
 use wasmtime::component::{Component, InstancePre};
 
 use crate::runtime::contract;
@@ -15,14 +14,6 @@ pub(crate) struct Compiled {
     pub(crate) world: World,
     /// Types checked, imports resolved.
     pub(crate) pre: InstancePre<Guest>,
-}
-
-/// `sha256:` and the hex digest of `bytes`.
-pub(crate) fn digest(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().fold(String::from("sha256:"), |text, byte| {
-        text + &format!("{byte:02x}")
-    })
 }
 
 impl Compiled {
