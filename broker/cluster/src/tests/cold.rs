@@ -33,18 +33,39 @@ fn leave_page_cache(folder: &Path) {
 #[tokio::test]
 #[ignore = "needs /var/tmp on a disk; run by tests/run unit"]
 async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
-    assert!(new_node_reads_at_once(false).await);
-    // The kernel keeps a page that the log's writer touches again, and the node then caches its
-    // block. So each attempt needs a new node.
+    assert_ne!(read_on_new_node(false).await, Read::Yielded);
+    // An evicted page can still come at once: a read with `RWF_NOWAIT` starts the transfer, and a
+    // virtual disk may finish it before the call returns. The node then caches the block, so each
+    // attempt needs a new node.
+    let mut blocked = 0;
     for _ in 0..50 {
-        if !new_node_reads_at_once(true).await {
-            return;
+        match read_on_new_node(true).await {
+            Read::Yielded => return,
+            Read::Blocked => blocked += 1,
+            Read::AtOnce => {}
         }
     }
-    panic!("read at once, 50 times, what was not in memory");
+    // A few may have waited for a lock.
+    assert!(blocked < 5, "{blocked} of 50 reads blocked the thread");
 }
 
-async fn new_node_reads_at_once(is_evicted: bool) -> bool {
+/// What the first poll of a read did.
+#[derive(Debug, PartialEq)]
+enum Read {
+    AtOnce,
+    Blocked,
+    Yielded,
+}
+
+/// How often this thread has slept.
+fn sleeps() -> u64 {
+    let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
+    let mut lines = status.lines();
+    let count = lines.find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+    count.unwrap().trim().parse().unwrap()
+}
+
+async fn read_on_new_node(is_evicted: bool) -> Read {
     let mut rig = Rig::new(1);
     // On a disk. The usual folder may be in memory, and the kernel never reads there at once.
     rig.dirs.insert(1, TempDir::new_in("/var/tmp").unwrap());
@@ -72,20 +93,19 @@ async fn new_node_reads_at_once(is_evicted: bool) -> bool {
     if is_evicted {
         leave_page_cache(&folder);
     }
-    let is_at_once = reads_at_once(&node, &places).await;
+    let read = read_event(&node, &places).await;
     node.stop().await.unwrap();
-    is_at_once
+    read
 }
 
-/// Reads the one event; whether nothing was waited for.
-async fn reads_at_once(node: &Cluster, places: &[PayloadRef]) -> bool {
+async fn read_event(node: &Cluster, places: &[PayloadRef]) -> Read {
     let mut read = pin!(node.node.payloads(GroupId::DATA, places));
-    let first = futures::poll!(&mut read);
-    let is_at_once = first.is_ready();
-    let events = match first {
-        Poll::Ready(events) => events,
-        Poll::Pending => read.await,
+    let slept = sleeps();
+    let (how, events) = match futures::poll!(&mut read) {
+        Poll::Ready(events) if sleeps() == slept => (Read::AtOnce, events),
+        Poll::Ready(events) => (Read::Blocked, events),
+        Poll::Pending => (Read::Yielded, read.await),
     };
     assert_eq!(events.unwrap(), [Bytes::from("an event")]);
-    is_at_once
+    how
 }
