@@ -274,6 +274,32 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
 }
 
 #[test]
+fn an_import_with_a_late_invalid_key_changes_nothing() {
+    let (broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    let (before, file) = (read(&client, "state"), tempfile::NamedTempFile::new());
+    let file = file.expect("a file");
+    for (bad, field) in [
+        (
+            json!({"key": "z", "due_at": "2999-01-01T00:00:00Z"}),
+            "due_at",
+        ),
+        (json!({"key": "", "value": "x"}), "key"),
+        (json!({"key": "z", "valu": "x"}), "valu"),
+    ] {
+        let good = (0..1_001).map(|key| json!({"key": key.to_string(), "value": "x"}));
+        let lines: String = good.chain([bad]).map(|it| format!("{it}\n")).collect();
+        std::fs::write(&file, lines).expect("written");
+        let import = broker.cli("plugin state import t/s --reset");
+        let error = import.arg(file.path()).run().failed();
+        let place = format!("key 1002 of the file, in {field}");
+        assert!(error.contains(&place), "{error}");
+        assert_eq!(read(&client, "state"), before);
+    }
+}
+
+#[test]
 fn many_timers_that_are_due_at_once_fire_in_order_before_a_later_event() {
     let (_broker, client) = start(&running(&[debounce(0.001)]));
     let mut paused = running(&[debounce(0.001)]);

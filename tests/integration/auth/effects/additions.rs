@@ -86,7 +86,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("import_messages ImportedMessage.dead_letter ImportedLetter.queue", Needs("queue:put", "POST", "/v1/queues/pay/import", |_| letter("mine"))),
     ("import_parked", Needs("topic:publish", "POST", "/v1/topics/t/subscriptions/s/parked/import", |_| json!({"origin": "o", "items": []}))),
     ("PluginStateItem.due_at PluginStateItem.attributes", Needs("queue:send", "POST", "/v1/topics/t/subscriptions/cursor/state", |_| json!({"items": [{"key": "a", "due_at": "2030-01-01T00:00:00Z"}]}))),
-    ("PluginStateBody.cancel_timers", Own("it does less than a reset")),
+    ("PluginStateBody.cancel_timers PluginStateBody.dry_run", Own("it does less than a reset")),
     ("ReceiveBody.ack", Needs("queue:ack", "POST", "/v1/queues/pay/receive", |_| json!({"ack": ["x"], "wait_seconds": 0}))),
     ("LinkRemote.urls LinkRemote.ca LinkRemote.endpoint Push.ca Push.headers", Own("stored secrets do not follow a change")),
     ("LinkRemote.kind LinkRemote.queue LinkRemote.topic", Own("they cannot be changed")),

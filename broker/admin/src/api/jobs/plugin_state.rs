@@ -97,6 +97,10 @@ pub(crate) struct PluginStateBody {
     #[serde(default)]
     #[schema(required = false)]
     cancel_timers: Vec<String>,
+    /// Only check the items and permissions. The response has the present size.
+    #[serde(default)]
+    #[schema(required = false)]
+    dry_run: bool,
 }
 
 /// The size of a plugin's state.
@@ -154,10 +158,11 @@ pub(crate) async fn set(mut call: Call) -> Reply {
         items: Vec::new(),
         timers: Vec::new(),
         cancelled: body.cancel_timers,
+        is_dry: body.dry_run,
     };
     for (at, mut item) in body.items.into_iter().enumerate() {
         match item.due_at.take() {
-            Some(due) => change.timers.push(read_timer(at, item, &due)?),
+            Some(due) => change.timers.push((at, read_timer(at, item, &due)?)),
             None => change.items.push((at, write(at, item)?)),
         }
     }

@@ -6,7 +6,7 @@ use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::SetState;
 use millrace_model::messaging::state::{Entry, Size, StateSelection, Write};
 use millrace_model::messaging::timer::{self, Timer, TimerPage, TimerSelection};
-use millrace_model::{Feature, GroupId, Query, SubscriptionId, limit};
+use millrace_model::{Feature, GroupId, Query, SubscriptionId, Timestamp, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
@@ -41,10 +41,35 @@ pub struct StateChange {
     pub clears: bool,
     /// The values, each with its index in the request.
     pub items: Vec<(usize, Write)>,
-    /// The timers to set.
-    pub timers: Vec<Timer>,
+    /// The timers to set, each with its index in the request.
+    pub timers: Vec<(usize, Timer)>,
     /// The keys of the timers to cancel first.
     pub cancelled: Vec<String>,
+    /// Whether the change is only checked.
+    pub is_dry: bool,
+}
+
+impl StateChange {
+    fn check(&self, now: Timestamp) -> Result<(), ServiceError> {
+        let most = limit::PAGE_ITEMS_MAX.into();
+        ServiceError::check_range("/cancel_timers", self.cancelled.len() as u64, 0, most)?;
+        let count = self.items.len() + self.timers.len();
+        ServiceError::check_range("/items", count as u64, 0, most)?;
+        let latest = now.plus_ms(limit::DURATION_SECONDS_MAX * 1_000);
+        if let Some((at, _)) = self.timers.iter().find(|(_, it)| it.id.due > latest) {
+            let place = format!("/items/{at}/due_at");
+            let detail = "a timer must be due within 100 years";
+            return Err(ServiceError::problem(&place, "out_of_range", detail));
+        }
+        for (at, Write { key, value }) in &self.items {
+            let (place, most) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
+            ServiceError::check_range(&place, key.len() as u64, 1, most as u64)?;
+            let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
+            let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
+            ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
+        }
+        Ok(())
+    }
 }
 
 impl Jobs<'_> {
@@ -166,42 +191,19 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Put, resource)
             .await?;
-        let most = limit::PAGE_ITEMS_MAX.into();
-        ServiceError::check_range("/cancel_timers", change.cancelled.len() as u64, 0, most)?;
-        let latest = self
-            .context
-            .clock()
-            .now()
-            .plus_ms(limit::DURATION_SECONDS_MAX * 1_000);
-        if change.timers.iter().any(|it| it.id.due > latest) {
-            let detail = "a timer must be due within 100 years";
-            return Err(ServiceError::problem("/items", "out_of_range", detail));
-        }
+        change.check(self.context.clock().now())?;
         // No timer has such a key, and the tables take no long ones.
         let cancelled = change
             .cancelled
             .into_iter()
             .filter(|key| timer::is_key(key));
         let cancelled = cancelled.map(|key| Write { key, value: None });
-        ServiceError::check_range(
-            "/items",
-            (change.items.len() + change.timers.len()) as u64,
-            0,
-            most,
-        )?;
-        for (at, Write { key, value }) in &change.items {
-            let (place, most) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
-            ServiceError::check_range(&place, key.len() as u64, 1, most as u64)?;
-            let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
-            let (place, most) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
-            ServiceError::check_range(&place, bytes as u64, 0, most as u64)?;
-        }
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         check_not_migrating(&found.settings.config)?;
-        let timers =
-            Vec::from_iter(cancelled.chain(change.timers.into_iter().map(Timer::into_write)));
+        let set = change.timers.into_iter().map(|(_, it)| it.into_write());
+        let timers = Vec::from_iter(cancelled.chain(set));
         let config = &found.settings.config;
         let has_timers = config
             .all_plugins()
@@ -214,6 +216,10 @@ impl Jobs<'_> {
         }
         if !timers.is_empty() {
             check_feature(&catalog, Feature::Timers, "a timer")?;
+        }
+        if change.is_dry {
+            let read = self.messaging().cursor_of(route.topic.group, found.id);
+            return Ok(read.await??.0);
         }
         self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {

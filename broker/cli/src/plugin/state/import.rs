@@ -1,0 +1,185 @@
+//! `millrace plugin state import`: checks a file of keys and timers, and then sets them.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use millrace_trust::text;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::client::{Client, Endpoint};
+use crate::failure::Problem;
+use crate::json_file;
+use crate::output::Output;
+use crate::response::decode;
+use crate::steps::Steps;
+
+/// Most keys of one request (the contract's limit).
+const REQUEST_KEYS_MAX: usize = 1_000;
+
+/// Most bytes of one request: the contract's limit of 512 KiB, less some room for what is around
+/// the keys. A longer line goes alone: the largest key and value fit the contract, even if escaped.
+const REQUEST_BYTES_MAX: usize = 384 * 1024;
+
+#[derive(Deserialize)]
+struct Size {
+    keys: u64,
+}
+
+/// The keys of one request.
+struct Batch {
+    /// The number of keys before it in the file.
+    offset: usize,
+    items: Vec<Value>,
+}
+
+impl Batch {
+    /// Makes an error point into the file instead of the request.
+    fn locate(&self, mut error: anyhow::Error) -> anyhow::Error {
+        let locate = |pointer: &str| {
+            let rest = pointer.strip_prefix("/items/")?;
+            let (at, field) = rest.split_once('/').unwrap_or((rest, "its item"));
+            let number = self.offset + at.parse::<usize>().ok()? + 1;
+            Some(format!("key {number} of the file, in {field}"))
+        };
+        if let Some(problem) = error.downcast_mut::<Problem>() {
+            let causes = problem.errors.iter_mut().map(|it| &mut it.pointer);
+            for pointer in causes.chain([&mut problem.pointer]).flatten() {
+                *pointer = locate(pointer).unwrap_or_else(|| pointer.clone());
+            }
+        }
+        error
+    }
+}
+
+/// Splits the keys of a file into requests. An empty file needs one too, to reset the state.
+fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
+    let parts = json_file::batches(keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |it| it);
+    let (mut batches, mut offset) = (Vec::new(), 0);
+    for part in parts.chain(keys.is_empty().then_some(keys)) {
+        let items = (offset + 1..).zip(part).map(|(number, key)| {
+            let item = serde_json::from_str(key.get());
+            item.with_context(|| format!("{name}: key {number} is not valid"))
+        });
+        let items = items.collect::<Result<_>>()?;
+        batches.push(Batch { offset, items });
+        offset += part.len();
+    }
+    Ok(batches)
+}
+
+/// Has the broker check all keys, so that an invalid one cannot leave half a state.
+async fn check(client: &mut Client, endpoint: &Endpoint, batches: &[Batch]) -> Result<()> {
+    for batch in batches {
+        let body = json!({"dry_run": true, "items": batch.items});
+        if let Err(error) = client.post(endpoint.clone(), &body).await {
+            let pointer = error
+                .downcast_ref()
+                .and_then(|it: &Problem| it.pointer.as_deref());
+            // An older broker has no dry run.
+            return match pointer {
+                Some("/dry_run") => Ok(()),
+                _ => Err(batch.locate(error)),
+            };
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn import(
+    client: &mut Client,
+    out: Output,
+    endpoint: &Endpoint,
+    (file, mut resets): (&Path, bool),
+) -> Result<()> {
+    let (name, text) = (file.display().to_string(), text::read(file)?);
+    let keys = json_file::values(&name, &text)?;
+    let batches = batches(&name, &keys)?;
+    // The broker checks a single request as a whole.
+    if batches.len() > 1 {
+        check(client, endpoint, &batches).await?;
+    }
+    let steps = Steps::new("importing", Some(keys.len() as u64));
+    let mut answer = Value::Null;
+    let importing = async {
+        for batch in &batches {
+            let body = json!({"items": batch.items, "reset": resets});
+            let response = client.post(endpoint.clone(), &body).await;
+            answer = response.map_err(|error| batch.locate(error))?;
+            steps.advance(batch.items.len() as u64);
+            resets = false;
+        }
+        Ok(())
+    };
+    let count = keys.len();
+    let items = batches.iter().flat_map(|it| &it.items);
+    let timers = items.filter(|it| it.get("due_at").is_some()).count();
+    let resumption = |done| {
+        format!(
+            "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
+             the command to finish"
+        )
+    };
+    steps.run(importing, resumption).await?;
+    let Size { keys } = decode(&answer)?;
+    let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
+    if timers > 0 {
+        sentence += &format!("; timers imported: {timers}");
+    }
+    out.done(&sentence, &answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::scripted::{Asked, Scripted, reply};
+    use crate::output::OutputForm;
+
+    /// What a broker without dry runs responds to one.
+    const OLDER: &str = r#"{"code": "unknown_field", "pointer": "/dry_run"}"#;
+
+    #[tokio::test]
+    async fn a_large_file_goes_in_several_requests_of_which_the_first_resets() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("state");
+        let lines: String = (0..1_001)
+            .map(|key| format!("{{\"key\":\"{key}\"}}\n"))
+            .collect();
+        std::fs::write(&file, lines).expect("a file");
+        let answer = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
+        let broker = Scripted::start(vec![answer(), answer(), answer(), answer()]).await;
+        let mut client = Client::new(&broker.url).expect("a client");
+        let out = Output::new(OutputForm::Json);
+        let endpoint = Endpoint::of(["state"]);
+        let import = import(&mut client, out, &endpoint, (&file, true));
+        import.await.expect("it is taken");
+        let bodies: Vec<_> = broker.requests().iter().map(Asked::json).collect();
+        let told = bodies.iter().map(|body| {
+            let count = body["items"].as_array().map(Vec::len);
+            (count, body["reset"].as_bool())
+        });
+        let told: Vec<_> = told.collect();
+        let expected = [(Some(1_000), Some(true)), (Some(1), Some(false))];
+        assert_eq!(told[2..], expected);
+        assert!(bodies[..2].iter().all(|it| it["dry_run"] == true));
+    }
+
+    #[tokio::test]
+    async fn values_that_grow_by_escaping_stay_within_the_limit_of_a_request() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("state");
+        let line = |size: usize| json!({"key": "k", "value": "\0".repeat(size * 1024)});
+        std::fs::write(&file, format!("{}\n{}\n", line(50), line(64))).expect("a file");
+        let answer = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
+        let broker = Scripted::start(vec![reply(400, OLDER), answer(), answer()]).await;
+        let mut client = Client::new(&broker.url).expect("a client");
+        let out = Output::new(OutputForm::Json);
+        let endpoint = Endpoint::of(["state"]);
+        let import = import(&mut client, out, &endpoint, (&file, false));
+        import.await.expect("the file is taken");
+        let requests = broker.requests();
+        assert_eq!(requests.len(), 3);
+        assert!(requests.iter().all(|it| it.body.len() <= 512 * 1024));
+    }
+}
