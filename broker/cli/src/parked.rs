@@ -248,6 +248,9 @@ impl RedriveArgs {
             .await?;
         let events = output::count(steps.done(), "event");
         let mut said = format!("{events} redriven, tried but still parked: {stay}");
+        if stay > 0 {
+            said += "\nan event stays parked if it fails again, or if a destination is full";
+        }
         if let Some(next) = next {
             said += &format!("\nmore: --after {next}");
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, TmpDisk, eventually};
 use serde_json::json;
 
-use crate::scene::{move_to, post_all, queue, queue_with, receive, settle, topic};
+use crate::scene::{move_to, post_all, queue, queue_with, receive, settle, subscribe, topic};
 
 /// Room for the log's first segments and the tables' journal, and not much more.
 const DISK_MEBIBYTES: u32 = 512;
@@ -169,6 +169,38 @@ fn a_small_volume_takes_events_again_after_a_purge() {
     client.post("/v1/queues/q/purge", &json!({})).expect(200);
     eventually("a send", Duration::from_secs(60), || {
         send(&client).status == 200
+    });
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn a_timer_waits_for_a_full_disk_and_names_it() {
+    let disk = TmpDisk::mount(400);
+    let broker = Broker::start_in(&disk.path().join("data"));
+    let client = broker.client();
+    topic(&client, "t");
+    queue(&client, "q");
+    queue(&client, "out");
+    let config = json!({"mode": "batch", "seconds": 1});
+    let plugin = json!({"name": "window", "version": "1.0.0", "config": config});
+    let mut config = json!({"run": "from_events", "plugin": plugin, "to": {"queue": "out"}});
+    config["paused"] = json!(true);
+    subscribe(&client, "t", "s", &config);
+    let path = "/v1/topics/t/subscriptions/s";
+    // The window is unknown, so the timer has no output but a parked event.
+    let timer = json!({"items": [{"key": "a", "due_at": "2020-01-01T00:00:00Z"}]});
+    client.post(&format!("{path}/state"), &timer).expect(200);
+    assert!((0..10_000).any(|_| send(&client).status == 507));
+    config["paused"] = json!(false);
+    client.put(path, &config).expect(200);
+    let cursor = || client.get(&format!("{path}/cursor")).with(200).json();
+    eventually("the obstacle", Duration::from_secs(60), || {
+        cursor()["obstacle"]["code"] == "storage_full"
+    });
+    client.post("/v1/queues/q/purge", &json!({})).expect(200);
+    eventually("the timer", Duration::from_secs(60), || {
+        let cursor = cursor();
+        cursor["timers"].is_null() && cursor["obstacle"].is_null()
     });
 }
 

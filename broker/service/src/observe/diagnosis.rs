@@ -23,6 +23,7 @@ use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::log::query::{Peeked, States};
+use millrace_model::messaging::timer::TimerPage;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Finding, Severity};
 use millrace_model::observe::metric::{Figures, QueueFigures};
@@ -181,7 +182,8 @@ impl Observe<'_> {
                         return Some(found);
                     }
                     self.held_timers(principal, (&feed.name, name.as_str()))
-                        .await?;
+                        .await
+                        .filter(|it| it.overdue > 0)?;
                     let (code, detail) = ("timers_held".into(), NO_TIMERS.into());
                     let obstacle = Obstacle {
                         code,
@@ -212,8 +214,12 @@ impl Observe<'_> {
         Some((format!("{topic}/{name}"), obstacle))
     }
 
-    /// The number of a subscription's timers, if some are overdue and its version has none.
-    async fn held_timers(self, principal: Principal, (topic, name): (&str, &str)) -> Option<u64> {
+    /// The summary of a subscription's timers, if some are pending and its version has none.
+    async fn held_timers(
+        self,
+        principal: Principal,
+        (topic, name): (&str, &str),
+    ) -> Option<TimerPage> {
         let catalog = self.context.log().catalog();
         let (_, own) = lookup::subscription(&catalog, topic, name).ok()?;
         if timers::fires(&catalog, &own.settings.config) {
@@ -221,7 +227,7 @@ impl Observe<'_> {
         }
         let read = self.jobs().timer_summary(principal, (topic, name));
         let page = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
-        (page.overdue > 0).then_some(page.size.keys)
+        (page.size.keys > 0).then_some(page)
     }
 
     /// Whether a queue has ever had messages that were not dead letters.

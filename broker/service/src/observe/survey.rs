@@ -13,6 +13,7 @@ use millrace_model::{Account, Catalog, Name, QueueId, TopicId, Watch};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use crate::jobs::cursor::timers;
 use crate::{Observe, ServiceError};
 
 /// A survey that took longer is reused.
@@ -73,6 +74,8 @@ pub(super) struct SubscriptionRow {
     pub(super) name: Name,
     pub(super) parked: u64,
     pub(super) lag: u64,
+    /// Whether it has pending timers that its version cannot fire.
+    pub(super) holds_timers: bool,
 }
 
 impl Observe<'_> {
@@ -128,16 +131,19 @@ impl Survey {
             for one in route.subscriptions.values() {
                 let figures = watch.now(StatsKey::Subscription(one.id));
                 let figures = figures.and_then(|it| SubscriptionFigures::read(&it));
-                let (parked, lag) = figures.map_or((0, 0), |it| (it.parked_events, it.lag));
+                let counts = figures.map(|it| (it.parked_events, it.lag, it.timers));
+                let (parked, lag, pending) = counts.unwrap_or_default();
+                let holds_timers = pending > 0 && !timers::fires(catalog, &one.settings.config);
                 let is_paused = one.settings.config.paused;
                 row.parked += parked;
-                if is_paused || parked > 0 || lag > 0 {
+                if is_paused || parked > 0 || lag > 0 || holds_timers {
                     let (topic, name) = (topic.clone(), one.name.clone());
                     survey.subscriptions.push(SubscriptionRow {
                         topic,
                         name,
                         parked,
                         lag,
+                        holds_timers,
                     });
                 }
             }

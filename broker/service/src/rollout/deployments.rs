@@ -90,7 +90,8 @@ impl Rollout<'_> {
             .await?;
         let before = Pipeline::from(present.stages());
         let versions = (&before, &proposed.pipeline);
-        check_state(&wanted, versions, permissions.as_ref())?;
+        let last_state = present.history().last().map(|it| it.old_state);
+        check_state(&wanted, versions, last_state, permissions.as_ref())?;
         self.catalog()
             .check_purity_of_stages(principal, target.topic, to, &proposed)
             .await?;
@@ -273,6 +274,7 @@ fn because(reason: Option<String>) -> Cause {
 fn check_state(
     wanted: &Deploy,
     (present, pipeline): (&Pipeline, &Pipeline),
+    last_state: Option<OldState>,
     may: Option<&Permissions>,
 ) -> Result<(), ServiceError> {
     let is_same = present == pipeline;
@@ -281,6 +283,10 @@ fn check_state(
     let detail = match wanted.state {
         OldState::Keep => return Ok(()),
         _ if !is_stateful => "the plugin has no state: it is not a stateful plugin",
+        // Likely a retry, and a second reset would delete what was stored since.
+        OldState::Reset if is_same && last_state == Some(OldState::Reset) => {
+            "the last deployment installed this plugin and has already reset the state"
+        }
         OldState::Reset if is_same => {
             "the subscription already has this plugin: `millrace plugin state reset` resets the \
              state"

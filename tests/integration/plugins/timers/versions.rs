@@ -74,6 +74,9 @@ fn an_event_passes_the_stages_of_one_version() {
     let deployments = format!("{SUBSCRIPTION}/deployments");
     let reset = client.post(&deployments, &json!({"plugins": early, "state": "reset"}));
     reset.expect(201);
+    let repeated = client.post(&deployments, &json!({"plugins": early, "state": "reset"}));
+    let problem = repeated.refused(422, "conflicting_settings");
+    assert!(problem.to_string().contains("has already reset"));
     for refused in [
         client.put(SUBSCRIPTION, &running(&late)),
         client.post(&deployments, &json!({"plugins": late})),
@@ -161,6 +164,11 @@ fn a_version_without_timers_holds_them() {
     let response = client.put(SUBSCRIPTION, &shared);
     response.refused(422, "conflicting_settings");
     client.put(SUBSCRIPTION, &running(&[jq(".")])).expect(200);
+    eventually("a finding for the held timers", PATIENCE, || {
+        let diagnosis = get(&client, "diagnosis");
+        let mut findings = diagnosis["findings"].as_array().unwrap().iter();
+        findings.any(|it| it["evidence"]["cause"] == "the version in force has no timers")
+    });
     let past = json!({"items": [{"key": "b", "due_at": "2020-01-01T00:00:00Z"}]});
     client
         .post(&format!("{SUBSCRIPTION}/state"), &past)
@@ -168,11 +176,6 @@ fn a_version_without_timers_holds_them() {
     publish(&client, &[("a", 2)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
     assert_eq!(read(&client, "cursor")["timers"]["overdue"], 1);
-    eventually("a finding for the held timers", PATIENCE, || {
-        let diagnosis = get(&client, "diagnosis");
-        let mut findings = diagnosis["findings"].as_array().unwrap().iter();
-        findings.any(|it| it["evidence"]["cause"] == "the version in force has no timers")
-    });
     let found = get(&client, "queues/q/diagnosis").to_string();
     assert!(found.contains("t/s is held up (timers_held)"), "{found}");
     let back = running(&[debounce(LONG_SECONDS)]);

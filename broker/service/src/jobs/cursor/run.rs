@@ -182,7 +182,7 @@ impl Jobs<'_> {
         Ok(None)
     }
 
-    /// Stores an obstacle in the cursor by a step without events, if events are waiting.
+    /// Stores an obstacle in the cursor by a step without events, if events or timers are waiting.
     async fn report(
         self,
         (catalog, route, subscription): Place<'_>,
@@ -193,9 +193,6 @@ impl Jobs<'_> {
             .messaging()
             .cursor_of(route.topic.group, subscription.id);
         let (cursor, last) = found.await??;
-        if cursor.lag(last) == 0 {
-            return Ok(None);
-        }
         let here = Here {
             catalog,
             route,
@@ -204,6 +201,9 @@ impl Jobs<'_> {
             blocked: Some(obstacle),
             now: None,
         };
+        if cursor.lag(last) == 0 && self.timer_wait(here).await? != Some(Duration::ZERO) {
+            return Ok(None);
+        }
         self.take_step(here, &[], known).await
     }
 

@@ -78,11 +78,11 @@ impl Observe<'_> {
             let fix = format!("`millrace subscription cursor {on}` shows the backlog.");
             all.push(held_up(&obstacle, row.lag).with(fix));
         }
-        if row.lag > 0
+        if row.holds_timers
             && let Some(held) = self.held_timers(scope.principal, (topic, name)).await
         {
             all.push(timers_held(
-                held,
+                held.size.keys,
                 &self.arguments(&format!("{topic}/{name}")),
             ));
         }
