@@ -1,5 +1,7 @@
-//! Recently read pages. A queue with keys reads its entries one by one, and a lookup in fjall costs
-//! much more than finding a row in its page.
+//! Recently read pages and rows. A queue with keys reads its entries one by one, and a lookup in
+//! fjall costs much more than finding a row in its page.
+
+use std::collections::HashMap;
 
 use millrace_model::Fault;
 use quick_cache::unsync::Cache;
@@ -10,6 +12,10 @@ use crate::tables::page::{Indexed, PageKey};
 
 const PAGES_MAX: usize = 512;
 
+/// Enough for a step of a cursor, with a timer and two values for each of its items.
+const ROWS_MAX: usize = 4_096;
+const ROW_BYTES_MAX: usize = 512;
+
 pub(super) struct RecentPages {
     /// The last commit that was known to be in fjall when the pages were read. Rows that changed
     /// later are in an overlay until this number changes.
@@ -17,6 +23,9 @@ pub(super) struct RecentPages {
     pages: Cache<PageKey, Option<Box<Indexed<Value>>>>,
     /// The last unpaged key that was not found. A new idempotency key is looked up twice.
     missing: Vec<u8>,
+    /// Unpaged rows that were read once. A step of a cursor reads the state and timers of its
+    /// plugin when it is planned, and again when it is applied.
+    rows: HashMap<Vec<u8>, Vec<u8>>,
 }
 
 impl RecentPages {
@@ -24,6 +33,7 @@ impl RecentPages {
         Self {
             written: 0,
             missing: Vec::new(),
+            rows: HashMap::new(),
             pages: Cache::with_options(
                 crate::read_cache::options(PAGES_MAX),
                 Default::default(),
@@ -43,6 +53,7 @@ impl RecentPages {
         if std::mem::replace(&mut self.written, written) != written {
             self.pages.clear();
             self.missing.clear();
+            self.rows.clear();
         }
         let Some((key, place)) = PageKey::of(key) else {
             return self.get_unpaged(home, key);
@@ -66,10 +77,19 @@ impl RecentPages {
         if self.missing == key {
             return Ok(None);
         }
-        let value = home.get(key)?;
-        if value.is_none() {
-            key.clone_into(&mut self.missing);
+        if let Some(value) = self.rows.remove(key) {
+            return Ok(Some(value));
         }
-        Ok(value.map(|value| value.to_vec()))
+        let Some(value) = home.get(key)? else {
+            key.clone_into(&mut self.missing);
+            return Ok(None);
+        };
+        if key.len() + value.len() <= ROW_BYTES_MAX {
+            if self.rows.len() == ROWS_MAX {
+                self.rows.clear();
+            }
+            self.rows.insert(key.to_vec(), value.to_vec());
+        }
+        Ok(Some(value.to_vec()))
     }
 }

@@ -45,3 +45,20 @@ fn a_key_of_a_sequence_has_its_length() {
     let (_store, mut tables) = open(dir.path(), lazy());
     tables.put(b"e", vec![1]);
 }
+
+#[test]
+fn a_row_that_was_read_once_is_not_stale_after_a_change() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let (_store, mut tables) = open(dir.path(), lazy());
+    for number in 1..=3 {
+        tables.put(b"a", vec![number]);
+        tables.commit(number.into());
+        tables.flush().unwrap();
+        assert_eq!(tables.get(b"a").unwrap().unwrap(), [number]);
+    }
+    tables.remove(b"a");
+    assert_eq!(tables.get(b"a").unwrap(), None);
+    tables.commit(4);
+    tables.flush().unwrap();
+    assert_eq!(tables.get(b"a").unwrap(), None);
+}
