@@ -54,7 +54,7 @@ pub(crate) enum StateVerb {
     /// Set keys and timers from a file
     ///
     /// A file with an invalid key changes nothing. Pause the subscription first, or the plugin may
-    /// see a partial import.
+    /// see a partial import. A file with timers requires that.
     Import {
         #[command(flatten)]
         on: Target,
@@ -107,7 +107,7 @@ impl StateVerb {
             }
             Self::Export(on) => export(client, &endpoint(&on)).await,
             Self::Import { on, file, reset } => {
-                import(client, out, &endpoint(&on), (&file, reset)).await
+                import(client, out, on.on.path(), (&file, reset)).await
             }
             Self::Reset(on) => {
                 let answer = client.post(endpoint(&on), &json!({"reset": true})).await?;

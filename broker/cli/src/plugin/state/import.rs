@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use millrace_trust::text;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -21,6 +21,9 @@ const REQUEST_KEYS_MAX: usize = 1_000;
 /// Most bytes of one request: the contract's limit of 512 KiB, less some room for what is around
 /// the keys. A longer line goes alone: the largest key and value fit the contract, even if escaped.
 const REQUEST_BYTES_MAX: usize = 384 * 1024;
+
+/// No valid item is this long, even if escaped, and a longer one would exceed a request.
+const KEY_BYTES_MAX: usize = 511 * 1024;
 
 #[derive(Deserialize)]
 struct Size {
@@ -59,6 +62,9 @@ fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
     let (mut batches, mut offset) = (Vec::new(), 0);
     for part in parts.chain(keys.is_empty().then_some(keys)) {
         let items = (offset + 1..).zip(part).map(|(number, key)| {
+            if key.get().len() > KEY_BYTES_MAX {
+                bail!("{name}: key {number} is too large: a value has at most 64 KiB");
+            }
             let item = serde_json::from_str(key.get());
             item.with_context(|| format!("{name}: key {number} is not valid"))
         });
@@ -90,12 +96,21 @@ async fn check(client: &mut Client, endpoint: &Endpoint, batches: &[Batch]) -> R
 pub(super) async fn import(
     client: &mut Client,
     out: Output,
-    endpoint: &Endpoint,
+    subscription: Endpoint,
     (file, mut resets): (&Path, bool),
 ) -> Result<()> {
     let (name, text) = (file.display().to_string(), text::read(file)?);
     let keys = json_file::values(&name, &text)?;
     let batches = batches(&name, &keys)?;
+    let items = batches.iter().flat_map(|it| &it.items);
+    let timers = items.filter(|it| it.get("due_at").is_some()).count();
+    let endpoint = &subscription.clone().then("state");
+    if timers > 0 && client.get(subscription).await?["paused"] != true {
+        bail!(
+            "{name} has timers, which could fire before the import is complete, and again if it \
+             is repeated: run `millrace subscription update TOPIC SUBSCRIPTION --paused` first"
+        );
+    }
     // The broker checks a single request as a whole.
     if batches.len() > 1 {
         check(client, endpoint, &batches).await?;
@@ -113,8 +128,6 @@ pub(super) async fn import(
         Ok(())
     };
     let count = keys.len();
-    let items = batches.iter().flat_map(|it| &it.items);
-    let timers = items.filter(|it| it.get("due_at").is_some()).count();
     let resumption = |done| {
         format!(
             "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
@@ -151,8 +164,8 @@ mod tests {
         let broker = Scripted::start(vec![answer(), answer(), answer(), answer()]).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
-        let endpoint = Endpoint::of(["state"]);
-        let import = import(&mut client, out, &endpoint, (&file, true));
+        let endpoint = Endpoint::of(["s"]);
+        let import = import(&mut client, out, endpoint, (&file, true));
         import.await.expect("it is taken");
         let bodies: Vec<_> = broker.requests().iter().map(Asked::json).collect();
         let told = bodies.iter().map(|body| {
@@ -175,8 +188,8 @@ mod tests {
         let broker = Scripted::start(vec![reply(400, OLDER), answer(), answer()]).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
-        let endpoint = Endpoint::of(["state"]);
-        let import = import(&mut client, out, &endpoint, (&file, false));
+        let endpoint = Endpoint::of(["s"]);
+        let import = import(&mut client, out, endpoint, (&file, false));
         import.await.expect("the file is taken");
         let requests = broker.requests();
         assert_eq!(requests.len(), 3);
