@@ -124,6 +124,7 @@ impl Machine<dyn Tables> {
                 Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
                 None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
             },
+            Query::Time => Ok(Answer::Time(self.state.at)),
             Query::Redos(of) => Ok(Answer::Redos(self.last_redos(*of))),
             Query::Made(wanted) => Ok(Answer::Made(self.topics.made(&self.tables, wanted)?)),
             Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),

@@ -5,7 +5,7 @@ mod versions;
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, eventually};
+use millrace_tests::{Broker, Client, eventually, faketime};
 use serde_json::{Value, json};
 
 use crate::scene::{audit, consume, get, post_all, queue, receive, subscribe, topic, wait_for_job};
@@ -258,7 +258,10 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
     std::fs::write(&file, cli("export t/s")).expect("written");
     cli("reset t/s");
     wait_for_timers(&client, 0);
-    broker.cli("plugin state import t/s").arg(&file).ok();
+    let import = || broker.cli("plugin state import t/s").arg(&file);
+    assert!(import().run().failed().contains("--paused"));
+    broker.cli("subscription update t s --paused").ok();
+    import().ok();
     assert_eq!(read(&client, "state?timers=true"), before);
     for bad in [
         json!({"key": "a\n", "due_at": "2030-01-01T00:00:00Z"}),
@@ -280,12 +283,14 @@ fn an_import_with_a_late_invalid_key_changes_nothing() {
     wait_for_timers(&client, 1);
     let (before, file) = (read(&client, "state"), tempfile::NamedTempFile::new());
     let file = file.expect("a file");
-    for (bad, field) in [
+    broker.cli("subscription update t s --paused").ok();
+    for (bad, cause) in [
         (
             json!({"key": "z", "due_at": "2999-01-01T00:00:00Z"}),
             "due_at",
         ),
-        (json!({"key": "", "value": "x"}), "key"),
+        (json!({"key": "", "value": "x"}), "in key"),
+        (json!({"key": "z", "value": "x".repeat(2 << 20)}), "64 KiB"),
         (json!({"key": "z", "valu": "x"}), "valu"),
     ] {
         let good = (0..1_001).map(|key| json!({"key": key.to_string(), "value": "x"}));
@@ -293,10 +298,51 @@ fn an_import_with_a_late_invalid_key_changes_nothing() {
         std::fs::write(&file, lines).expect("written");
         let import = broker.cli("plugin state import t/s --reset");
         let error = import.arg(file.path()).run().failed();
-        let place = format!("key 1002 of the file, in {field}");
-        assert!(error.contains(&place), "{error}");
+        assert!(
+            error.contains("key 1002 ") && error.contains(cause),
+            "{error}"
+        );
         assert_eq!(read(&client, "state"), before);
     }
+}
+
+#[test]
+#[ignore = "needs faketime; run by tests/run integration"]
+fn timers_ignore_a_jump_of_the_wall_clock() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("clock");
+    let set_clock = |offset: &str| {
+        let next = folder.path().join("next");
+        std::fs::write(&next, offset).expect("written");
+        std::fs::rename(next, &file).expect("renamed");
+    };
+    set_clock("+0");
+    let broker = Broker::start_with(|it| {
+        it.set("LD_PRELOAD", &faketime::library().display().to_string());
+        it.set("FAKETIME_TIMESTAMP_FILE", &file.display().to_string());
+        it.set("FAKETIME_CACHE_DURATION", "1");
+        it.set("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+    });
+    let (client, plugins) = (broker.client(), [debounce(LONG_SECONDS)]);
+    topic(&client, "t");
+    queue(&client, "q");
+    subscribe(&client, "t", "s", &running(&plugins));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    let jump = |offset: &str| {
+        set_clock(offset);
+        std::thread::sleep(Duration::from_secs(2));
+    };
+    jump("+86400");
+    assert_eq!(read(&client, "cursor")["timers"]["overdue"], 0);
+    let report = backtest(&client, "s", &plugins);
+    assert_eq!(report["state"]["timers"]["fired"]["from"], 0, "{report}");
+    jump("-86400");
+    client
+        .put(SUBSCRIPTION, &running(&[debounce(1)]))
+        .expect(200);
+    publish(&client, &[("b", 2)]);
+    assert_eq!(data(&consume(&client, "q", 1)), json!([2]));
 }
 
 #[test]

@@ -298,8 +298,10 @@ impl Group {
         let applied = Arc::clone(&self.view);
         let answer = self.applier.ask(move |applier| {
             let mut answer = applier.machine.query(&query)?;
-            if let Answer::Audit(audit) = &mut answer {
-                audit.applied = applied.applied.load(Ordering::Acquire);
+            match &mut answer {
+                Answer::Audit(audit) => audit.applied = applied.applied.load(Ordering::Acquire),
+                Answer::Time(at) => *at = self.now(),
+                _ => {}
             }
             Ok(answer)
         });

@@ -268,6 +268,7 @@ pub(crate) enum AnswerForm {
     Vacancy(Vacancy),
     Footprint(Footprint),
     Timers(TimerPage),
+    Time(Timestamp),
 }
 
 /// The wire form of `Unavailable`.
@@ -340,6 +341,7 @@ impl AnswerForm {
             Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
             Answer::Footprint(footprint) => Self::Footprint(footprint),
             Answer::Timers(page) => Self::Timers(page),
+            Answer::Time(at) => Self::Time(at),
             Answer::Catalog(_) | Answer::Audit(_) => return None,
         })
     }
@@ -370,6 +372,7 @@ impl From<AnswerForm> for Answer {
             AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
             AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
             AnswerForm::Timers(page) => Self::Timers(page),
+            AnswerForm::Time(at) => Self::Time(at),
         }
     }
 }

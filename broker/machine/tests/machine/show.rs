@@ -249,6 +249,7 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
             let lag = cursor.lag(*last);
             vec![format!("{}, lag {lag}", cursors::shown(cursor))]
         }
+        Answer::Time(at) => vec![at.0.to_string()],
         Answer::Timers(page) => {
             let timers = page.entries.iter();
             let timers = timers.map(|(key, it)| format!("{key} at {}", it.expires_at.unwrap().0));

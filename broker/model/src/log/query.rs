@@ -174,6 +174,9 @@ pub enum Query {
         /// Which timers.
         wanted: TimerSelection,
     },
+    /// The group's time. The machine knows that of its last entry, and a cluster responds with the
+    /// time that a new entry would get. Needs [`crate::Feature::Timers`].
+    Time,
 }
 
 /// An estimate of what a move copies.
@@ -290,6 +293,8 @@ pub enum Answer {
     Footprint(Footprint),
     /// Timers of a subscription.
     Timers(TimerPage),
+    /// The group's time.
+    Time(Timestamp),
 }
 
 /// The deliveries that a subscription made of a range of retained events.

@@ -270,6 +270,23 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
 }
 
 #[test]
+fn the_state_of_held_timers_needs_the_permission_to_send() {
+    let broker = push::broker();
+    let operator = Caller::operator(&broker);
+    operator.create("/v1/topics/t", &json!({}));
+    operator.create("/v1/queues/q", &json!({}));
+    let config = json!({"run": "from_events", "to": {"queue": "q"}});
+    operator.create("/v1/topics/t/subscriptions/s", &config);
+    let user = operator.user("ann", &[allow("subscription:put", "*")]);
+    let state = "/v1/topics/t/subscriptions/s/state";
+    let value = json!({"items": [{"key": "a", "value": "x"}]});
+    user.post(state, &value).expect(200);
+    let timer = json!({"items": [{"key": "a", "due_at": "2090-01-01T00:00:00Z"}]});
+    operator.post(state, &timer).expect(200);
+    user.post(state, &value).refused(403, "forbidden");
+}
+
+#[test]
 fn failures_quote_events_only_to_those_who_may_peek() {
     const CARD: &str = "4111 1111";
     let broker = push::broker();

@@ -127,7 +127,12 @@ impl Jobs<'_> {
         order: &ReplayOrder,
     ) -> Result<(), ServiceError> {
         let (cursor, _) = self.messaging().cursor_of(group, id).await??;
-        let pending = self.summarize_timers((group, id)).await?.size.keys;
+        let pending = self
+            .messaging()
+            .summarize_timers((group, id))
+            .await?
+            .size
+            .keys;
         let (pointer, detail) = if order.to.is_some() {
             let detail = "the plugin has timers, which later events may cancel: omit `to`";
             ("/to", detail)

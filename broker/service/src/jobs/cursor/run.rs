@@ -167,10 +167,11 @@ impl Jobs<'_> {
         turn: (Option<Turn>, Turn),
         known: &mut Known,
     ) -> Result<Option<Duration>, ServiceError> {
-        let wait = self.timer_wait(here).await?.unwrap_or(EVENT_WAIT);
+        let (wait, now) = self.timer_wait(here).await?.unzip();
+        let wait = wait.unwrap_or(EVENT_WAIT);
         // An obstacle without an event is that of a timer, which may be gone.
         if wait.is_zero() || here.cursor.obstacle.is_some() {
-            let now = wait.is_zero().then(|| self.context.clock().now());
+            let now = now.filter(|_| wait.is_zero());
             return self.take_step(Here { now, ..here }, &[], known).await;
         }
         drop(turn);
@@ -201,7 +202,9 @@ impl Jobs<'_> {
             blocked: Some(obstacle),
             now: None,
         };
-        if cursor.lag(last) == 0 && self.timer_wait(here).await? != Some(Duration::ZERO) {
+        if cursor.lag(last) == 0
+            && !matches!(self.timer_wait(here).await?, Some((Duration::ZERO, _)))
+        {
             return Ok(None);
         }
         self.take_step(here, &[], known).await
@@ -251,7 +254,7 @@ impl Jobs<'_> {
         // Each step removes some expired values, which may be what the plugin needs to go on.
         let may_make_room = cursor.state.keys > 0 && !known.was_in_vain;
         let has_plans = !step.command.events.is_empty();
-        // Timers that do not fire although they are due by this node's clock must not spin.
+        // Timers that do not fire although they are due must not spin.
         let in_vain = here.now.map(|_| timers::SLACK);
         if *upto < cursor.next && !has_plans && *obstacle == cursor.obstacle && !may_make_room {
             return Ok(rest(obstacle.as_ref()).or(in_vain));

@@ -2,15 +2,17 @@
 
 use std::slice;
 
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::SetState;
 use millrace_model::messaging::state::{Entry, Size, StateSelection, Write};
 use millrace_model::messaging::timer::{self, Timer, TimerPage, TimerSelection};
-use millrace_model::{Feature, GroupId, Query, SubscriptionId, Timestamp, limit};
+use millrace_model::{Feature, Query, Timestamp, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
+use crate::messaging::plugin_state::timers::NEXT_TIMER;
 use crate::messaging::plugin_state::{check_not_migrating, has_timers};
 use crate::{Charge, Jobs, Principal, ServiceError};
 
@@ -115,15 +117,9 @@ impl Jobs<'_> {
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
-        self.summarize_timers((route.topic.group, found.id)).await
-    }
-
-    pub(super) async fn summarize_timers(
-        self,
-        place: (GroupId, SubscriptionId),
-    ) -> Result<TimerPage, ServiceError> {
-        let wanted = TimerSelection::Summary(self.context.clock().now());
-        self.messaging().timers_of(place, wanted).await
+        self.messaging()
+            .summarize_timers((route.topic.group, found.id))
+            .await
     }
 
     async fn state_page(
@@ -168,7 +164,10 @@ impl Jobs<'_> {
         Ok(StatePage {
             next: last.map(|(key, _)| key.clone()),
             size: cursor.state,
-            timers: self.summarize_timers((route.topic.group, found.id)).await?,
+            timers: self
+                .messaging()
+                .summarize_timers((route.topic.group, found.id))
+                .await?,
             bytes,
             charge: self.context.charge(bytes).await?,
             entries,
@@ -205,11 +204,10 @@ impl Jobs<'_> {
         let set = change.timers.into_iter().map(|(_, it)| it.into_write());
         let timers = Vec::from_iter(cancelled.chain(set));
         let config = &found.settings.config;
-        let has_timers = config
-            .all_plugins()
-            .any(|it| has_timers(&catalog, slice::from_ref(it)));
         // A timer delivers without an event, and makes its message of the state.
-        if timers.iter().any(|it| it.value.is_some()) || has_timers && !change.items.is_empty() {
+        if timers.iter().any(|it| it.value.is_some())
+            || !change.items.is_empty() && self.uses_timers(&catalog, route, found).await?
+        {
             self.catalog()
                 .authorize_destinations(principal, topic, config)
                 .await?;
@@ -230,5 +228,21 @@ impl Jobs<'_> {
         };
         let changed = self.change(self.context.topic_target(&route.topic, None), set);
         changed.await?.first()
+    }
+
+    /// A version without timers holds those of an earlier one, pending or parked, until a reset.
+    async fn uses_timers(
+        self,
+        catalog: &Catalog,
+        route: &TopicRoute,
+        found: &Subscription,
+    ) -> Result<bool, ServiceError> {
+        let mut plugins = found.settings.config.all_plugins();
+        if plugins.any(|it| has_timers(catalog, slice::from_ref(it))) {
+            return Ok(true);
+        }
+        let place = (route.topic.group, found.id);
+        let page = self.messaging().timers_of(place, NEXT_TIMER).await?;
+        Ok(page.size.space > 0)
     }
 }

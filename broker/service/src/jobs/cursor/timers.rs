@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::messaging::memory::{Memory as _, Moved};
-use millrace_model::messaging::timer::{Timer, TimerSelection};
+use millrace_model::messaging::timer::Timer;
 use millrace_model::router::{PlanError, Scope};
 use millrace_model::{Answer, Catalog, Query, SubscriptionConfig, Timestamp};
 
 use super::draft::{Here, Planned, Step, Tried};
-use crate::messaging::plugin_state::timers::{DueTimers, Next};
+use crate::messaging::plugin_state::timers::{DueTimers, NEXT_TIMER, Next};
 use crate::messaging::plugin_state::{StepMemory, has_timers};
 use crate::messaging::replan::{SLICE_EVENTS, Slice, delay_until, failed, replanned};
 use crate::{Jobs, ServiceError};
@@ -39,7 +39,8 @@ fn moved(Moved: Moved) -> ServiceError {
 }
 
 impl<'s> Jobs<'s> {
-    /// How long a subscription without events waits until a timer fires; `None` for ever.
+    /// How long a subscription without events waits until a timer fires, and the group's time;
+    /// `None` for ever.
     pub(super) async fn timer_wait(
         self,
         Here {
@@ -49,23 +50,25 @@ impl<'s> Jobs<'s> {
             cursor,
             ..
         }: Here<'_>,
-    ) -> Result<Option<Duration>, ServiceError> {
+    ) -> Result<Option<(Duration, Timestamp)>, ServiceError> {
         if !fires(catalog, &subscription.settings.config) || !follows_clock(catalog, cursor) {
             return Ok(None);
         }
         let query = Query::Timers {
             subscription: subscription.id,
             step: None,
-            wanted: TimerSelection::Summary(Timestamp(0)),
+            wanted: NEXT_TIMER,
         };
         let due = match self.context.log().look(route.topic.group, query).await? {
             Answer::Timers(page) => page.first_due(),
             Answer::Refused(refusal) => return Err(refusal.into()),
             _ => return Err(ServiceError::bug("expected timers")),
         };
-        let due = due.map(|due| due.plus_ms(SLACK.as_millis() as u64));
-        let now = self.context.clock().now();
-        Ok(due.map(|due| Duration::from_millis(due.since(now))))
+        let Some(due) = due.map(|due| due.plus_ms(SLACK.as_millis() as u64)) else {
+            return Ok(None);
+        };
+        let now = self.messaging().group_time(route.topic.group).await?;
+        Ok(Some((Duration::from_millis(due.since(now)), now)))
     }
 
     /// The timers that a step can fire up to `until`; `None` if its version has none.

@@ -10,6 +10,12 @@ use millrace_model::{Answer, Feature, GroupId, Query, SubscriptionId, Timestamp}
 use super::{COPY_BYTES_MAX, StepMemory};
 use crate::{Messaging, ServiceError};
 
+/// Selects the timer that fires next.
+pub(crate) const NEXT_TIMER: TimerSelection = TimerSelection::Due {
+    until: Timestamp::MAX,
+    limit: 1,
+};
+
 /// The timers that may fire in a step: a page of committed ones, merged with those that it sets.
 pub(crate) struct DueTimers<'m> {
     memory: &'m StepMemory,
@@ -63,6 +69,32 @@ impl Messaging<'_> {
             wanted,
         };
         Ok(self.context.read(group, query).await??)
+    }
+
+    /// The next timer of a subscription, and how many are pending and overdue.
+    pub(crate) async fn summarize_timers(
+        self,
+        place: (GroupId, SubscriptionId),
+    ) -> Result<TimerPage, ServiceError> {
+        let next = self.timers_of(place, NEXT_TIMER).await?;
+        let Some(due) = next.first_due() else {
+            return Ok(next);
+        };
+        match self.group_time(place.0).await? {
+            now if now < due => Ok(next),
+            now => self.timers_of(place, TimerSelection::Summary(now)).await,
+        }
+    }
+
+    /// The time by which a group fires timers. It does not follow a jump of the wall clock.
+    pub(crate) async fn group_time(self, group: GroupId) -> Result<Timestamp, ServiceError> {
+        if !self.context.full_catalog().has(Feature::Timers) {
+            return Ok(self.context.clock().now());
+        }
+        match self.context.log().query(group, Query::Time).await? {
+            Answer::Time(now) => Ok(now),
+            _ => Err(ServiceError::bug("expected a time")),
+        }
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use millrace_model::config::subscription::Canary;
-use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{Revision, SubscriptionId};
 
 use crate::Observe;
@@ -48,11 +47,9 @@ impl TimerCounts {
             }
         }
         self.counts.retain(|id, _| groups.contains_key(id));
-        let (now, mut unread) = (observe.context.clock().now(), groups.len());
+        let mut unread = groups.len();
         let reads = groups.into_iter().map(move |(id, group)| async move {
-            let read = observe
-                .messaging()
-                .timers_of((group, id), TimerSelection::Summary(now));
+            let read = observe.messaging().summarize_timers((group, id));
             Some((id, read.await.ok()?))
         });
         let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);

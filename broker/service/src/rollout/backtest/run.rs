@@ -254,7 +254,8 @@ impl Rollout<'_> {
         mut found: Found,
     ) -> Result<Found, ServiceError> {
         if found.until.is_none() {
-            let (now, wanted) = (self.context.clock().now(), EventsWanted::From(found.next));
+            let now = self.messaging().group_time(run.route.topic.group).await?;
+            let wanted = EventsWanted::From(found.next);
             let page = self.messaging().read_retained(&run.route.topic, wanted, 1);
             let next = page.await?.items.pop();
             found.until = Some(next.map_or(now, |(event, _)| event.accepted_at));
