@@ -131,7 +131,8 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::Put, resource)
             .await?;
-        self.authorize_destinations(principal, topic.as_str(), config)
+        self.auth()
+            .authorize_destinations(principal, topic.as_str(), config)
             .await?;
         for binding in config.all_plugins() {
             let plugin = Resource::Plugin(binding.name.as_str());
@@ -166,24 +167,6 @@ impl CatalogApi<'_> {
         check_memory(&catalog, config)?;
         timers::check_versions(&catalog, config)?;
         Ok((route.subscriptions.get(name).cloned(), expect))
-    }
-
-    /// Authorizes sending to each place that a subscription of `topic` leads to.
-    pub(crate) async fn authorize_destinations(
-        self,
-        principal: Principal,
-        topic: &str,
-        config: &SubscriptionConfig,
-    ) -> Result<(), ServiceError> {
-        let destinations = config.all_destinations();
-        let dead_letter = config.dead_letter().map(DestinationRef::Queue);
-        let destinations: Vec<_> = destinations.chain(dead_letter).collect();
-        for destination in destinations {
-            self.auth()
-                .authorize_delivery(principal, topic, destination)
-                .await?;
-        }
-        Ok(())
     }
 
     async fn write_subscription(

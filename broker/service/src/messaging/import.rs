@@ -13,6 +13,7 @@ use millrace_model::log::command::{
 };
 use millrace_model::log::outcome::Imported;
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
+use millrace_model::messaging::timer;
 use millrace_model::{
     Account, Catalog, Event, Feature, Name, Proposal, QueueId, Stamp, Timestamp, config::link,
     limit,
@@ -245,6 +246,13 @@ impl Messaging<'_> {
         self.check_import(origin, events).await?;
         let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, list.topic, list.subscription)?;
+        let mut readable = events.iter().filter_map(|it| it.event.as_ref().ok());
+        // A redrive fires it, which needs the same permission as setting a timer.
+        if readable.any(|it| timer::is_event_of(it, &route.topic.name, &subscription.name)) {
+            self.auth()
+                .authorize_destinations(principal, list.topic, &subscription.settings.config)
+                .await?;
+        }
         let id = subscription.id;
         let draft = Draft::new(events, |_, state, payload| {
             let (code, reason) = (state.code.clone(), state.reason.clone());

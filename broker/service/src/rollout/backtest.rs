@@ -96,7 +96,7 @@ impl Rollout<'_> {
         let versions = Versions::new(&present, &proposed)?;
         if let (Versions::Subscription([_, new]), Some(_)) = (&versions, &wanted.to) {
             let config = &new.settings.config;
-            self.catalog()
+            self.auth()
                 .authorize_destinations(principal, target.topic, config)
                 .await?;
             check_exist(&catalog, &config.to)?;

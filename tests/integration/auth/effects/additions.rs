@@ -270,20 +270,36 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
 }
 
 #[test]
-fn the_state_of_held_timers_needs_the_permission_to_send() {
+fn held_and_parked_timers_need_the_permission_to_send() {
     let broker = push::broker();
     let operator = Caller::operator(&broker);
     operator.create("/v1/topics/t", &json!({}));
     operator.create("/v1/queues/q", &json!({}));
     let config = json!({"run": "from_events", "to": {"queue": "q"}});
     operator.create("/v1/topics/t/subscriptions/s", &config);
-    let user = operator.user("ann", &[allow("subscription:put", "*")]);
+    let user = operator.user(
+        "ann",
+        &[allow("subscription:put topic:put topic:publish", "*")],
+    );
     let state = "/v1/topics/t/subscriptions/s/state";
     let value = json!({"items": [{"key": "a", "value": "x"}]});
     user.post(state, &value).expect(200);
     let timer = json!({"items": [{"key": "a", "due_at": "2090-01-01T00:00:00Z"}]});
     operator.post(state, &timer).expect(200);
     user.post(state, &value).refused(403, "forbidden");
+    let parked = |kind: &str| {
+        let event = json!({"specversion": "1.0", "id": "1", "type": kind, "subject": "a",
+            "source": "/topics/t/subscriptions/s"});
+        json!({"origin": kind, "items": [{"sequence": 1, "event": event, "code": "c",
+            "reason": "r", "parked_at": "2026-01-01T00:00:00Z"}]})
+    };
+    let (import, timer) = (
+        "/v1/topics/t/subscriptions/s/parked/import",
+        parked("millrace.timer"),
+    );
+    user.post(import, &parked("order")).expect(200);
+    user.post(import, &timer).refused(403, "forbidden");
+    operator.post(import, &timer).expect(200);
 }
 
 #[test]

@@ -2,12 +2,29 @@
 
 use millrace_model::auth::access::{AccessRequest, Action, Kind, Requester, Resource, decide};
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::{Name, Refusal};
+use millrace_model::{Name, Refusal, SubscriptionConfig};
 
 use super::{ForeignDecision, Principal};
 use crate::{Auth, ServiceError};
 
 impl Auth<'_> {
+    /// Authorizes sending to each place that a subscription of `topic` leads to.
+    pub(crate) async fn authorize_destinations(
+        self,
+        principal: Principal,
+        topic: &str,
+        config: &SubscriptionConfig,
+    ) -> Result<(), ServiceError> {
+        let destinations = config.all_destinations();
+        let dead_letter = config.dead_letter().map(DestinationRef::Queue);
+        let destinations: Vec<_> = destinations.chain(dead_letter).collect();
+        for destination in destinations {
+            self.authorize_delivery(principal, topic, destination)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Authorizes sending events to a queue or topic.
     ///
     /// # Errors

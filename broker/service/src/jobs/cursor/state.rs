@@ -208,7 +208,7 @@ impl Jobs<'_> {
         if timers.iter().any(|it| it.value.is_some())
             || !change.items.is_empty() && self.uses_timers(&catalog, route, found).await?
         {
-            self.catalog()
+            self.auth()
                 .authorize_destinations(principal, topic, config)
                 .await?;
         }

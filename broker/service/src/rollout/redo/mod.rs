@@ -108,7 +108,7 @@ impl Rollout<'_> {
             check_feature(&catalog, Feature::RedoIds, "a redo with new ids")?;
         }
         if with.is_some() {
-            self.catalog()
+            self.auth()
                 .authorize_destinations(principal, topic, &found.settings.config)
                 .await?;
         }
