@@ -382,7 +382,9 @@ fn a_refused_batch_keeps_the_order_of_its_keys() {
 
 #[test]
 fn an_endpoint_can_be_asked_first() {
-    let broker = broker();
+    let mut broker = broker();
+    // The endpoint is asked again after each move.
+    broker.stop_shuffling();
     let client = broker.client();
     let endpoint = Endpoint::start(|posted| {
         let agrees = posted
@@ -398,8 +400,12 @@ fn an_endpoint_can_be_asked_first() {
     send(&client, "hook", &json!(1));
     send(&client, "other", &json!(1));
     eventually("the message is posted", SOON, || {
-        endpoint.posted().len() == 2
+        endpoint
+            .posted()
+            .iter()
+            .any(|it| it.line.starts_with("POST"))
     });
+    assert_eq!(endpoint.posted().len(), 2);
     assert_eq!(
         endpoint.posted()[0].headers["webhook-request-origin"],
         "millrace"
