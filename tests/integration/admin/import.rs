@@ -326,10 +326,14 @@ fn what_stays_in_the_source_is_named() {
     let waiting = json!({"to": {"queue": "q"}, "run": "from_events", "paused": true});
     subscribe(&from, "t", "s", &waiting);
     (0..2).for_each(|number| drop(publish(&from, "t", &json!(number))));
+    let timer = json!({"items": [{"key": "a", "due_at": "2090-01-01T00:00:00Z"}]});
+    from.post("/v1/topics/t/subscriptions/s/state", &timer)
+        .expect(200);
     from.put("/v1/users/ann", &json!({})).expect(201);
     from.post("/v1/users/ann/keys", &json!({})).expect(201);
     let report = import(&source, &target, 1);
     for line in [
+        "subscription t/s: 1 pending timer",
         "queue tx: 1 open transaction",
         "topic t: 2 retained events",
         "subscription t/s: 2 events not yet processed",

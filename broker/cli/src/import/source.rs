@@ -61,6 +61,12 @@ struct Counters {
 struct Size {
     lag: Option<u64>,
     keys: Option<u64>,
+    timers: Option<Timers>,
+}
+
+#[derive(Deserialize)]
+struct Timers {
+    pending: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -188,6 +194,14 @@ impl Source {
         if let Some(lag @ 1..) = cursor.lag {
             let lag = count(lag, "event");
             let detail = format!("{lag} not yet processed: let the source catch up");
+            gaps.push(Gap::new("subscriptions", name, detail).failure());
+        }
+        if let Some(Timers { pending }) = cursor.timers {
+            let timers = count(pending, "pending timer");
+            let detail = format!(
+                "{timers}: let them fire in the source, or move them with `millrace plugin state \
+                 export`, `import` and `reset`"
+            );
             gaps.push(Gap::new("subscriptions", name, detail).failure());
         }
         gaps.extend(self.state_gap(name).await?);
