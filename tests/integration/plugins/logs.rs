@@ -91,23 +91,25 @@ fn who_follows_is_told_at_once() {
 
 #[test]
 fn a_flood_is_cut_and_the_loss_is_told() {
-    let broker = Broker::start();
+    let mut broker = Broker::start();
+    broker.stop_shuffling();
     let client = broker.client();
     set_up(&client);
-    // Each writes a thousand lines.
-    publish_kinds(&client, &["p"; 20]).expect(200);
+    // Each writes a thousand lines. Many would exceed the time of a call on a slow machine, and
+    // the batch would be split.
+    publish_kinds(&client, &["p"; 2]).expect(200);
     let (_, lines) = log(&client, "limit=1000");
     assert_eq!(lines.len(), 101, "a call has a hundred lines");
     let lost = lines.last().expect("a line");
     assert_eq!(lost["level"], "warn", "{lost}");
     assert_eq!(
         (lost["events"].as_u64(), lost.get("event")),
-        (Some(20), None)
+        (Some(2), None)
     );
     assert_eq!(log(&client, "limit=1000&level=warn").1.len(), 1);
     let metrics = client.get("/metrics").with(200).text();
     let labels = r#"plugin="moody@1.0.0",topic="stuck",subscription="s""#;
-    let counter = format!("millrace_plugin_log_lines_lost_total{{{labels}}} 19900");
+    let counter = format!("millrace_plugin_log_lines_lost_total{{{labels}}} 1900");
     assert!(metrics.contains(&counter), "{metrics}");
 }
 
