@@ -346,6 +346,27 @@ fn what_stays_in_the_source_is_named() {
 }
 
 #[test]
+fn a_parked_timer_without_its_state_is_a_failure() {
+    let (source, target) = (Broker::start(), Broker::start());
+    let (from, path) = (source.client(), "/v1/topics/t/subscriptions/s");
+    queue(&from, "q");
+    topic(&from, "t");
+    let config = json!({"to": {"queue": "q"}, "run": "from_events"});
+    subscribe(&from, "t", "s", &config);
+    let event = json!({"specversion": "1.0", "id": "1", "type": "millrace.timer",
+        "source": "/topics/t/subscriptions/s"});
+    let parked = json!({"origin": "o", "items": [{"sequence": 1, "event": event, "code": "c",
+        "reason": "r", "parked_at": "2026-01-01T00:00:00Z"}]});
+    from.post(&format!("{path}/parked/import"), &parked)
+        .expect(200);
+    import(&source, &target, 0);
+    let state = json!({"items": [{"key": "a", "value": "x"}]});
+    from.post(&format!("{path}/state"), &state).expect(200);
+    let report = import(&source, &target, 1);
+    assert!(report.contains("the state of parked timers"), "{report}");
+}
+
+#[test]
 fn a_target_at_the_first_format_asks_for_its_upgrade() {
     let source = Broker::start();
     let target = Broker::start_with_flags(&["--format-version-max", "1"]);

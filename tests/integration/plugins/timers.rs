@@ -262,6 +262,8 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
     assert!(import().run().failed().contains("--paused"));
     broker.cli("subscription update t s --paused").ok();
     import().ok();
+    assert!(import().run().failed().contains("--reset"));
+    import().arg("--reset").ok();
     assert_eq!(read(&client, "state?timers=true"), before);
     for bad in [
         json!({"key": "a\n", "due_at": "2030-01-01T00:00:00Z"}),

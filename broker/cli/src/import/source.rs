@@ -69,6 +69,17 @@ struct Timers {
     pending: u64,
 }
 
+#[derive(Deserialize)]
+struct ParkedType {
+    event: Option<EventType>,
+}
+
+#[derive(Deserialize)]
+struct EventType {
+    #[serde(default)]
+    r#type: String,
+}
+
 #[derive(Default, Deserialize)]
 struct Link {
     counters: Size,
@@ -196,16 +207,43 @@ impl Source {
             let detail = format!("{lag} not yet processed: let the source catch up");
             gaps.push(Gap::new("subscriptions", name, detail).failure());
         }
-        if let Some(Timers { pending }) = cursor.timers {
-            let timers = count(pending, "pending timer");
+        let state = self.state_gap(name).await?;
+        let timers = match cursor.timers {
+            Some(Timers { pending }) => Some(count(pending, "pending timer")),
+            // It is copied, but makes its output of the state, which is not.
+            None if state.is_some() && self.has_parked_timer(&subscription).await? => {
+                Some("the state of parked timers".to_owned())
+            }
+            None => None,
+        };
+        gaps.extend(timers.map(|timers| {
             let detail = format!(
-                "{timers}: let them fire in the source, or move them with `millrace plugin state \
-                 export`, `import` and `reset`"
+                "{timers}: fire or redrive the timers in the source, or move the state with \
+                 `millrace plugin state export`, `import` and `reset`"
             );
-            gaps.push(Gap::new("subscriptions", name, detail).failure());
-        }
-        gaps.extend(self.state_gap(name).await?);
+            Gap::new("subscriptions", name, detail).failure()
+        }));
+        gaps.extend(state);
         Ok(gaps)
+    }
+
+    async fn has_parked_timer(&mut self, subscription: &Subscription) -> Result<bool> {
+        let list = subscription
+            .endpoint("parked")
+            .query("limit", Some(PAGE_ITEMS));
+        let mut after = None;
+        loop {
+            let page = list.clone().query("after", after);
+            let Some(page) = self.look::<Option<Listed<ParkedType>>>(&page).await? else {
+                return Ok(false);
+            };
+            let mut events = page.items.iter().filter_map(|it| it.event.as_ref());
+            let has_timer = events.any(|it| it.r#type == "millrace.timer");
+            if has_timer || page.next.is_none() {
+                return Ok(has_timer);
+            }
+            after = page.next;
+        }
     }
 
     async fn state_gap(&mut self, name: &str) -> Result<Option<Gap>> {

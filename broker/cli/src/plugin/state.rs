@@ -54,7 +54,7 @@ pub(crate) enum StateVerb {
     /// Set keys and timers from a file
     ///
     /// A file with an invalid key changes nothing. Pause the subscription first, or the plugin may
-    /// see a partial import. A file with timers requires that.
+    /// see a partial import. A file with timers requires that, and an empty state or --reset.
     Import {
         #[command(flatten)]
         on: Target,

@@ -93,6 +93,30 @@ async fn check(client: &mut Client, endpoint: &Endpoint, batches: &[Batch]) -> R
     Ok(())
 }
 
+/// Timers need a subscription that is paused, and a state without windows of its own.
+async fn check_takes_timers(
+    client: &mut Client,
+    subscription: Endpoint,
+    resets: bool,
+) -> Result<()> {
+    if client.get(subscription.clone()).await?["paused"] != true {
+        bail!(
+            "the file has timers, which could fire before the import is complete, and again if it \
+             is repeated: run `millrace subscription update TOPIC SUBSCRIPTION --paused` first"
+        );
+    }
+    let cursor = client.get(subscription.clone().then("cursor")).await?;
+    let nothing = json!({"dry_run": true});
+    let Size { keys } = decode(&client.post(subscription.then("state"), &nothing).await?)?;
+    if !resets && (keys > 0 || cursor.get("timers").is_some()) {
+        bail!(
+            "the file has timers, and could overwrite the state or timers that the subscription \
+             has: wait until its state is empty, or delete that with --reset"
+        );
+    }
+    Ok(())
+}
+
 pub(super) async fn import(
     client: &mut Client,
     out: Output,
@@ -105,11 +129,8 @@ pub(super) async fn import(
     let items = batches.iter().flat_map(|it| &it.items);
     let timers = items.filter(|it| it.get("due_at").is_some()).count();
     let endpoint = &subscription.clone().then("state");
-    if timers > 0 && client.get(subscription).await?["paused"] != true {
-        bail!(
-            "{name} has timers, which could fire before the import is complete, and again if it \
-             is repeated: run `millrace subscription update TOPIC SUBSCRIPTION --paused` first"
-        );
+    if timers > 0 {
+        check_takes_timers(client, subscription, resets).await?;
     }
     // The broker checks a single request as a whole.
     if batches.len() > 1 {
@@ -129,9 +150,10 @@ pub(super) async fn import(
     };
     let count = keys.len();
     let resumption = |done| {
+        let option = if timers > 0 { " with --reset" } else { "" };
         format!(
             "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
-             the command to finish"
+             the command{option} to finish"
         )
     };
     steps.run(importing, resumption).await?;
