@@ -57,3 +57,12 @@ fn read(folder: &Path, name: &str) -> String {
     let path = folder.join(name);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
+
+/// The machine copies these alarms into its rows, so any change makes replicas diverge.
+#[test]
+fn the_built_in_alarms_of_format_2_are_unchanged() {
+    let all = millrace_model::observe::alarm::shipped(millrace_model::FormatVersion(2));
+    let digest = millrace_model::base::digest::of(&serde_json::to_vec(&all).unwrap());
+    let expected = "c7a8306a3d6ce00932cc8ec8221eb2132fb0180851c4df434eb43fc70558aa2a";
+    assert_eq!(digest.to_string(), expected);
+}

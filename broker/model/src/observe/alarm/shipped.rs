@@ -108,8 +108,7 @@ fn of_events() -> [(&'static str, Value); 3] {
         (
             "plugin-fails",
             json!({"metric": "plugin.failure_ratio", "threshold": 0.01, "statistic": "max",
-                "note": "`millrace plugin logs` shows what the plugin said. An error at a topic's \
-                         admission is only in the response to the publisher."}),
+                "note": "`millrace plugin logs` shows what the plugin said."}),
         ),
     ]
 }
