@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use millrace_model::FormatVersion;
-use millrace_tests::{Cli, Client, Cluster, Session, Setting, millrace, repository};
+use millrace_tests::{Cli, Client, Cluster, Session, Setting, cli, millrace, repository};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::trial::Trial;
-use crate::{alone, diagnosis, seed};
+use crate::{alone, seed};
 
 /// With the catalog: the scripts need three data groups.
 const GROUPS: u64 = 4;
@@ -40,7 +40,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     upgrade.use_stored_data(3);
     upgrade.lead(3);
     upgrade.assert_gate_closed();
-    diagnosis::names(&upgrade.trial.cluster.url(1), &["versions_differ"], 3);
+    upgrade.assert_named_as_old(3);
 
     upgrade.restart(3, Version::New);
     let newest = upgrade.status(3)["nodes"][2]["format_version_max"].clone();
@@ -234,6 +234,18 @@ impl Upgrade {
     fn status(&self, node: u64) -> Value {
         let client = Client::new(&self.trial.cluster.url(node));
         client.get("/v1/cluster").with(200).json()
+    }
+
+    /// In a long run, the scripts' idle queues come before this finding.
+    fn assert_named_as_old(&self, node: u64) {
+        let name = format!("node {node} ");
+        self.trial.cluster.wait("the finding", |cluster| {
+            let doctor = cli("doctor --output json").server(&cluster.url(1)).run();
+            let doctor: Value = serde_json::from_str(&doctor.stdout).ok()?;
+            let mut all = doctor["findings"].as_array()?.iter();
+            let found = all.find(|it| it["code"] == "versions_differ")?;
+            found["text"].as_str()?.contains(&name).then_some(())
+        });
     }
 
     fn assert_gate_closed(&self) {
