@@ -187,7 +187,7 @@ fn a_timer_waits_for_a_full_disk_and_names_it() {
     config["paused"] = json!(true);
     subscribe(&client, "t", "s", &config);
     let path = "/v1/topics/t/subscriptions/s";
-    // The window is unknown, so the timer has no output but a parked event.
+    // This timer has no window, so it is parked when it fires, which needs disk space too.
     let timer = json!({"items": [{"key": "a", "due_at": "2020-01-01T00:00:00Z"}]});
     client.post(&format!("{path}/state"), &timer).expect(200);
     assert!((0..10_000).any(|_| send(&client).status == 507));

@@ -214,7 +214,7 @@ impl Observe<'_> {
         Some((format!("{topic}/{name}"), obstacle))
     }
 
-    /// The summary of a subscription's timers, if some are pending and its version has none.
+    /// Summarizes a subscription's pending timers, if its current plugin cannot fire them.
     async fn held_timers(
         self,
         principal: Principal,

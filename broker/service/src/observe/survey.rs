@@ -74,7 +74,7 @@ pub(super) struct SubscriptionRow {
     pub(super) name: Name,
     pub(super) parked: u64,
     pub(super) lag: u64,
-    /// Whether it has pending timers that its version cannot fire.
+    /// Whether it has pending timers that its current plugin cannot fire.
     pub(super) holds_timers: bool,
 }
 

@@ -283,7 +283,7 @@ fn check_state(
     let detail = match wanted.state {
         OldState::Keep => return Ok(()),
         _ if !is_stateful => "the plugin has no state: it is not a stateful plugin",
-        // Likely a retry, and a second reset would delete what was stored since.
+        // Probably a retry. Do not advise another reset, which would delete the new state.
         OldState::Reset if is_same && last_state == Some(OldState::Reset) => {
             "the last deployment installed this plugin and has already reset the state"
         }

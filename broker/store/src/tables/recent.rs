@@ -12,7 +12,7 @@ use crate::tables::page::{Indexed, PageKey};
 
 const PAGES_MAX: usize = 512;
 
-/// Enough for a step of a cursor, with a timer and two values for each of its items.
+/// Fits one cursor step: 1,000 events, each of which reads a timer and up to three values.
 const ROWS_MAX: usize = 4_096;
 const ROW_BYTES_MAX: usize = 512;
 

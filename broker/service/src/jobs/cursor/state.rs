@@ -230,7 +230,7 @@ impl Jobs<'_> {
         changed.await?.first()
     }
 
-    /// A version without timers holds those of an earlier one, pending or parked, until a reset.
+    /// Whether the plugin uses timers, or an earlier version has set any since the last reset.
     async fn uses_timers(
         self,
         catalog: &Catalog,
