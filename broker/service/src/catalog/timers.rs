@@ -129,9 +129,16 @@ impl CatalogApi<'_> {
         let Some(new) = new.or_else(|| Sides::of(&catalog, next, tried)) else {
             return Ok(());
         };
-        if Some(new.before.1) == last_earlier_stages(&catalog, present) {
-            return Ok(());
-        }
+        let is_complete = present.deployments.first().is_none_or(|it| it.number == 1);
+        let stages = match last_earlier_stages(&catalog, present) {
+            Some(stages) if stages == new.before.1 => return Ok(()),
+            Some(_) => "had other stages before that plugin: deploy those stages",
+            // No version has set timers, so any that are pending were imported.
+            None if is_complete => return Ok(()),
+            None => {
+                "is no longer in the history: export and reset the state, deploy, and import it"
+            }
+        };
         // The storage space exists from the first timer until a reset, so it covers parked timers.
         let (place, any) = (
             (route.topic.group, present.id),
@@ -140,10 +147,8 @@ impl CatalogApi<'_> {
         if self.messaging().timers_of(place, any).await?.size.space == 0 {
             return Ok(());
         }
-        let detail = format!(
-            "the state is from an earlier version with timers, which had other stages before that \
-             plugin: deploy those stages, or {RESET}"
-        );
+        let detail =
+            format!("the state is from an earlier version with timers, which {stages}, or {RESET}");
         conflict("/plugins", detail)
     }
 }

@@ -104,6 +104,18 @@ fn an_event_passes_the_stages_of_one_version() {
 }
 
 #[test]
+fn imported_timers_wait_for_the_first_version_with_timers() {
+    let (_broker, client) = start(&running(&[jq(".")]));
+    let due = json!({"items": [{"key": "a", "due_at": "2100-01-01T00:00:00Z"}]});
+    client
+        .post(&format!("{SUBSCRIPTION}/state"), &due)
+        .expect(200);
+    let first = running(&[jq("."), debounce(LONG_SECONDS)]);
+    client.put(SUBSCRIPTION, &first).expect(200);
+    wait_for_timers(&client, 1);
+}
+
+#[test]
 fn a_timer_from_before_the_trial_promotes_nothing() {
     let mut config = running(&[debounce(3)]);
     let (_broker, client) = start(&config);
