@@ -65,7 +65,7 @@ pub use context::idempotency::IdempotencyKey;
 pub use context::leadership::Leadership;
 pub use context::part::Part;
 pub use jobs::Jobs;
-pub use jobs::cursor::{ReplayOrder, StateChange, StatePage};
+pub use jobs::cursor::{ReplayOrder, StateChange, StateChanged, StatePage};
 pub use jobs::redrives::RedriveOrder;
 pub use limits::memory::admission::Permit;
 pub use limits::memory::shares::Holder;

@@ -279,6 +279,27 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
 }
 
 #[test]
+fn an_import_without_timers_does_not_overwrite_a_window() {
+    let (broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, r#"{"key": "open/a", "value": "x"}"#).expect("written");
+    let import = || broker.cli("plugin state import t/s").arg(file.path());
+    assert!(import().run().failed().contains("--paused"));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    // A pause would keep the state from becoming empty, so that hint comes last.
+    assert!(import().run().failed().contains("let it run"));
+    broker.cli("subscription update t s --paused").ok();
+    // A parked timer leaves the same state.
+    let timers = read(&client, "state?timers=true");
+    let key = timers["items"][0]["key"].as_str().expect("a key");
+    broker.cli("plugin state cancel-timer t/s").arg(key).ok();
+    let before = read(&client, "state");
+    assert!(import().run().failed().contains("--reset"));
+    assert_eq!(read(&client, "state"), before);
+}
+
+#[test]
 fn an_import_with_a_late_invalid_key_changes_nothing() {
     let (broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
     publish(&client, &[("a", 1)]);

@@ -54,7 +54,8 @@ pub(crate) enum StateVerb {
     /// Set keys and timers from a file
     ///
     /// A file with an invalid key changes nothing. Pause the subscription first, or the plugin may
-    /// see a partial import. A file with timers requires that, and an empty state or --reset.
+    /// see a partial import. If the file or the plugin has timers, that is required, and so is an
+    /// empty state or --reset.
     Import {
         #[command(flatten)]
         on: Target,

@@ -110,6 +110,10 @@ pub(crate) struct PluginStateSize {
     keys: u64,
     /// Bytes of keys and values.
     bytes: u64,
+    /// Only in a dry run: the plugin has timers, or an earlier version has set some.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    uses_timers: bool,
 }
 
 /// Shows some of what a plugin remembers.
@@ -168,9 +172,12 @@ pub(crate) async fn set(mut call: Call) -> Reply {
     }
     let place = call.subscription();
     let jobs = call.service().jobs();
-    let set = jobs.set_state(call.principal, place, change);
-    let Size { keys, bytes, .. } = set.await?.state;
-    Ok(ok(&PluginStateSize { keys, bytes }))
+    let changed = jobs.set_state(call.principal, place, change).await?;
+    Ok(ok(&PluginStateSize {
+        keys: changed.size.keys,
+        bytes: changed.size.bytes,
+        uses_timers: changed.uses_timers,
+    }))
 }
 
 fn show((key, value): &Entry) -> PluginStateItem<'_> {

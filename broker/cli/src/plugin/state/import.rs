@@ -26,8 +26,10 @@ const REQUEST_BYTES_MAX: usize = 384 * 1024;
 const KEY_BYTES_MAX: usize = 511 * 1024;
 
 #[derive(Deserialize)]
-struct Size {
+struct State {
     keys: u64,
+    #[serde(default)]
+    uses_timers: bool,
 }
 
 /// The keys of one request.
@@ -75,43 +77,54 @@ fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
     Ok(batches)
 }
 
-/// Has the broker check all keys, so that an invalid one cannot leave half a state.
-async fn check(client: &mut Client, endpoint: &Endpoint, batches: &[Batch]) -> Result<()> {
+/// Has the broker check all keys, so that an invalid one cannot leave half a state. Returns the
+/// present state, unless the broker is too old for a dry run, and so for timers.
+async fn check(
+    client: &mut Client,
+    endpoint: &Endpoint,
+    batches: &[Batch],
+) -> Result<Option<State>> {
+    let mut state = None;
     for batch in batches {
         let body = json!({"dry_run": true, "items": batch.items});
-        if let Err(error) = client.post(endpoint.clone(), &body).await {
-            let pointer = error
-                .downcast_ref()
-                .and_then(|it: &Problem| it.pointer.as_deref());
-            // An older broker has no dry run.
-            return match pointer {
-                Some("/dry_run") => Ok(()),
-                _ => Err(batch.locate(error)),
-            };
-        }
+        let error = match client.post(endpoint.clone(), &body).await {
+            Ok(response) => {
+                state = Some(decode(&response)?);
+                continue;
+            }
+            Err(error) => error,
+        };
+        let pointer = error
+            .downcast_ref()
+            .and_then(|it: &Problem| it.pointer.as_deref());
+        return match pointer {
+            Some("/dry_run") => Ok(None),
+            _ => Err(batch.locate(error)),
+        };
     }
-    Ok(())
+    Ok(state)
 }
 
-/// Timers need a subscription that is paused, and a state without windows of its own.
-async fn check_takes_timers(
+/// Timers make their outputs of the state. So two states with timers must not be merged, and no
+/// timer may fire during the import.
+async fn check_timers_are_safe(
     client: &mut Client,
     subscription: Endpoint,
+    state: &State,
     resets: bool,
 ) -> Result<()> {
-    if client.get(subscription.clone()).await?["paused"] != true {
+    let cursor = client.get(subscription.clone().then("cursor")).await?;
+    if !resets && (state.keys > 0 || cursor.get("timers").is_some()) {
         bail!(
-            "the file has timers, which could fire before the import is complete, and again if it \
-             is repeated: run `millrace subscription update TOPIC SUBSCRIPTION --paused` first"
+            "the import could overwrite the subscription's timers or their state, such as open \
+             windows: let it run and redrive its parked timers until the state is empty, or delete \
+             the state with --reset"
         );
     }
-    let cursor = client.get(subscription.clone().then("cursor")).await?;
-    let nothing = json!({"dry_run": true});
-    let Size { keys } = decode(&client.post(subscription.then("state"), &nothing).await?)?;
-    if !resets && (keys > 0 || cursor.get("timers").is_some()) {
+    if client.get(subscription).await?["paused"] != true {
         bail!(
-            "the file has timers, and could overwrite the state or timers that the subscription \
-             has: wait until its state is empty, or delete that with --reset"
+            "timers could be set or fire before the import is complete: run `millrace \
+             subscription update TOPIC SUBSCRIPTION --paused` first"
         );
     }
     Ok(())
@@ -129,12 +142,10 @@ pub(super) async fn import(
     let items = batches.iter().flat_map(|it| &it.items);
     let timers = items.filter(|it| it.get("due_at").is_some()).count();
     let endpoint = &subscription.clone().then("state");
-    if timers > 0 {
-        check_takes_timers(client, subscription, resets).await?;
-    }
-    // The broker checks a single request as a whole.
-    if batches.len() > 1 {
-        check(client, endpoint, &batches).await?;
+    let state = check(client, endpoint, &batches).await?;
+    let timed = state.filter(|it| timers > 0 || it.uses_timers);
+    if let Some(state) = &timed {
+        check_timers_are_safe(client, subscription, state, resets).await?;
     }
     let steps = Steps::new("importing", Some(keys.len() as u64));
     let mut answer = Value::Null;
@@ -150,14 +161,14 @@ pub(super) async fn import(
     };
     let count = keys.len();
     let resumption = |done| {
-        let option = if timers > 0 { " with --reset" } else { "" };
+        let option = timed.as_ref().map_or("", |_| " with --reset");
         format!(
             "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
              the command{option} to finish"
         )
     };
     steps.run(importing, resumption).await?;
-    let Size { keys } = decode(&answer)?;
+    let State { keys, .. } = decode(&answer)?;
     let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
     if timers > 0 {
         sentence += &format!("; timers imported: {timers}");

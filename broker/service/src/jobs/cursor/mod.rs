@@ -22,7 +22,7 @@ use crate::context::idempotency::{Execution, Target};
 use crate::{IdempotencyKey, Jobs, Principal, ServiceError};
 
 pub(crate) use pace::is_advisory;
-pub use state::{StateChange, StatePage};
+pub use state::{StateChange, StateChanged, StatePage};
 
 /// What is asked of a replay.
 #[derive(Clone, Copy, Debug)]

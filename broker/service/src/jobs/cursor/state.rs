@@ -51,6 +51,15 @@ pub struct StateChange {
     pub is_dry: bool,
 }
 
+/// The state after a change, or the present one after a dry run.
+#[derive(Debug)]
+pub struct StateChanged {
+    /// The size of its values.
+    pub size: Size,
+    /// Only for a dry run: whether timers make their outputs of this state.
+    pub uses_timers: bool,
+}
+
 impl StateChange {
     fn check(&self, now: Timestamp) -> Result<(), ServiceError> {
         let most = limit::PAGE_ITEMS_MAX.into();
@@ -185,7 +194,7 @@ impl Jobs<'_> {
         principal: Principal,
         (topic, name): (&str, &str),
         change: StateChange,
-    ) -> Result<Cursor, ServiceError> {
+    ) -> Result<StateChanged, ServiceError> {
         let resource = Resource::Subscription(topic, name);
         self.auth()
             .authorize(principal, Action::Put, resource)
@@ -217,7 +226,10 @@ impl Jobs<'_> {
         }
         if change.is_dry {
             let read = self.messaging().cursor_of(route.topic.group, found.id);
-            return Ok(read.await??.0);
+            return Ok(StateChanged {
+                size: read.await??.0.state,
+                uses_timers: self.uses_timers(&catalog, route, found).await?,
+            });
         }
         self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {
@@ -227,7 +239,11 @@ impl Jobs<'_> {
             timers,
         };
         let changed = self.change(self.context.topic_target(&route.topic, None), set);
-        changed.await?.first()
+        let cursor: Cursor = changed.await?.first()?;
+        Ok(StateChanged {
+            size: cursor.state,
+            uses_timers: false,
+        })
     }
 
     /// Whether the plugin uses timers, or an earlier version has set any since the last reset.
