@@ -218,9 +218,9 @@ impl Source {
         };
         gaps.extend(timers.map(|timers| {
             let detail = format!(
-                "{timers}: fire or redrive the timers in the source; or pause both subscriptions, \
-                 move the state with `millrace plugin state export` and `import`, `reset` it in \
-                 the source, repeat this import, and then resume the target"
+                "{timers}: fire or redrive the timers in the source; or let the source catch up, \
+                 pause both subscriptions, move the state with `millrace plugin state export` and \
+                 `import`, `reset` it in the source, repeat this import, and then resume the target"
             );
             Gap::new("subscriptions", name, detail).failure()
         }));
