@@ -189,6 +189,9 @@ fn max_per_key_is_refused_for_other_kinds_before_anything_is_acked() {
         .get("/v1/queues/jobs/stream?max_per_key=1")
         .fails(422, "conflicting_settings");
     assert_eq!(counter(&client, "jobs", "leased"), 1);
+    let api = client.get("/openapi.json").with(200).json();
+    let stream = &api["paths"]["/v1/queues/{queue}/stream"]["get"];
+    assert!(stream["responses"]["422"].is_object());
 }
 
 #[test]

@@ -27,6 +27,9 @@ const ORDERED: Param = Param {
 /// Error statuses of the deletion of one message.
 const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
 
+/// Error statuses of a stream, whose parameters may not fit its queue.
+const STREAM: &[u16] = &[400, 404, 422, 429, 500, 503, 504, 507];
+
 /// The routes that publish, send, receive and settle messages.
 #[must_use]
 #[rustfmt::skip]
@@ -51,7 +54,7 @@ pub fn messaging_routes() -> Vec<Route> {
         post("/v1/topics/{topic}/link", "link_to_topic", link::accept).takes::<LinkBatch<'_>>(true).gives::<BatchReceipt>(200).refuses(VERB),
         post("/v1/queues/{queue}/link", "link_to_queue", link::accept).takes::<LinkBatch<'_>>(true).gives::<BatchReceipt>(200).refuses(VERB),
         post("/v1/queues/{queue}/purge", "purge", maintenance::purge).keyed().gives::<maintenance::PurgedAnswer>(200).refuses(VERB),
-        get("/v1/queues/{queue}/stream", "stream", stream::stream).query(stream::STREAM).gives_text(stream::FORMS).refuses(ASK),
+        get("/v1/queues/{queue}/stream", "stream", stream::stream).query(stream::STREAM).gives_text(stream::FORMS).refuses(STREAM),
         post("/v1/queues/{queue}/redrive", "redrive", maintenance::redrive).keyed().takes::<maintenance::RedriveBody>(false).gives::<maintenance::MovedAnswer>(200).refuses(VERB),
         post("/v1/topics/{topic}/subscriptions/{subscription}/parked/import", "import_parked", import::parked).takes::<ParkedImport<'_>>(true).gives::<ImportResponse>(200).refuses(VERB),
     ]
