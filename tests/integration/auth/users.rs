@@ -173,6 +173,8 @@ fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
     // A node that is cut off cannot know who was shut out, and lets no user in.
     clients[1].put("/v1/users/ann", &consumer).expect(200);
     ask(&clients[2], &token, "GET", "/v1/me", b"").expect(200);
+    let api = clients[2].get("/openapi.json").with(200).json();
+    assert!(api["paths"]["/v1/me"]["get"]["responses"]["503"].is_object());
     cluster.node(1).kill();
     cluster.node(2).kill();
     let (began, cut_off) = (Instant::now(), cluster.node(3).client());

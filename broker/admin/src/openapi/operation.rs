@@ -18,9 +18,9 @@ use utoipa::openapi::{
 };
 use utoipa::{PartialSchema as _, ToSchema as _};
 
-/// Refusals of a head that cannot be read, and of those who may not use the broker, beside 400: any
-/// request may get them.
-const UNREADABLE: [u16; 4] = [401, 403, 414, 431];
+/// Errors of any request, beside 400: its head cannot be read, or its credentials are refused or
+/// cannot be checked.
+const COMMON: [u16; 5] = [401, 403, 414, 431, 503];
 
 /// The operation of a route.
 pub(super) fn of(route: &Route) -> Operation {
@@ -219,7 +219,7 @@ fn responses(route: &Route) -> Vec<(u16, RefOr<Response>)> {
         let response = described("Not modified: the client has this version.");
         responses.push((304, response.build().into()));
     }
-    let refuses = route.refuses.iter().chain(&UNREADABLE);
+    let refuses = route.refuses.iter().chain(&COMMON);
     let shared = |status: &u16| (*status, Ref::from_response_name(status.to_string()).into());
     responses.extend(refuses.map(shared));
     responses
