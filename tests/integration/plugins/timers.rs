@@ -287,7 +287,7 @@ fn an_import_without_timers_does_not_overwrite_a_window() {
     assert!(import().run().failed().contains("--paused"));
     publish(&client, &[("a", 1)]);
     wait_for_timers(&client, 1);
-    // A pause would keep the state from becoming empty, so that hint comes last.
+    // The error must not advise a pause yet: a paused subscription never empties its state.
     assert!(import().run().failed().contains("let it run"));
     broker.cli("subscription update t s --paused").ok();
     // A parked timer leaves the same state.

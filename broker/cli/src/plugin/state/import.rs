@@ -78,7 +78,7 @@ fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
 }
 
 /// Has the broker check all keys, so that an invalid one cannot leave half a state. Returns the
-/// present state, unless the broker is too old for a dry run, and so for timers.
+/// current state, or `None` from an older broker, which has neither dry runs nor timers.
 async fn check(
     client: &mut Client,
     endpoint: &Endpoint,
@@ -105,8 +105,8 @@ async fn check(
     Ok(state)
 }
 
-/// Timers make their outputs of the state. So two states with timers must not be merged, and no
-/// timer may fire during the import.
+/// A timer reads the state when it fires, so an import must neither overwrite that state nor run
+/// while timers can fire.
 async fn check_timers_are_safe(
     client: &mut Client,
     subscription: Endpoint,

@@ -27,7 +27,7 @@ const ORDERED: Param = Param {
 /// Error statuses of the deletion of one message.
 const CANCEL: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
 
-/// Error statuses of a stream, whose parameters may not fit its queue.
+/// Error statuses of a stream. It returns 422 for `max_per_key` on a queue that is not FIFO.
 const STREAM: &[u16] = &[400, 404, 422, 429, 500, 503, 504, 507];
 
 /// The routes that publish, send, receive and settle messages.

@@ -56,7 +56,7 @@ pub struct StateChange {
 pub struct StateChanged {
     /// The size of its values.
     pub size: Size,
-    /// Only for a dry run: whether timers make their outputs of this state.
+    /// Only for a dry run: whether the plugin uses timers, or an earlier version has set any.
     pub uses_timers: bool,
 }
 
