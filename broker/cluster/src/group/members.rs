@@ -1,4 +1,4 @@
-//! Adds, promotes and removes members and transfers the leadership. Runs on the group's leader.
+//! Adds and removes members and transfers the leadership. Runs on the group's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A membership or leadership change of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupChange {
-    /// Adds a node as a learner, and promotes it once it has caught up.
+    /// Adds a node as a learner. [`crate::hosting`] promotes it once it has caught up.
     Add(u64, Member),
     /// Removes a node.
     Remove(u64),
@@ -128,108 +128,32 @@ async fn add(group: &Arc<Group>, node: u64, member: Member) -> Result<(), GroupC
             propose(group, nodes, true).await?;
         }
     }
-    let group = Arc::clone(group);
-    tokio::spawn(promote(group, node));
     Ok(())
 }
 
-/// Promotes a learner once it has caught up. Ends early if the learner is removed or this node
-/// loses the leadership; the next leader then continues.
-async fn promote(group: Arc<Group>, node: u64) {
-    while group.is_leader() {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok((members, voters)) = settled(&group) else {
-            continue;
-        };
-        if voters.contains(&node) || !members.contains_key(&node) || group.is_observer(node) {
-            return;
-        }
-        if lag(&group, node).is_none_or(|lag| lag > LAG_MAX) {
-            continue;
-        }
-        let voters = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
-        match propose(&group, voters, true).await {
-            Ok(()) => {
-                tracing::info!(
-                    group = %group.id(), node,
-                    "learner caught up and was promoted to voter"
-                );
-            }
-            Err(error) => {
-                tracing::warn!(group = %group.id(), node, %error, "learner is not promoted yet");
-            }
-        }
-    }
-}
-
-/// Resumes the previous leader's work: a joint-consensus change, and the promotion of learners.
-pub(crate) fn take_over(group: &Arc<Group>) {
-    tokio::spawn(finish(Arc::clone(group)));
-    // Not `Raft::learner_ids`: it reads other metrics, which openraft updates after those that
-    // announced this leader, so just after a start it knows no members.
+/// Whether a change of voters has committed the first of its two steps, and not begun the second.
+pub(crate) fn is_half_done(group: &Group) -> bool {
     let metrics = group.raft().server_metrics().borrow_watched().clone();
-    for node in metrics.membership_config.membership().non_write_voter_ids() {
-        tokio::spawn(promote(Arc::clone(group), node));
-    }
+    let membership = metrics.membership_config.membership();
+    membership.get_joint_config().len() > 1
+        && metrics.membership_config == metrics.committed_membership_config
 }
 
-/// Updates this node's address in the membership if it differs from the one in `--cluster`: the
-/// node was alone before, or has moved.
-pub(crate) fn correct_address(group: &Arc<Group>, address: Option<&String>) {
-    if let Some(address) = address {
-        tokio::spawn(correct(Arc::clone(group), address.clone()));
+/// Completes a change of voters that was interrupted after its first step, since it blocks all
+/// other changes. Does nothing while the proposer of the change is still at work.
+pub(crate) async fn finish(group: &Arc<Group>) -> Result<(), ChangeError> {
+    // The read brings the layout up to date.
+    if group.is_changing()
+        || group.linear(Instant::now() + STEP_MAX).await.is_err()
+        || group.is_changing()
+        || !is_half_done(group)
+    {
+        return Ok(());
     }
-}
-
-async fn correct(group: Arc<Group>, address: String) {
-    let node = group_node(&group);
-    while group.is_leader() {
-        if let Ok((members, _)) = settled(&group) {
-            let Some(known) = members.get(&node).filter(|known| known.address != address) else {
-                return;
-            };
-            let incarnation = known.incarnation;
-            let address = address.clone();
-            let corrected = Member {
-                address,
-                incarnation,
-            };
-            let nodes = ChangeMembers::SetNodes(BTreeMap::from([(node, corrected)]));
-            if let Err(error) = propose(&group, nodes, true).await {
-                tracing::warn!(
-                    group = %group.id(), %error,
-                    "could not update the address of this node"
-                );
-            }
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Completes a joint-consensus change that was interrupted after its first step.
-async fn finish(group: Arc<Group>) {
-    while group.is_leader() {
-        let metrics = group.raft().server_metrics().borrow_watched().clone();
-        let membership = metrics.membership_config.membership();
-        let is_committed = metrics.membership_config == metrics.committed_membership_config;
-        if membership.get_joint_config().len() < 2 && is_committed {
-            return;
-        }
-        // The read brings the layout up to date. Another task may finish the change meanwhile.
-        if is_committed
-            && group.linear(Instant::now() + STEP_MAX).await.is_ok()
-            && *group.raft().server_metrics().borrow_watched() == metrics
-        {
-            let retain = membership.voter_ids().any(|node| group.is_observer(node));
-            let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-            let finished = group.raft().change_membership(nothing, retain);
-            let finished = tokio::time::timeout(STEP_MAX, finished).await;
-            if let Ok(Err(error)) = finished {
-                tracing::warn!(group = %group.id(), %error, "a change of voters is not finished yet");
-            }
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let metrics = group.raft().server_metrics().borrow_watched().clone();
+    let mut voters = metrics.membership_config.membership().voter_ids();
+    let retain = voters.any(|node| group.is_observer(node));
+    propose(group, ChangeMembers::AddVoterIds(BTreeSet::new()), retain).await
 }
 
 /// Entries of the leader's log that `node` is not known to have.
@@ -377,22 +301,17 @@ pub(crate) async fn transfer(
 }
 
 /// Proposes a membership change. A change of voters can take two steps, so it runs in its own task
-/// and outlives the caller. It can fail between the steps while this node stays the leader, after
-/// an unsuccessful leadership transfer. `finish` then completes it, because a half-done change
-/// would block all others until the next election.
+/// and outlives the caller. If it fails between the steps, [`finish`] completes it.
 pub(crate) async fn propose(
     group: &Arc<Group>,
     change: ChangeMembers<u64, Member>,
     retain: bool,
 ) -> Result<(), ChangeError> {
-    let own = Arc::clone(group);
+    let (own, changing) = (Arc::clone(group), group.begin_change());
     let proposed = tokio::spawn(async move {
         let changed = own.raft().change_membership(change, retain).await;
-        let changed = changed.map(|_| ()).map_err(|error| refusal(&own, error));
-        if let Err(ChangeError::Unavailable(_)) = &changed {
-            tokio::spawn(finish(own));
-        }
-        changed
+        drop(changing);
+        changed.map(|_| ()).map_err(|error| refusal(&own, error))
     });
     match tokio::time::timeout(STEP_MAX, proposed).await {
         Ok(Ok(changed)) => changed,

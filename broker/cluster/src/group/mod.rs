@@ -70,6 +70,8 @@ pub(crate) struct Group {
     damage: OnceLock<Fault>,
     /// The term and the time at which an operator chose this node as the leader.
     wished: Mutex<Option<(u64, Instant)>>,
+    /// Each membership change that this node is proposing holds a clone.
+    changes: Arc<()>,
 }
 
 impl Group {
@@ -127,6 +129,7 @@ impl Group {
             confirmations: Confirmations::default(),
             damage: OnceLock::new(),
             wished: Mutex::new(None),
+            changes: Arc::default(),
         })
     }
 
@@ -311,6 +314,16 @@ impl Group {
     /// Whether this node leads the group.
     pub(crate) fn is_leader(&self) -> bool {
         self.leadership.is_here()
+    }
+
+    /// Marks a membership change as in progress on this node, until the result is dropped.
+    pub(crate) fn begin_change(&self) -> Arc<()> {
+        Arc::clone(&self.changes)
+    }
+
+    /// Whether this node is proposing a membership change.
+    pub(crate) fn is_changing(&self) -> bool {
+        Arc::strong_count(&self.changes) > 1
     }
 
     /// Records that an operator chose this node, which already leads, as the leader.

@@ -1,7 +1,9 @@
-//! Each leader changes its group's membership until it matches the layout.
+//! Each leader changes its group's membership until it matches the layout. Without balancing, every
+//! member is a wanted voter.
 //!
 //! A new member is added as a learner, and votes once it has caught up. No voter leaves before all
-//! wanted members vote. The next step follows from the membership alone, so a new leader continues.
+//! wanted members vote. The next step follows from the membership alone, never from an event, so a
+//! leader continues its predecessor's work whenever and however it took over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +24,10 @@ const STEP_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 enum Step {
+    /// A change of voters stopped between its two steps.
+    Finish,
+    /// This node was alone before, or has moved.
+    CorrectAddress(Member),
     Add(u64, Member),
     Promote(u64),
     Remove(u64),
@@ -31,15 +37,14 @@ enum Step {
 
 /// Runs for as long as the replica does.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
-    node.balanced().await;
     let mut layouts = node.meta().view().layout.subscribe();
     let (mut leaders, mut memberships) = (
         group.leadership().subscribe(),
         group.raft().server_metrics(),
     );
     loop {
-        if next_step(&node, &group).is_some() {
-            if let Err(error) = take_step(&node, &group).await {
+        if let Some(step) = next_step(&node, &group) {
+            if let Err(error) = take_step(&node, &group, step).await {
                 tracing::debug!(group = %group.id(), %error, "the membership is unchanged");
             }
             tokio::time::sleep(STEP_INTERVAL).await;
@@ -58,12 +63,20 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
     if !group.is_leader() {
         return None;
     }
+    if members::is_half_done(group) {
+        return Some(Step::Finish);
+    }
     let (members, voters) = members::settled(group).ok()?;
+    if let Some(corrected) = corrected_address(node, &members) {
+        return Some(Step::CorrectAddress(corrected));
+    }
     if !voters.contains(&node.options().node) {
         return Some(Step::HandOver(members::successor(group)?));
     }
     let (catalog, cluster) = (node.catalog(), node.membership().members.get());
-    let wanted = catalog.layout.replicas.get(&group.id())?;
+    let Some(wanted) = catalog.layout.replicas.get(&group.id()) else {
+        return promotion(group, members.keys().filter(|it| !voters.contains(it)));
+    };
     if group.id() != GroupId::CATALOG
         && let Some(learner) = members
             .keys()
@@ -74,8 +87,8 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
     if let Some(new) = wanted.iter().find(|it| !members.contains_key(it)) {
         return Some(Step::Add(*new, cluster.get(new)?.clone()));
     }
-    if let Some(learner) = wanted.difference(&voters).next() {
-        return Some(Step::Promote(*learner));
+    if let Some(step) = promotion(group, wanted.difference(&voters)) {
+        return Some(step);
     }
     // Remove unresponsive voters first and the leader last, so that its successor stays.
     let surplus = voters.difference(wanted).copied();
@@ -84,19 +97,49 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
         .map(Step::Remove)
 }
 
-async fn take_step(node: &Node, group: &Arc<Group>) -> Result<(), GroupChangeError> {
-    // An outdated layout would undo a finished move.
-    if request::fresh(node, node.meta_route()).await.is_err() {
-        return Ok(());
-    }
-    let has_caught_up = |learner| {
-        group.hears(learner)
-            && members::lag(group, learner).is_some_and(|it| it <= members::LAG_MAX)
+/// Prefers a learner that has caught up, so that an absent one does not delay the others.
+fn promotion<'l>(group: &Group, learners: impl Iterator<Item = &'l u64>) -> Option<Step> {
+    let next = learners.min_by_key(|it| !has_caught_up(group, **it))?;
+    Some(Step::Promote(*next))
+}
+
+fn has_caught_up(group: &Group, learner: u64) -> bool {
+    group.hears(learner) && members::lag(group, learner).is_some_and(|it| it <= members::LAG_MAX)
+}
+
+/// This node with its address from `--cluster`, if the membership has another one.
+fn corrected_address(node: &Node, members: &BTreeMap<u64, Member>) -> Option<Member> {
+    let own = node.options().node;
+    let address = node.membership().founding.list.get(&own)?;
+    let known = members.get(&own).filter(|it| it.address != *address)?;
+    Some(Member {
+        address: address.clone(),
+        incarnation: known.incarnation,
+    })
+}
+
+async fn take_step(node: &Node, group: &Arc<Group>, step: Step) -> Result<(), GroupChangeError> {
+    let step = match step {
+        Step::Promote(learner) if !has_caught_up(group, learner) => return Ok(()),
+        Step::Finish | Step::CorrectAddress(_) => Some(step),
+        // An outdated layout would undo a finished move.
+        _ => (request::fresh(node, node.meta_route()).await.ok())
+            .and_then(|_| next_step(node, group)),
     };
-    let change = match next_step(node, group) {
+    let change = match step {
+        Some(Step::Finish) => return Ok(members::finish(group).await?),
+        Some(Step::CorrectAddress(own)) => {
+            ChangeMembers::SetNodes(BTreeMap::from([(node.options().node, own)]))
+        }
         Some(Step::Add(new, member)) => ChangeMembers::AddNodes(BTreeMap::from([(new, member)])),
-        Some(Step::Promote(learner)) if has_caught_up(learner) => {
-            ChangeMembers::AddVoterIds(BTreeSet::from([learner]))
+        Some(Step::Promote(learner)) if has_caught_up(group, learner) => {
+            let voter = ChangeMembers::AddVoterIds(BTreeSet::from([learner]));
+            members::propose(group, voter, true).await?;
+            tracing::info!(
+                group = %group.id(), node = learner,
+                "learner caught up and was promoted to voter"
+            );
+            return Ok(());
         }
         Some(Step::Remove(old)) => {
             return members::remove(group, old, group.id() == GroupId::CATALOG).await;

@@ -1,5 +1,5 @@
-//! Handles leadership changes: wakes waiting requests, lets a new leader finish its predecessor's
-//! membership changes, and transfers leadership away from a node whose disk hangs.
+//! Handles leadership changes: wakes waiting requests, and transfers leadership away from a node
+//! whose disk hangs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,14 +58,6 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
             route.refresh();
             tracing::info!(group = %group.id(), leader = %now, term = seen.vote.leader_id().term, "leadership");
             group.view().waiters.wake_all();
-            if matches!(now, Leader::Here | Leader::Alone) {
-                members::take_over(&group);
-                let membership = &peers.membership;
-                members::correct_address(
-                    &group,
-                    membership.founding.list.get(&membership.own.node),
-                );
-            }
         }
         let is_open = if elected == Leader::Here {
             let changed = tokio::time::timeout_at(

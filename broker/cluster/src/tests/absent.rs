@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{ClusterAdmin as _, QueueConfig, ReplicatedLog as _, Unavailable};
 use openraft::EntryPayload;
-use openraft::async_runtime::WatchReceiver as _;
 
 use super::client::{change_members, send_text};
 use super::life::queue;
@@ -153,18 +152,19 @@ async fn a_follower_is_not_ready_while_its_leader_has_no_majority() {
 /// group 0 all the same, where that one went on to lead and nobody heard it but for its heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
-    // A node that becomes leader finishes a change by itself. Then the test starts over.
-    let (rig, leader, gone, group, refused) = undisturbed(async || {
+    // Another node that becomes leader finishes the change. Then the test starts over.
+    let (rig, leader, gone, changing, refused) = undisturbed(async || {
         let rig = Rig::with_groups(3, 2).await;
         let leader = rig.leader_of(2).await;
         let gone = (1..=3).find(|node| *node != leader).unwrap();
         let group = Arc::clone(&rig.running[&leader].node.data()[1]);
+        let changing = group.begin_change();
         if half_remove(&group, gone).await {
             let remove = MemberChange::Remove { node: gone };
             let result = rig.running[&leader].change_members(remove).await;
             let is_decided = !matches!(result, Err(ChangeError::Unavailable(_)));
-            if is_decided && group.is_leader() && is_half_done(&group) {
-                return Some((rig, leader, gone, group, result.unwrap_err()));
+            if is_decided && group.is_leader() && members::is_half_done(&group) {
+                return Some((rig, leader, gone, changing, result.unwrap_err()));
             }
         }
         rig.stop().await;
@@ -182,7 +182,7 @@ async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
     let (members, _) = rig.running[&leader].node.meta().members().await.unwrap();
     assert!(members.contains(&gone), "group 0 keeps it: {members:?}");
     // Whoever asks again once the change is finished gets what was asked for.
-    members::take_over(&group);
+    drop(changing);
     let node = &rig.running[&leader];
     change_members(node, MemberChange::Remove { node: gone }).await;
     rig.wait("the removal from group 0", || {
@@ -207,19 +207,11 @@ async fn half_remove(group: &Group, node: u64) -> bool {
         return false;
     }
     let start = Instant::now();
-    while !is_half_done(group) {
+    while !members::is_half_done(group) {
         if !group.is_leader() || start.elapsed() > PATIENCE / 4 {
             return false;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     true
-}
-
-/// Whether the group has committed a joint configuration.
-fn is_half_done(group: &Group) -> bool {
-    let metrics = group.raft().server_metrics().borrow_watched().clone();
-    let membership = metrics.membership_config.membership();
-    membership.get_joint_config().len() > 1
-        && metrics.membership_config == metrics.committed_membership_config
 }

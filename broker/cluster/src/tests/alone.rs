@@ -76,7 +76,8 @@ async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
     rig.settle().await;
     rig.members.insert(2, address.clone());
     let incarnation = rig.start(2).await.node.membership().own.incarnation;
-    // The first step of an addition alone, as if the second had not come before the restart.
+    // While it is down, the learner cannot be promoted.
+    rig.kill(2).await;
     for group in first.node.groups() {
         let learner = Member {
             address: address.clone(),
@@ -90,6 +91,29 @@ async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
     options.members.clear();
     let first = Arc::new(Cluster::start(options).await.unwrap());
     rig.running.insert(1, Arc::clone(&first));
+    rig.start(2).await;
+    let has_two_voters = |group: Arc<Group>| group.raft().voter_ids().count() == 2;
+    rig.wait("votes", || first.node.groups().all(has_two_voters))
+        .await;
+    drop(first);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_gets_its_vote_without_a_request_or_an_election() {
+    let mut rig = Rig::new(2);
+    let address = rig.members.remove(&2).unwrap();
+    let first = rig.start(1).await;
+    rig.settle().await;
+    rig.members.insert(2, address.clone());
+    let incarnation = rig.start(2).await.node.membership().own.incarnation;
+    for group in first.node.groups() {
+        let learner = Member {
+            address: address.clone(),
+            incarnation,
+        };
+        group.raft().add_learner(2, learner, false).await.unwrap();
+    }
     let has_two_voters = |group: Arc<Group>| group.raft().voter_ids().count() == 2;
     rig.wait("votes", || first.node.groups().all(has_two_voters))
         .await;
