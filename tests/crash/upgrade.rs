@@ -22,7 +22,7 @@ const VERSION_MAX: &str = "MILLRACE_FORMAT_VERSION_MAX";
 const FIRST: u64 = 1;
 
 /// The version that the upgrade ends at.
-const NEWEST: u64 = 3;
+const NEWEST: u64 = millrace_model::FormatVersion::MAX.0 as u64;
 
 /// The node that is upgraded last: for a while it alone keeps the version down.
 const LAST: u64 = 3;

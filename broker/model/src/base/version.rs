@@ -14,13 +14,13 @@ pub struct FormatVersion(pub u16);
 impl FormatVersion {
     /// The oldest that this broker reads and writes.
     pub const MIN: Self = Self(1);
-    /// The newest that this broker reads and writes.
-    pub const MAX: Self = Self(3);
-    /// The number after the newest; 4 is skipped, since it means "the newest" in the settings of
-    /// release 0.1.0. It changes no format and enables only [`Feature::Rehearsal`]. Nodes
-    /// configured to support it go through a whole upgrade, so that tests can exercise the feature
-    /// gate.
-    pub const REHEARSAL: Self = Self(5);
+    /// The newest that this broker reads and writes. There is no format 4: that number means "the
+    /// newest" in the settings of release 0.1.0.
+    pub const MAX: Self = Self(5);
+    /// The number after the newest. It changes no format and enables only [`Feature::Rehearsal`].
+    /// Nodes configured to support it go through a whole upgrade, so that tests can exercise the
+    /// feature gate.
+    pub const REHEARSAL: Self = Self(Self::MAX.0 + 1);
 
     /// Whether `feature` is on in a cluster of this version.
     #[must_use]
@@ -146,6 +146,13 @@ pub enum Feature {
     IncomingWebhooks,
     /// Stateful plugins can set timers.
     Timers,
+    /// In a filter on message attributes, `exists: false` matches only events that have one.
+    StrictAbsence,
+    /// A subscription records the format under which its filter was stored, and so keeps its
+    /// meaning.
+    FilterFormats,
+    /// An inbound link can let a full `drop_oldest` queue drop messages.
+    DroppingLinks,
 }
 
 impl Feature {
@@ -154,7 +161,10 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
+            Self::FilterFormats | Self::DroppingLinks => FormatVersion(5),
+            // This list is final since release 0.3.0.
             Self::SafeRepairs
+            | Self::StrictAbsence
             | Self::TwoPassMoves
             | Self::MoveQueries
             | Self::Recovery
