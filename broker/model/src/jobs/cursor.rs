@@ -110,6 +110,14 @@ pub struct Obstacle {
 }
 
 impl Cursor {
+    /// Whether a replay of the events `from` to `to` would pass over an event that is still to be
+    /// processed, in the replay in progress or after it.
+    #[must_use]
+    pub fn is_skipped_by(&self, from: u64, to: Option<u64>) -> bool {
+        let cuts_replay = self.replay.zip(to).is_some_and(|(it, to)| to < it.to);
+        from > self.next || cuts_replay
+    }
+
     /// The number of events left to process, if `last` is the topic's last event.
     #[must_use]
     pub fn lag(&self, last: u64) -> u64 {

@@ -365,7 +365,7 @@ impl Messaging<'_> {
         key: Option<IdempotencyKey>,
     ) -> Result<ParkedRedrive, ServiceError> {
         self.auth()
-            .authorize_parked_redrive(principal, list.resource())
+            .authorize_resending(principal, list.resource())
             .await?;
         self.check_storage()?;
         self.auth()

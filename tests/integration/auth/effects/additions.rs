@@ -92,6 +92,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("LinkRemote.kind LinkRemote.queue LinkRemote.topic", Own("they cannot be changed")),
     ("LinkRemote.credentials LinkRemote.credentials_expire_at LinkRemote.region", Own("they say who the link is at the other end")),
     ("LinkConfig.paused LinkConfig.on_demand LinkConfig.max_per_second LinkConfig.on_failure LinkConfig.deduplication_seconds delete_link", Own("they change when events pass, and not where to")),
+    ("LinkConfig.drop_oldest", Own("the link needs `queue:send`, and any send drops messages of such a queue")),
     ("get_link list_links", Own("texts that can quote an event need `peek`, see below")),
     ("link_to_queue link_to_topic LinkBatch.events LinkBatch.head LinkBatchHead.after LinkBatchHead.cluster LinkBatchHead.sequences LinkBatchHead.stream LinkBatchHead.time", Own("they are a send, within its limits")),
     ("release ReleaseBody.receipts", Own("it does less than a nack")),
@@ -248,7 +249,6 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     let from = json!({"from": {"sequence": 1}});
     let changes = [
         ("topics/t/subscriptions/link.out/parked/purge", json!({})),
-        ("topics/t/subscriptions/link.out/replay", from.clone()),
         ("topics/t/subscriptions/link.out/redo", from),
         ("queues/pay/import", letter("link.out")),
         ("queues/pay/import", letter("link.topic")),
@@ -267,6 +267,43 @@ fn the_parked_events_and_log_of_a_link_need_more_than_subscription_permissions()
     let state = "/v1/topics/t/subscriptions/link.out/state";
     let reset = json!({"reset": true});
     user.post(state, &reset).refused(403, "forbidden");
+}
+
+#[test]
+fn an_operator_replays_the_events_of_a_link_but_skips_none() {
+    let (broker, endpoint) = (push::broker(), Endpoint::answering(503));
+    let operator = Caller::operator(&broker);
+    set_up(&operator, endpoint.url());
+    let pause = |paused: bool| {
+        let config = outbound(endpoint.url(), &json!({"paused": paused}));
+        operator.put(OUT, &config).expect(200);
+    };
+    let publish = || {
+        operator
+            .post("/v1/topics/t/messages", &json!(1))
+            .expect(200)
+    };
+    let cursor = || operator.read("/v1/topics/t/subscriptions/link.out/cursor");
+    pause(false);
+    publish();
+    publish();
+    let most = std::time::Duration::from_secs(120);
+    eventually("both are processed", most, || cursor()["lag"] == 0);
+    pause(true);
+    publish();
+    let next = cursor()["next"].as_u64().unwrap();
+
+    let user = operator.user("unlinked", &[allow("*", "*"), deny("link:put", "*")]);
+    let path = "/v1/topics/t/subscriptions/link.out/replay";
+    let from = |sequence: u64| json!({"from": {"sequence": sequence}});
+    user.post(path, &from(next + 1)).refused(403, "forbidden");
+    user.post(path, &from(next - 2)).expect(200);
+    // The replay in progress may be the repair of a loss.
+    user.post(path, &from(next - 1)).refused(403, "forbidden");
+    let shorter = json!({"from": {"sequence": next - 2}, "to": next - 2});
+    user.post(path, &shorter).refused(403, "forbidden");
+    assert_eq!(cursor()["next"], next - 2);
+    operator.post(path, &from(next + 1)).expect(200);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Permissions for the parts of a link. Its buffer and parked events are copies of the topic's
 //! events, and a failure text can quote one, so reading any of them needs `topic:peek`. A
-//! change through its subscription needs `link:put`.
+//! change through its subscription needs `link:put`, unless it only sends events again.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ impl Auth<'_> {
             (Action::Peek, Some(parts)) => {
                 AccessRequest::new(Action::Peek, Resource::Topic(parts.topic.as_str()))
             }
-            // A replay, a redo, a discard or a new state changes what the target gets.
+            // A skip, a redo, a discard or a new state changes what the target gets.
             _ if matches!(resource, Resource::Subscription(..)) => {
                 AccessRequest::new(Action::Put, Resource::Link(link.name.as_str()))
             }
@@ -73,9 +73,9 @@ impl Auth<'_> {
         Ok(())
     }
 
-    /// Authorizes a redrive of parked events. For a link this needs no `link:put`, because the
-    /// redrive sends only the link's own events through its own plugins.
-    pub(crate) async fn authorize_parked_redrive(
+    /// Authorizes a redrive of parked events, or a replay that skips none. For a link this needs no
+    /// `link:put`, because it sends only the link's own events through its own plugins.
+    pub(crate) async fn authorize_resending(
         self,
         principal: Principal,
         subscription: Resource<'_>,

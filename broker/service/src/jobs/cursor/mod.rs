@@ -73,9 +73,7 @@ impl Jobs<'_> {
         key: Option<IdempotencyKey>,
     ) -> Result<(Cursor, u64), ServiceError> {
         let resource = Resource::Subscription(topic, name);
-        self.auth()
-            .authorize(principal, Action::Redrive, resource)
-            .await?;
+        self.auth().authorize_resending(principal, resource).await?;
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
@@ -87,6 +85,17 @@ impl Jobs<'_> {
         ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
         if let Some(to) = order.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
+        }
+        if catalog.subscription_owner(topic, name).is_some() {
+            let (cursor, _) = self
+                .messaging()
+                .cursor_of(route.topic.group, found.id)
+                .await??;
+            if cursor.is_skipped_by(from, order.to) {
+                self.auth()
+                    .authorize(principal, Action::Redrive, resource)
+                    .await?;
+            }
         }
         if timers::fires(&catalog, &found.settings.config) {
             self.check_timer_replay((route.topic.group, found.id), from, &order)
