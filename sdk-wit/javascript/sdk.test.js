@@ -39,7 +39,6 @@ test('an output has what changes', () => {
 test('a result of the wrong shape fails the event', () => {
   const cases = [
     ['admit', () => false, /throw a Reject/],
-    ['admit', () => true, /but is true/],
     ['admit', () => ({ total: 1 }), /but has total/],
     ['transform', () => [{ id: 1 }], /but has id/],
     ['transform', () => [{ delay: 5 }], /but has delay/],
@@ -54,6 +53,14 @@ test('a result of the wrong shape fails the event', () => {
   for (const [method, decide, detail] of cases) {
     assert.match(new Harness(plugin(method, decide)).run({}).reject.detail, detail);
   }
+});
+
+test('an admission accepts an event unchanged by returning true or nothing', () => {
+  const [explicit, implicit] = [true, undefined].map((result) =>
+    new Harness(plugin('admit', () => result)).run({ data: 1 }),
+  );
+  assert.equal(explicit.reject, undefined);
+  assert.deepEqual(explicit, implicit);
 });
 
 test('data can be bytes', () => {

@@ -101,7 +101,7 @@ function requested(method, names) {
 }
 
 function admitted(changed, mediaType) {
-  if (changed == null) return null;
+  if (changed == null || changed === true) return null;
   const what = 'the result of admit (throw a Reject to refuse an event)';
   return change(fields(changed, ['data', 'attributes'], what), mediaType);
 }

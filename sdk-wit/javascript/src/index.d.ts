@@ -120,7 +120,7 @@ export interface Stateful extends Plugin {
 
 /** Checks an event before a topic takes it in; answers how it is changed, or nothing. */
 export interface Admission extends Plugin {
-  admit(event: Event): Change | undefined | void;
+  admit(event: Event): Change | true | undefined | void;
 }
 
 /** What a module of a plugin exports as `default`. */
