@@ -40,6 +40,9 @@ pub(crate) struct LinkConfig {
     /// Inbound: pull only while local consumers wait
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     on_demand: Option<bool>,
+    /// Inbound: let a full drop_oldest queue drop its oldest messages, instead of waiting
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    drop_oldest: Option<bool>,
     /// Inbound: how long a second delivery is recognized [default: 3600]
     #[arg(long, value_name = "S")]
     deduplication_seconds: Option<u64>,
@@ -139,6 +142,7 @@ impl Resource for LinkConfig {
             "on_failure",
             "start",
             "on_demand",
+            "drop_oldest",
             "deduplication_seconds",
             "dead_letter",
             "max_per_second",
@@ -186,6 +190,7 @@ impl Resource for LinkConfig {
             .with("on_failure", self.on_failure)
             .with("start", self.start.as_ref())
             .with("on_demand", self.on_demand)
+            .with("drop_oldest", self.drop_oldest)
             .with("deduplication_seconds", self.deduplication_seconds)
             .with("dead_letter", self.dead_letter.as_ref())
             .with("max_per_second", self.max_per_second)

@@ -17,6 +17,8 @@ impl Plain for LinkConfig {
 
     fn following(mut self, before: Option<&Self>) -> Self {
         self.remote.inherit(before.map(|it| &it.remote));
+        // A program that predates the setting must not reset it.
+        self.drop_oldest = self.drop_oldest.or(before.and_then(|it| it.drop_oldest));
         self
     }
 

@@ -3,7 +3,7 @@
 //! The records of both ends are deduplication rows, so they move with their topic or queue.
 
 use millrace_model::config::link::{Mark, Progress};
-use millrace_model::log::command::{Confirm, Pull, Transfer, Transferred};
+use millrace_model::log::command::{Confirm, Pull, PullKind, Transfer, Transferred};
 use millrace_model::log::query::States;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
@@ -87,8 +87,8 @@ impl Machine<dyn Tables> {
         // The other clock may be ahead.
         arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.at));
         arrival.letter = origin.letter;
-        arrival.is_repair = true;
-        if pull.is_rejected {
+        arrival.is_repair = pull.kind != PullKind::Dropping;
+        if pull.kind == PullKind::Rejected {
             arrival.how = Entrance::DeadLetter;
         }
     }

@@ -20,7 +20,9 @@ use crate::config::subscription::{
 use crate::filter::FilterConfig;
 use crate::jobs::cursor::{Run, Start};
 use crate::problem::out_of_range;
-use crate::{Account, Labels, Name, Problem, QueueConfig, SubscriptionConfig, limit};
+use crate::{
+    Account, Feature, FormatVersion, Labels, Name, Problem, QueueConfig, SubscriptionConfig, limit,
+};
 
 /// The prefix that turns an outbound link's name into that of its subscription and its buffer.
 pub const PREFIX: &str = "link.";
@@ -52,6 +54,10 @@ pub struct LinkConfig {
     /// Inbound: pulls only while consumers wait on the empty local queue.
     #[serde(default)]
     pub on_demand: bool,
+    /// Inbound: whether a full `drop_oldest` queue drops its oldest messages for pulled ones.
+    /// Otherwise the link waits. Default: the link's present value, or false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drop_oldest: Option<bool>,
     /// Inbound: how long a second delivery of a message is recognized, in seconds. Default: 3,600.
     #[serde(
         default,
@@ -154,6 +160,13 @@ impl LinkConfig {
             .chain([self.local.as_ref()])
     }
 
+    /// Whether a full `drop_oldest` queue drops messages for this link, in a cluster of `format`.
+    /// Before format 3 it always does.
+    #[must_use]
+    pub fn drops_oldest(&self, format: FormatVersion) -> bool {
+        self.drop_oldest == Some(true) || !format.has(Feature::AccountableLinks)
+    }
+
     /// The deduplication window, in milliseconds.
     #[must_use]
     pub fn window_ms(&self) -> u64 {
@@ -215,6 +228,11 @@ impl LinkConfig {
             (
                 self.on_demand && !(is_inbound && is_queue),
                 "/on_demand",
+                "requires an inbound link into a queue",
+            ),
+            (
+                self.drop_oldest == Some(true) && !(is_inbound && is_queue),
+                "/drop_oldest",
                 "requires an inbound link into a queue",
             ),
             (

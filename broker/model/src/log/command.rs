@@ -38,7 +38,7 @@ pub use cursor::{Advance, Migrate, Replay, SetState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::Keyed;
-pub use link::{Confirm, ConfirmWithTally, Pull, PullOrigin, Transfer, Transferred};
+pub use link::{Confirm, ConfirmWithTally, Pull, PullKind, PullOrigin, Transfer, Transferred};
 pub use moving::{Moved, MovedAcked, Part, QueueDeparture, QueueHistory, StoredResult, TakeOver};
 pub use paired::Paired;
 pub use parked::{Discard, RedriveParked, Replanned, TimerChanges};

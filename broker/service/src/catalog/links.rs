@@ -69,6 +69,9 @@ impl NamedResource for Link {
             let what = "`endpoint` or `credentials_expire_at`";
             check_feature(catalog, Feature::AccountableLinks, what)?;
         }
+        if config.drop_oldest.is_some() {
+            check_feature(catalog, Feature::DroppingLinks, "`drop_oldest`")?;
+        }
         let before = before.map(|it| &it.remote);
         ServiceError::check(Vec::from_iter(config.remote.missing_credentials(before)))?;
         let Some(parts) = config.parts(change.name) else {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::Transferred;
-use millrace_model::log::command::{EventOptions, Send};
+use millrace_model::log::command::{EventOptions, PullKind, Send};
 use millrace_model::{DeduplicationKey, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp};
 use tracing::Instrument as _;
 
@@ -101,7 +101,9 @@ impl Messaging<'_> {
         }
         let events = events.into_iter().enumerate();
         let events = events.map(|(at, event)| match Origin::pulls(origin) {
-            Some(pulls) if pulls.is_rejected || pulls.is_redrive => event?.taken(usize::MAX),
+            Some(pulls) if pulls.kind == PullKind::Rejected || pulls.is_redrive => {
+                event?.taken(usize::MAX)
+            }
             Some(_) => event?.fits(config.kind)?.taken(config.event_bytes_max()),
             None if stored.contains(&at) => event?.taken(usize::MAX),
             None => judge(event?),

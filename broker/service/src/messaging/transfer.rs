@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use millrace_model::config::link::BatchHead;
 use millrace_model::log::command::{
-    EventDeduplication, EventOptions, Paired, Publish, Pull, PullOrigin, Transfer, Transferred,
+    EventDeduplication, EventOptions, Paired, Publish, Pull, PullKind, PullOrigin, Transfer,
+    Transferred,
 };
 use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestamp};
 
@@ -25,8 +26,8 @@ pub(crate) enum Origin {
 pub(crate) struct Pulls {
     /// See [`Pull::link`].
     pub(crate) link: Option<u64>,
-    /// See [`Pull::is_rejected`].
-    pub(crate) is_rejected: bool,
+    /// See [`Pull::kind`].
+    pub(crate) kind: PullKind,
     /// Whether they are dead letters on their way back, which a queue takes at any size.
     pub(crate) is_redrive: bool,
     pub(crate) items: Vec<PulledItem>,
@@ -81,7 +82,7 @@ impl Origin {
             (Self::Pulled(pulls), events) if context.format().has(Feature::AccountableLinks) => {
                 Command::Pull(Box::new(Pull {
                     link: pulls.link,
-                    is_rejected: pulls.is_rejected,
+                    kind: pulls.kind,
                     origins: indexes.map(|at| pulls.items[at].origin.clone()).collect(),
                     events,
                 }))

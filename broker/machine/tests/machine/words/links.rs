@@ -1,8 +1,10 @@
 //! The lines of links. A send or publish with `after=` is a batch of stream 1. A send with
-//! `rejected=` has pulled messages (0) or dead letters (1).
+//! `rejected=` has pulled messages (0) or dead letters (1); `dropping=1` makes them count as new.
 
 use millrace_model::config::link::{BatchHead, ClusterTag, Progress};
-use millrace_model::log::command::{CatalogCommand, Confirm, Pull, Transfer, Transferred};
+use millrace_model::log::command::{
+    CatalogCommand, Confirm, Pull, PullKind, Transfer, Transferred,
+};
 use millrace_model::{Command, QueueId};
 
 use super::Line;
@@ -39,7 +41,11 @@ pub(super) fn wrap(line: &Line<'_>, command: Command) -> Command {
         (None, Command::Send(send)) if line.number("rejected").is_some() => {
             return Command::Pull(Box::new(Pull {
                 link: Some(7),
-                is_rejected: line.number("rejected") == Some(1),
+                kind: match (line.number("rejected"), line.number("dropping")) {
+                    (Some(1), _) => PullKind::Rejected,
+                    (_, Some(1)) => PullKind::Dropping,
+                    _ => PullKind::Waiting,
+                },
                 origins: Vec::new(),
                 events: Transferred::Send(send),
             }));

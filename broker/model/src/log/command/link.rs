@@ -49,17 +49,29 @@ pub struct Confirm {
 }
 
 /// Stores messages that an inbound link has pulled, or that the destination of a link has rejected.
-/// They were accepted before, so they drop no other message. Otherwise it is like a [`Transfer`].
+/// Apart from its [`PullKind`], it is like a [`Transfer`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
     /// The link whose count of stored events this raises.
     pub link: Option<u64>,
-    /// Whether they are the link's dead letters, which the limits of a queue do not refuse.
-    pub is_rejected: bool,
+    /// What a full queue does with them.
+    pub kind: PullKind,
     /// One for each event of a send.
     pub origins: Vec<PullOrigin>,
     /// The events.
     pub events: Transferred,
+}
+
+/// What a full queue does with the messages of a [`Pull`]. Format 3 has only the first two, as the
+/// booleans false and true, whose encoding is the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PullKind {
+    /// It refuses them, and drops no other message: they can stay where they are.
+    Waiting,
+    /// It takes them beyond its limits, because they are the link's dead letters.
+    Rejected,
+    /// It treats them as new events. Requires [`Feature::DroppingLinks`](crate::Feature).
+    Dropping,
 }
 
 /// The metadata that a message keeps from its source.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Link, Queue};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::PullKind;
 use millrace_model::log::command::Purge;
 use millrace_model::log::query::{EntryState, Peeked, States};
 use millrace_model::{Catalog, Event, Name, Query, Refusal, limit};
@@ -142,7 +143,7 @@ impl Messaging<'_> {
             past: Past::default(),
         };
         let stored = self
-            .store_for(link, (to, None), vec![message], false)
+            .store_for(link, (to, None), vec![message], PullKind::Waiting)
             .await?;
         if let Some(stopped) = stored.stopped {
             return Ok(stopped.is_permanent().then_some(0));

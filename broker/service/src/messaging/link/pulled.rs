@@ -6,7 +6,7 @@ use millrace_model::catalog::{Link, Queue};
 use millrace_model::config::link::{Cause, PREFIX};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::{Destination, DestinationRef};
-use millrace_model::log::command::{EventDeduplication, PullOrigin};
+use millrace_model::log::command::{EventDeduplication, PullKind, PullOrigin};
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::intake::Vacancy;
 use millrace_model::{Account, Catalog, Event, Feature, Name, Query, Refusal, Timestamp, limit};
@@ -66,9 +66,13 @@ impl Messaging<'_> {
         link: &Link,
         messages: Vec<Pulled<'_>>,
     ) -> Result<BatchResult, ServiceError> {
-        let to = link.settings.config.local.as_ref();
-        self.store_for(link, (to, Some(link.id(Account::DEFAULT))), messages, false)
-            .await
+        let config = &link.settings.config;
+        let kind = match config.drop_oldest {
+            Some(true) => PullKind::Dropping,
+            _ => PullKind::Waiting,
+        };
+        let to = (config.local.as_ref(), Some(link.id(Account::DEFAULT)));
+        self.store_for(link, to, messages, kind).await
     }
 
     /// Stores a message that the destination has rejected in the link's dead-letter `queue`. It had
@@ -106,8 +110,13 @@ impl Messaging<'_> {
             DestinationRef::Queue(queue),
             Some(link.id(Account::DEFAULT)),
         );
-        self.store_for(link, to, vec![Pulled { id, event, past }], true)
-            .await
+        self.store_for(
+            link,
+            to,
+            vec![Pulled { id, event, past }],
+            PullKind::Rejected,
+        )
+        .await
     }
 
     pub(super) async fn store_for(
@@ -115,7 +124,7 @@ impl Messaging<'_> {
         link: &Link,
         (to, counted_for): (DestinationRef<'_>, Option<u64>),
         messages: Vec<Pulled<'_>>,
-        is_rejected: bool,
+        kind: PullKind,
     ) -> Result<BatchResult, ServiceError> {
         let (DestinationRef::Queue(name) | DestinationRef::Topic(name)) = to;
         self.check_storage_in(name.account().unwrap_or_default())?;
@@ -130,9 +139,9 @@ impl Messaging<'_> {
                 .zip(past.sent_at)
                 .map(|(it, at)| kept_from(it.settings.config.retention_seconds, at, now));
             let ttl = shared.and_then(|it| it.settings.config.ttl_seconds);
-            let letter = past.letter.map(|letter| match is_rejected {
-                true => letter,
-                false => adopted(&catalog, name, letter),
+            let letter = past.letter.map(|letter| match kind {
+                PullKind::Rejected => letter,
+                PullKind::Waiting | PullKind::Dropping => adopted(&catalog, name, letter),
             });
             let item = PulledItem {
                 once: EventDeduplication {
@@ -154,7 +163,7 @@ impl Messaging<'_> {
         let (items, events) = messages.into_iter().map(item).unzip();
         let origin = Origin::Pulled(Pulls {
             link: counted_for,
-            is_rejected,
+            kind,
             is_redrive: counted_for.is_none(),
             items,
             now,
@@ -175,7 +184,9 @@ impl Messaging<'_> {
         self.check_storage_in(name.account().unwrap_or_default())?;
         let queues = match local {
             Destination::Queue(name) => {
-                Vec::from_iter(catalog.queues.get(name).filter(|it| it.is_bounded()))
+                let may_drop = link.settings.config.drops_oldest(catalog.version);
+                let can_refuse = |it: &&Arc<Queue>| it.is_limited() || it.is_bounded() && !may_drop;
+                Vec::from_iter(catalog.queues.get(name).filter(can_refuse))
             }
             Destination::Topic(name) => refusing_queues(&catalog, name),
         };

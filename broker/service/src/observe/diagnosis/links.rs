@@ -50,7 +50,7 @@ impl Observe<'_> {
         let found = links.iter().zip(counters).flat_map(|(link, counters)| {
             let name = link.name.as_str();
             let found = [
-                self.link_failure(name, &counters),
+                self.link_failure(link, &counters),
                 self.link_expiry(link, &counters),
                 self.link_rejections(scope, link, &counters),
                 self.link_pause(name, &counters),
@@ -100,11 +100,12 @@ impl Observe<'_> {
         }
         let counters = tokio::time::timeout(WAIT_MAX, self.count_links(principal, &links)).await;
         let all = links.iter().zip(counters.unwrap_or_default());
-        all.filter_map(|(link, it)| self.link_failure(link.name.as_str(), &it))
+        all.filter_map(|(link, it)| self.link_failure(link, &it))
             .collect()
     }
 
-    fn link_failure(self, name: &str, counters: &LinkCounters) -> Option<Finding> {
+    fn link_failure(self, link: &Link, counters: &LinkCounters) -> Option<Finding> {
+        let name = link.name.as_str();
         let error = counters
             .error
             .as_ref()
@@ -116,11 +117,27 @@ impl Observe<'_> {
             cause: Some(format!("{}: {detail}", error.code)),
             ..Evidence::default()
         };
-        let fix = format!(
-            "Run `millrace link show {}`. The link retries by itself.",
-            self.arguments(name)
-        );
+        let on = self.arguments(name);
+        let fix = if error.code == "queue_full" && self.could_drop_oldest(link) {
+            format!(
+                "The link waits for space. To drop the oldest messages instead, run \
+                 `millrace link update --drop-oldest=true {on}`."
+            )
+        } else {
+            format!("Run `millrace link show {on}`. The link retries by itself.")
+        };
         Some(finding(Cause::LinkFails, Severity::Warn, text, evidence).with(fix))
+    }
+
+    /// Whether the link waits for a queue that drops its oldest messages for other senders.
+    fn could_drop_oldest(self, link: &Link) -> bool {
+        let (catalog, config) = (self.context.log().catalog(), &link.settings.config);
+        let Destination::Queue(name) = &config.local else {
+            return false;
+        };
+        let queue = catalog.queues.get(name);
+        !config.drops_oldest(catalog.version)
+            && queue.is_some_and(|it| it.is_bounded() && !it.is_limited())
     }
 
     /// The last rejection, as long as dead letters wait.
