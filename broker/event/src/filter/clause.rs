@@ -4,7 +4,7 @@ use std::cell::{OnceCell, RefCell};
 
 use serde_json::{Value, json};
 
-use super::{Budget, Exhausted, Filter, FilterConfig, Places, Scope, Values};
+use super::{Absence, Budget, Exhausted, Filter, FilterConfig, Places, Scope, Values};
 use crate::event::Event;
 use crate::problem;
 
@@ -18,8 +18,8 @@ impl FilterConfig {
     /// The first part of the filter that does not take the event, and what the event has there, in
     /// a sentence; `None` when the filter takes the event.
     #[must_use]
-    pub fn refusal(&self, event: &Event) -> Option<String> {
-        let filter = Filter::compile(self).ok()?;
+    pub fn refusal(&self, event: &Event, absence: Absence) -> Option<String> {
+        let filter = Filter::compile(self).ok()?.with_absence(absence);
         self.find_refusal(&filter, event)
             .unwrap_or_else(|Exhausted| {
                 Some(
@@ -33,6 +33,7 @@ impl FilterConfig {
         let places = Places::of([filter]);
         let view = View {
             scope: self.scope,
+            absence: filter.absence(),
             event,
             places: &places,
             values: OnceCell::new(),
@@ -61,6 +62,7 @@ impl FilterConfig {
 /// An event as one policy sees it. Its data is read once, however many properties the policy has.
 struct View<'e> {
     scope: Option<Scope>,
+    absence: Absence,
     event: &'e Event,
     places: &'e Places,
     values: OnceCell<Values<'e>>,
@@ -111,7 +113,9 @@ impl<'e> View<'e> {
             scope: self.scope,
             ..FilterConfig::default()
         };
-        Filter::compile(&alone).map_or(Ok(false), |filter| self.is_taken_by(&filter))
+        Filter::compile(&alone).map_or(Ok(false), |filter| {
+            self.is_taken_by(&filter.with_absence(self.absence))
+        })
     }
 
     /// The event's value at `path`.
@@ -132,6 +136,7 @@ impl<'e> View<'e> {
     /// A hint for a common mistake: the filter looks at attributes, but the value is in the data.
     fn hint(&self, path: &[&str]) -> &'static str {
         if self.scope == Some(Scope::Message)
+            && self.absence == Absence::Strict
             && self.event.message_attributes().is_empty()
             && self.in_data(path).is_none()
         {
@@ -198,7 +203,7 @@ mod tests {
         };
         let config: FilterConfig = serde_json::from_value(filter).unwrap();
         assert!(config.problems().is_empty());
-        config.refusal(&event)
+        config.refusal(&event, Absence::Strict)
     }
 
     #[test]

@@ -67,6 +67,16 @@ pub enum Scope {
     Message,
 }
 
+/// When `exists: false` matches in a filter on message attributes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Absence {
+    /// Only if the event has another message attribute, as in SNS.
+    #[default]
+    Strict,
+    /// Also if the event has no message attribute at all.
+    Lenient,
+}
+
 impl FilterConfig {
     /// What is wrong with the filter; pointers are into the subscription (`/filter/...`).
     #[must_use]
@@ -88,6 +98,7 @@ impl FilterConfig {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter {
     rule: Rule,
+    absence: Absence,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -117,9 +128,31 @@ impl Filter {
         }
         let rule = compile_rule(config, purpose, &mut problems);
         match rule {
-            Some(rule) if problems.is_empty() => Ok(Self { rule }),
+            Some(rule) if problems.is_empty() => Ok(Self {
+                rule,
+                absence: Absence::default(),
+            }),
             _ => Err(problems),
         }
+    }
+
+    /// The same filter with another rule for missing message attributes.
+    #[must_use]
+    pub fn with_absence(self, absence: Absence) -> Self {
+        Self { absence, ..self }
+    }
+
+    /// The filter's rule for missing message attributes.
+    #[must_use]
+    pub fn absence(&self) -> Absence {
+        self.absence
+    }
+
+    /// Whether an event without message attributes matches under [`Absence::Lenient`] only.
+    #[must_use]
+    pub fn depends_on_absence(&self) -> bool {
+        self.policy(Scope::Message)
+            .is_some_and(Policy::takes_no_values)
     }
 
     /// Whether the filter looks at the event's data.
@@ -163,7 +196,9 @@ impl Filter {
             Rule::Tags(tags) => tags.take(event, budget),
             Rule::Keys(keys) => keys.take(event, budget),
             Rule::Attributes(policy) => policy.takes_attributes(event, budget),
-            Rule::Values(scope, policy) => policy.takes_values(*scope, values().borrow(), budget),
+            Rule::Values(scope, policy) => {
+                policy.takes_values(*scope, self.absence, values().borrow(), budget)
+            }
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::event::{Event, is_attribute_name};
 use crate::filter::budget::{Budget, Cost, Exhausted};
 use crate::filter::condition::{Condition, Leaf, OPERATORS};
 use crate::filter::data::Values;
-use crate::filter::{Scope, invalid, report};
+use crate::filter::{Absence, Scope, invalid, report};
 use crate::limit;
 use crate::problem::{self, Problem};
 
@@ -114,18 +114,25 @@ impl Policy {
     pub(super) fn takes_values(
         &self,
         scope: Scope,
+        absence: Absence,
         values: &Values<'_>,
         budget: &mut Budget,
     ) -> Result<bool, Exhausted> {
         if scope == Scope::Data && values.unread().is_some() {
             return Ok(false);
         }
+        let is_strict = scope == Scope::Message && absence == Absence::Strict;
         let has_any = std::cell::LazyCell::new(|| values.has_message_attributes());
         self.0.holds(&mut |test| {
             let found = values.at(scope, &test.place).iter();
             let holds = test.holds_for(found.map(|(_, leaf)| leaf), budget)?;
-            Ok(holds && (scope != Scope::Message || !test.takes_absence() || *has_any))
+            Ok(holds && (!is_strict || !test.takes_absence() || *has_any))
         })
+    }
+
+    /// Whether the policy holds if none of its properties exists.
+    pub(super) fn takes_no_values(&self) -> bool {
+        self.0.holds(&mut |test| Ok(test.takes_absence())) == Ok(true)
     }
 
     /// Visits the conditions on each property.

@@ -70,6 +70,8 @@ impl Changing<'_> {
         let subscription = Arc::new(Subscription {
             id,
             name: name.clone(),
+            filter_format: (before.as_ref())
+                .and_then(|it| it.filter_format_after(&settings.config)),
             settings,
             deployments,
         });

@@ -41,6 +41,7 @@ use crate::config::plugin::PluginVersion;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
 use crate::document::JsonDocument;
+use crate::filter::Absence;
 use crate::observe::alarm::{self};
 use crate::rollout::deployment::{Deployment, OldState};
 use crate::time::Timestamp;
@@ -155,9 +156,43 @@ pub struct Subscription {
     pub settings: Versioned<SubscriptionConfig>,
     /// The recent changes of its plugin, oldest first. The last one is the current plugin.
     pub deployments: Vec<Deployment>,
+    /// The cluster's format before [`Feature::FilterFormats`], if the subscription had a filter on
+    /// message attributes then. See [`Subscription::filter_format_after`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter_format: Option<FormatVersion>,
 }
 
 impl Subscription {
+    /// What `exists: false` means in its filter, in a cluster of this `format`.
+    #[must_use]
+    pub fn absence(&self, format: FormatVersion) -> Absence {
+        if self
+            .filter_format
+            .unwrap_or(format)
+            .has(Feature::StrictAbsence)
+        {
+            Absence::Strict
+        } else {
+            Absence::Lenient
+        }
+    }
+
+    /// Whether its filter may have been stored under [`Absence::Lenient`], and lost that meaning at
+    /// format 3, which did not record when a filter was stored.
+    #[must_use]
+    pub fn may_have_become_strict(&self, format: FormatVersion) -> bool {
+        let stored_at = self.filter_format.unwrap_or(format);
+        stored_at.has(Feature::StrictAbsence) && !stored_at.has(Feature::FilterFormats)
+    }
+
+    /// Its `filter_format` after a change to `config`. An earlier meaning lasts as long as the
+    /// filter. A mere doubt about the meaning ends with any change.
+    #[must_use]
+    pub fn filter_format_after(&self, config: &SubscriptionConfig) -> Option<FormatVersion> {
+        let is_same = self.settings.config.filter == config.filter;
+        (self.filter_format).filter(|it| is_same && !it.has(Feature::StrictAbsence))
+    }
+
     /// Whether it is asynchronous: it reads the retained events of its topic.
     #[must_use]
     pub fn is_follower(&self) -> bool {

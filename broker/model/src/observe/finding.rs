@@ -176,6 +176,8 @@ pub enum Cause {
     ClockOffset,
     /// A node runs an older release than others.
     VersionsDiffer,
+    /// A filter may match fewer events than when it was set.
+    FilterMayHaveChanged,
     /// An alarm is firing.
     AlarmFires,
     /// The queue is moving to another group.

@@ -4,6 +4,7 @@
 mod alarms;
 mod attention;
 mod cluster;
+mod filters;
 mod findings;
 mod links;
 mod nodes;

@@ -286,7 +286,7 @@ impl Explainer<'_> {
             .and_then(|(filter, event)| {
                 let bytes = event.data.bytes().len();
                 self.bytes_left = self.bytes_left.checked_sub(bytes)?;
-                let refusal = filter.refusal(event);
+                let refusal = filter.refusal(event, subscription.absence(self.catalog.version));
                 has_matched = refusal.is_none();
                 refusal
             });

@@ -6,10 +6,10 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::filter::{Filter, Index, Places};
+use millrace_model::filter::{Absence, Filter, Index, Places};
 use millrace_model::rollout::deployment::Deployment;
 use millrace_model::router::PlanError;
-use millrace_model::{Event, Name, Notification};
+use millrace_model::{Event, FormatVersion, Name, Notification};
 
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
@@ -49,6 +49,8 @@ pub(crate) struct ReadyRoute {
     route: Arc<TopicRoute>,
     /// The revision of the catalog that it was made at.
     revision: Revision,
+    /// The format of that catalog, on which the meaning of a filter can depend.
+    format: FormatVersion,
     /// The subscriptions that run while an event is published.
     pub(crate) subscriptions: Vec<Ready>,
     /// The subscriptions that read the topic's retained events.
@@ -91,7 +93,7 @@ impl Routes {
             return self.get_or_make(shared, route, catalog);
         }
         let known = self.known(route.topic.id);
-        if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.route, route)) {
+        if let Some(known) = known.filter(|known| known.is_for(route, catalog)) {
             return Ok(known);
         }
         let (account, _) = millrace_model::Account::split(route.topic.name.as_str());
@@ -147,7 +149,7 @@ impl Routes {
     ) -> Result<Arc<ReadyRoute>, PlanError> {
         let known = self.known(route.topic.id);
         if let Some(known) = &known
-            && Arc::ptr_eq(&known.route, route)
+            && known.is_for(route, catalog)
         {
             return Ok(Arc::clone(known));
         }
@@ -202,15 +204,16 @@ impl ReadyRoute {
             admission: ReadyAdmission::of(shared, &route.topic, catalog, admission)?,
             seen,
             arrivals: tallies.arrivals(route.topic.id),
-            ..Self::of(route, catalog.revision, subscriptions)
+            ..Self::of(route, catalog, subscriptions)
         })
     }
 
-    fn of(route: &Arc<TopicRoute>, revision: Revision, subscriptions: Vec<Ready>) -> Self {
+    fn of(route: &Arc<TopicRoute>, catalog: &Catalog, subscriptions: Vec<Ready>) -> Self {
         let filters = subscriptions.iter().map(|one| one.filter.as_deref());
         Self {
             route: Arc::clone(route),
-            revision,
+            revision: catalog.revision,
+            format: catalog.version,
             all: (0..subscriptions.len()).collect(),
             places: Places::of(filters.clone().flatten()),
             index: Index::new(filters),
@@ -221,6 +224,10 @@ impl ReadyRoute {
             followers: Vec::new(),
             subscriptions,
         }
+    }
+
+    fn is_for(&self, route: &Arc<TopicRoute>, catalog: &Catalog) -> bool {
+        Arc::ptr_eq(&self.route, route) && self.format == catalog.version
     }
 
     fn binds_plugins(&self) -> bool {
@@ -251,7 +258,7 @@ impl ReadyRoute {
         let before = self.find(subscription);
         let (topic, route) = (self.topic(), Some(&*self.route));
         let ready = Ready::new(shared, topic, route, subscription, catalog, before)?;
-        Ok(Self::of(&self.route, catalog.revision, vec![ready]))
+        Ok(Self::of(&self.route, catalog, vec![ready]))
     }
 
     /// As `with_only`, for a subscription that reads retained events. Its decisions are counted.
@@ -284,7 +291,7 @@ impl ReadyRoute {
     ) -> Result<Self, PlanError> {
         let topic = &route.topic.name;
         let ready = Ready::new(shared, topic, None, subscription, catalog, None)?;
-        Ok(Self::of(route, catalog.revision, vec![ready]))
+        Ok(Self::of(route, catalog, vec![ready]))
     }
 
     /// The ready form of exactly this subscription, at exactly this version.
@@ -319,10 +326,15 @@ impl Ready {
     ) -> Result<Self, PlanError> {
         let config = &subscription.settings.config;
         let targets = Targets::of(config, topic, catalog);
+        let absence = subscription.absence(catalog.version);
         if let Some(before) = before {
+            let filter = match &before.filter {
+                Some(it) if it.absence() != absence => filter(subscription, absence)?,
+                same => same.clone(),
+            };
             return Ok(Self {
                 subscription: Arc::clone(subscription),
-                filter: before.filter.clone(),
+                filter,
                 targets,
                 chain: before.chain.clone(),
                 canary: before.canary.clone(),
@@ -357,7 +369,7 @@ impl Ready {
         let (chain, canary) = (chain.transpose()?, canary.transpose()?);
         Ok(Self {
             subscription: Arc::clone(subscription),
-            filter: filter(subscription)?,
+            filter: filter(subscription, absence)?,
             comparison: comparison(subscription, chain.as_ref(), canary.as_ref()),
             chain,
             canary,
@@ -407,7 +419,7 @@ impl Ready {
     }
 }
 
-fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError> {
+fn filter(subscription: &Subscription, absence: Absence) -> Result<Option<Arc<Filter>>, PlanError> {
     let Some(config) = &subscription.settings.config.filter else {
         return Ok(None);
     };
@@ -419,7 +431,7 @@ fn filter(subscription: &Subscription) -> Result<Option<Arc<Filter>>, PlanError>
         ))
     };
     Filter::compile(config)
-        .map(|filter| Some(Arc::new(filter)))
+        .map(|filter| Some(Arc::new(filter.with_absence(absence))))
         .map_err(bad)
 }
 

@@ -199,6 +199,7 @@ impl World {
             name: name(subscription),
             settings: versioned(revision, config),
             deployments: Vec::new(),
+            filter_format: None,
         };
         let route = self.catalog.topics.remove(&name(topic));
         let mut route = route.map_or_else(|| new_route(topic, number), |route| (*route).clone());

@@ -76,10 +76,11 @@ impl Observe<'_> {
             self.examine_links(scope),
         );
         let mut unexamined = 0;
-        for (found, left) in <[Examined; 3]>::from(parts)
-            .into_iter()
-            .chain([self.examine_topics(scope), self.examine_webhooks(scope)])
-        {
+        for (found, left) in <[Examined; 3]>::from(parts).into_iter().chain([
+            self.examine_topics(scope),
+            self.examine_webhooks(scope),
+            self.examine_filters(scope),
+        ]) {
             findings.extend(found);
             unexamined += left;
         }

@@ -54,6 +54,10 @@ export const findings: Record<Cause, Words> = {
   }),
   subscription_blocked: (it) => ({ title: 'Blocked', why: it.cause ?? '' }),
   subscription_slowed: (it) => ({ title: 'Slowed', why: it.cause ?? '' }),
+  filter_may_have_changed: () => ({
+    title: 'The filter may have changed its meaning',
+    why: 'Its "exists: false" does not match events without any message attribute. If it was set before release 0.3.0, it did until that upgrade.',
+  }),
   subscription_paused: (it) => ({
     title: 'Paused',
     why: `${some(it.messages ?? 0, 'event')} waiting.`,

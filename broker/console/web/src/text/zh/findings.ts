@@ -47,6 +47,10 @@ export const findings: Record<Cause, Words> = {
   }),
   subscription_blocked: (it) => ({ title: '受阻', why: it.cause ?? '' }),
   subscription_slowed: (it) => ({ title: '变慢', why: it.cause ?? '' }),
+  filter_may_have_changed: () => ({
+    title: '过滤器的含义可能已改变',
+    why: '其中的 "exists: false" 不匹配没有任何消息属性的事件。若过滤器设置于 0.3.0 版本之前，则在该次升级前它是匹配的。',
+  }),
   subscription_paused: (it) => ({ title: '已暂停', why: `${count(it)} 个事件在等待。` }),
   publishes_refused: (it) => ({
     title: '发布被拒绝',
