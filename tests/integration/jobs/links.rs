@@ -2,6 +2,7 @@
 
 mod conservation;
 mod consumer;
+mod dropping;
 mod inbound;
 mod outbound;
 mod resource;
@@ -29,7 +30,17 @@ struct Site {
 
 impl Site {
     fn start() -> Self {
-        let broker = three_groups();
+        Self::of(three_groups())
+    }
+
+    fn start_with(prepare: impl FnOnce(&mut Broker)) -> Self {
+        let mut broker = Broker::idle(&FLAGS);
+        prepare(&mut broker);
+        broker.restart();
+        Self::of(broker)
+    }
+
+    fn of(broker: Broker) -> Self {
         let client = broker.client();
         topic(&client, "t");
         queue(&client, "q");

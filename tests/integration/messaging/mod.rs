@@ -5,6 +5,7 @@ pub(crate) mod batches;
 pub(crate) mod deletions;
 pub(crate) mod events;
 pub(crate) mod fidelity;
+pub(crate) mod filter_upgrades;
 pub(crate) mod filters;
 pub(crate) mod flow_control;
 pub(crate) mod idempotency;

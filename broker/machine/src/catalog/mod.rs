@@ -23,6 +23,7 @@ mod subscription;
 mod topic;
 mod topic_move;
 mod trail;
+mod upgrade;
 mod user;
 pub(crate) mod version;
 

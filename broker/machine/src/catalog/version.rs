@@ -29,9 +29,10 @@ impl Changing<'_> {
         if to > self.catalog.version {
             write(self.tables, to)?;
             let catalog = Arc::make_mut(self.catalog);
-            catalog.version = to;
+            let from = std::mem::replace(&mut catalog.version, to);
             // A format can bring built-in alarms.
             catalog.alarms = super::alarm::open(self.tables, &catalog.accounts, to)?;
+            self.upgrade_from(from);
         }
         Ok(Outcome::Adopted(self.state.revision))
     }

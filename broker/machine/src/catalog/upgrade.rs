@@ -1,0 +1,76 @@
+//! Keeps the behaviour of existing resources when a new format changes a default.
+//!
+//! This runs in the log entry that raises the version, so its effect is part of the new format.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::Subscription;
+use millrace_model::config::link::Direction;
+use millrace_model::config::subscription::Destination;
+use millrace_model::filter::Scope;
+use millrace_model::log::command::Expect;
+use millrace_model::{Feature, FormatVersion, base::row};
+
+use super::Changing;
+use crate::keys;
+
+impl Changing<'_> {
+    /// Adapts the resources that were stored at format `from` to the catalog's new format.
+    pub(super) fn upgrade_from(&mut self, from: FormatVersion) {
+        if self.catalog.has(Feature::FilterFormats) && !from.has(Feature::FilterFormats) {
+            self.record_filter_formats(from);
+        }
+        if self.catalog.has(Feature::DroppingLinks) && !from.has(Feature::AccountableLinks) {
+            self.keep_links_dropping();
+        }
+    }
+
+    /// The filters keep their meaning, so the subscriptions keep their versions.
+    fn record_filter_formats(&mut self, from: FormatVersion) {
+        let recorded = |subscription: &Subscription| {
+            let filter = subscription.settings.config.filter.as_ref()?;
+            (filter.scope == Some(Scope::Message)).then(|| Subscription {
+                filter_format: Some(from),
+                ..subscription.clone()
+            })
+        };
+        let before = Arc::clone(self.catalog);
+        for (topic, route) in &before.topics {
+            for own in route.subscriptions.values().filter_map(|it| recorded(it)) {
+                let key = keys::subscription(route.topic.id, own.id);
+                self.tables.put(&key, row::encode_json(&own));
+                self.change_route(topic, |subscriptions| {
+                    subscriptions.insert(own.name.clone(), Arc::new(own));
+                });
+            }
+        }
+        // Explanations judge past events by the filters of that time.
+        for (number, former) in &before.former {
+            let Some(subscription) = recorded(&former.subscription) else {
+                continue;
+            };
+            let mut former = Arc::unwrap_or_clone(Arc::clone(former));
+            former.subscription = subscription;
+            self.tables
+                .put(&keys::former(*number), row::encode_json(&former));
+            Arc::make_mut(self.catalog)
+                .former
+                .insert(*number, Arc::new(former));
+        }
+    }
+
+    /// Before format 3, a pulled message counted as a new event.
+    fn keep_links_dropping(&mut self) {
+        let before = Arc::clone(self.catalog);
+        for link in before.links.values() {
+            let mut config = link.settings.config.clone();
+            if config.direction == Direction::Inbound
+                && matches!(config.local, Destination::Queue(_))
+            {
+                config.drop_oldest = Some(true);
+                let put = self.put_named(link.name.clone(), config, Expect::Any);
+                put.expect("a stored link refers only to resources that exist");
+            }
+        }
+    }
+}
