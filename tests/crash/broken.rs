@@ -1,7 +1,7 @@
 //! Disks that fail: a sync or a write of one node gives EIO. The node ends, and never counts what
 //! it could not sync.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use millrace_tests::{Cluster, Setting};
@@ -72,7 +72,7 @@ fn fails(fault: &'static str, what: &str, is_leader: bool) {
 /// library would never see these writes.
 fn inject(pid: u32, what: &str) -> Child {
     let (traced, failing) = (format!("trace={what}"), format!("inject={what}:error=EIO"));
-    let mut strace = Command::new("strace");
+    let mut strace = millrace_tests::command("strace");
     strace.args(["-f", "-e", &traced, "-e", &failing, "-p", &pid.to_string()]);
     let strace = strace.stderr(Stdio::null());
     strace.spawn().expect("strace is installed")

@@ -1,7 +1,7 @@
 //! The watch of the machine itself: one that saw a loss wherever a broker is slow would excuse
 //! everything.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use millrace_tests::{Machine, machine_parts};
@@ -114,7 +114,7 @@ struct Busy(Vec<Child>);
 /// Computes for somewhat longer than that.
 fn busy(how: &[&str]) -> Child {
     let until = "timeout 1.2 sh -c 'while :; do :; done'";
-    let mut command = Command::new(how[0]);
+    let mut command = millrace_tests::command(how[0]);
     let spawned = command
         .args(&how[1..])
         .arg(until)

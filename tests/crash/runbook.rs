@@ -87,7 +87,7 @@ impl Runbook {
                 .fold(line.to_owned(), |line, (name, address)| {
                     line.replace(name, address)
                 });
-            let mut command = Command::new("sh");
+            let mut command = millrace_tests::command("sh");
             command
                 .args(["-c", &format!("exec \"$0\" {line}")])
                 .arg(millrace())

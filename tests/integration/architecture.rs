@@ -1,6 +1,7 @@
 //! Checks the structural rules of `CONTRIBUTING.md` that no lint covers.
 
 mod cycles;
+mod environment;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -19,6 +19,16 @@ from . import delay
 HOST = "127.0.0.1"
 
 
+def environment() -> dict[str, str]:
+    """That of the file `variables`, except that measured brokers see the real cores and disk."""
+    found = {}
+    for line in Path(__file__).with_name("variables").read_text().splitlines():
+        name, is_set, value = line.partition("=")
+        if not name.startswith(("#", "MILLRACE_TEST_")) and (is_set or name in os.environ):
+            found[name] = value if is_set else os.environ[name]
+    return found
+
+
 class Broker:
     """A process that `stack` kills on exit. Without `data`, it gets a temporary directory."""
 
@@ -28,7 +38,9 @@ class Broker:
         self.port, self.peer, self.ca = port, "", ""
         self.data = data or stack.enter_context(tempfile.TemporaryDirectory())
         command = [*program, "serve", "--data", self.data, "--listen", f"{HOST}:{port}", *flags]
-        self.process = stack.enter_context(Popen(command, stdout=DEVNULL, stderr=DEVNULL))
+        self.process = stack.enter_context(
+            Popen(command, stdout=DEVNULL, stderr=DEVNULL, env=environment())
+        )
         stack.callback(self.process.kill)
 
     def connect(self) -> HTTPConnection:
@@ -44,7 +56,8 @@ class Broker:
     def bench(self, command: Sequence[str]) -> Any:
         """Runs a `millrace bench` command against this broker, and returns its report."""
         server = f"http://{HOST}:{self.port}"
-        return json.loads(check_output([*command, "--server", server, "--output=json"]))
+        command = [*command, "--server", server, "--output=json"]
+        return json.loads(check_output(command, env=environment()))
 
     def cpu_seconds(self) -> float:
         """User and system time: fields 14 and 15 of `stat` in proc(5)."""

@@ -5,7 +5,6 @@
 use std::alloc::System;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -153,7 +152,7 @@ fn the_main_loads_stay_below_their_ceilings() {
     let Ok(data) = env::var(DATA_VARIABLE) else {
         // Other tests must not run in the same process.
         let folder = tempfile::tempdir().unwrap();
-        let mut command = Command::new(env::current_exe().unwrap());
+        let mut command = millrace_tests::command(env::current_exe().unwrap());
         let output = command
             .args(["allocations::", "--nocapture"])
             .env(DATA_VARIABLE, folder.path())

@@ -95,7 +95,7 @@ enum ConfigCommand {
 /// exit code: 0 fine, 1 failed, 2 usage.
 pub(crate) fn run() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
-    match read(&words) {
+    match read(definition(), &words) {
         Ok(cli) => dispatch(cli.command).unwrap_or_else(|error| failure::report(&error, code::fix)),
         Err(error) => {
             // What cannot be printed cannot be reported either.
@@ -109,8 +109,7 @@ pub(crate) fn run() -> ExitCode {
 ///
 /// # Errors
 /// The help that was asked for, or what is wrong, with the right word where we know it.
-fn read(words: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut command = definition();
+fn read(mut command: clap::Command, words: &[OsString]) -> Result<Cli, clap::Error> {
     let words = &early::behind_the_command(&command, words);
     let matches = command.try_get_matches_from_mut(words);
     let notes = matches.iter().flat_map(|it| ignored::notes(&command, it));
@@ -123,6 +122,13 @@ fn read(words: &[OsString]) -> Result<Cli, clap::Error> {
 /// The definition of the command line.
 fn definition() -> clap::Command {
     help::grouped(Cli::command()).max_term_width(HELP_COLUMNS_MAX)
+}
+
+/// For tests that parse a command line: the host's variables have no effect on it.
+#[cfg(test)]
+fn without_variables(command: clap::Command) -> clap::Command {
+    let command = command.mut_args(|it| it.env(None));
+    command.mut_subcommands(without_variables)
 }
 
 /// Longest line of a help text, in characters: longer ones are hard to read, also in a wide window.

@@ -19,6 +19,7 @@ mod permissions;
 mod runtime;
 mod secret;
 mod serve;
+mod test_host;
 
 use std::process::ExitCode;
 

@@ -5,6 +5,8 @@ use std::num::NonZero;
 
 use tokio::runtime::{Builder, Runtime};
 
+use crate::test_host;
+
 /// Starts the runtime of `serve`, and of the floor server that `bench` measures the broker against:
 /// so many workers, or one for each core but one.
 ///
@@ -25,6 +27,11 @@ pub(crate) fn start(threads: Option<usize>) -> io::Result<Runtime> {
 
 /// The number of request threads, given the setting `threads`.
 pub(crate) fn workers(threads: Option<usize>) -> usize {
+    threads.unwrap_or((cores() - 1).max(1))
+}
+
+/// The number of cores that the broker may use, at least 1.
+pub(crate) fn cores() -> usize {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    threads.unwrap_or((cores - 1).max(1))
+    test_host::cores_max().map_or(cores, |max| max.clamp(1, cores))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, cli, eventually};
+use millrace_tests::{Broker, TmpDisk, cli, eventually};
 use serde_json::json;
 
 use crate::scene::{counter, queue, send};
@@ -37,9 +37,10 @@ fn a_draining_node_is_not_ready_but_serves_until_the_time_ends_or_a_second_signa
 }
 
 #[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn data_on_tmpfs_is_named_by_the_log_and_the_doctor() {
-    let data = tempfile::tempdir_in("/dev/shm").unwrap();
-    let broker = Broker::start_in(data.path());
+    let disk = TmpDisk::mount(512);
+    let broker = Broker::start_in(&disk.path().join("data"));
     let log = broker.log();
     assert!(log.contains("the data directory is on tmpfs"), "{log}");
     let findings = cli("doctor").server(broker.url()).run().stdout;

@@ -56,7 +56,7 @@ impl Proxy {
              http {{ access_log off; {temporary}\n{http} }}"
         );
         fs::write(folder.join("nginx.conf"), config).unwrap();
-        let mut nginx = Command::new("nginx");
+        let mut nginx = millrace_tests::command("nginx");
         nginx.args(["-e", "stderr", "-c", &format!("{at}/nginx.conf")]);
         let mut nginx = Process(nginx.spawn().expect("nginx can be run"));
         eventually("nginx listens", Duration::from_secs(60), || {
@@ -70,7 +70,7 @@ impl Proxy {
     }
 
     fn curl(&self, path: &str, arguments: &[&str]) -> Command {
-        let mut curl = Command::new("curl");
+        let mut curl = millrace_tests::command("curl");
         curl.current_dir(&self.folder);
         curl.args(["-sS", "--noproxy", "*", "--max-time", "120"]);
         curl.args(["--unix-socket", "socket", "--cacert", "certificate.pem"]);

@@ -11,7 +11,7 @@ use crate::scene::{TOKEN, file_of_tokens, guarded};
 /// Runs a command of whoever lives in `home`, with `input` in a pipe: its exit code, and all that
 /// it prints.
 fn run(home: &Path, line: &str, input: &str) -> (i32, String) {
-    let command = cli(line).env_clear().env("HOME", home);
+    let command = cli(line).env("HOME", home);
     let finished = command.input(input.as_bytes()).run();
     (finished.code.unwrap(), finished.text())
 }

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Barrier;
 use std::time::{Duration, SystemTime};
 
@@ -195,7 +195,7 @@ fn claims_of_a_token_say_what_its_owner_may_do() {
 /// Serves `keys.json` as the API server of Kubernetes does: only with the right token and media
 /// type. `openssl` does the TLS, at the socket `tls` of the folder.
 fn serve_keys(provider: &Provider<'_>) -> Child {
-    let mut server = Command::new("openssl")
+    let mut server = millrace_tests::command("openssl")
         .args("s_server -quiet -unix tls -cert server.pem -key server.key".split(' '))
         .current_dir(provider.0)
         .stdin(Stdio::piped())

@@ -117,11 +117,7 @@ fn curl_speaks_http_2_without_tls() {
 #[ignore = "needs curl; run by tests/run integration"]
 fn the_commands_trust_a_certificate_by_its_file() {
     let broker = secured();
-    let create = || {
-        cli("queue create q")
-            .server(broker.url())
-            .env_remove("MILLRACE_CA")
-    };
+    let create = || cli("queue create q").server(broker.url());
     let text = create().run().failed();
     assert!(text.contains("--ca "), "{text}");
     let file = broker.data().join("tls/certificate.pem");

@@ -146,7 +146,6 @@ fn the_commands_read_a_token_and_a_new_one_is_good_without_a_restart() {
     let broker = guarded(&file);
     let list = |variable: &str, value: &str| {
         let command = cli("queue list").server(broker.url());
-        let command = command.env_remove("MILLRACE_TOKEN_FILE");
         command.env(variable, value).run()
     };
     list("MILLRACE_TOKEN", TOKEN).ok();

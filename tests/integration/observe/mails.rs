@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::thread;
 use std::time::Duration;
 
@@ -115,7 +115,7 @@ fn tls_server([certificate, key]: &[PathBuf; 2]) -> (Child, u16) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         listener.local_addr().expect("its address").port()
     };
-    let server = Command::new("openssl")
+    let server = millrace_tests::command("openssl")
         .args([
             "s_server",
             "-quiet",

@@ -5,7 +5,9 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Cli, Client, Cluster, cli, closed_address};
+use millrace_tests::{
+    Broker, Cli, Client, Cluster, IDEAL_DISK, LoopDisk, cli, closed_address, eventually,
+};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, queue_with, send};
@@ -19,8 +21,6 @@ fn findings(words: &[&str], url: &str) -> (Vec<String>, bool) {
     });
     let findings = told["findings"].as_array().expect("a list").iter();
     let codes = findings.map(|finding| finding["code"].as_str().expect("a code").to_owned());
-    // This one depends on where the machine has its temporary directory.
-    let codes = codes.filter(|code| code != "data_ephemeral");
     (codes.collect(), output.code == Some(1))
 }
 
@@ -40,6 +40,30 @@ fn the_doctor_finds_what_is_wrong_and_nothing_else() {
     let away = ["--node", &away];
     let (codes, _) = findings(&away, broker.url());
     assert_eq!(codes, ["node_silent", "full"]);
+}
+
+/// Other tests run on the host's disk, and rely on this to expect no finding.
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn a_nearly_full_disk_is_a_finding_unless_the_harness_hides_it() {
+    let disk = LoopDisk::make(32 << 10);
+    let ballast = Cli::program("fallocate").line("--length 28G ballast");
+    ballast.dir(disk.path()).ok();
+    let mut broker = Broker::start_in(&disk.path().join("data"));
+    eventually("the finding", Duration::from_secs(60), || {
+        findings(&[], broker.url()).0.contains(&"placement".into())
+    });
+    broker.kill();
+    broker.set(IDEAL_DISK, "1");
+    broker.restart();
+    let client = broker.client();
+    let metrics = client.get("/metrics").with(200).text();
+    assert!(
+        metrics.contains("\nmillrace_disk_free_ratio 1.0\n"),
+        "{metrics}"
+    );
+    let plan = client.get("/v1/cluster/plan").with(200).json();
+    assert_eq!(plan["warnings"], json!([]), "{plan}");
 }
 
 /// The node that is left can be asked, and tells who is missing.

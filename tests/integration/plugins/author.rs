@@ -26,7 +26,8 @@ fn shell(dir: &Path, line: &str) -> Finished {
     let binary = millrace();
     let folder = binary.parent().expect("a folder").display();
     let bash = Cli::program("bash").args(["-c", &format!("PATH={folder}:$PATH; {line}")]);
-    bash.arg(repository().join("plugins/build")).dir(dir).run()
+    let bash = bash.arg(repository().join("plugins/build")).dir(dir);
+    bash.with_toolchains().run()
 }
 
 fn typed(dir: &Path, line: &str) -> Finished {

@@ -1,7 +1,7 @@
 //! A guarded version runs beside the current one, and is rolled back or promoted automatically.
 
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
 
 use millrace_tests::{Broker, Client, awaited, eventually};
@@ -181,7 +181,7 @@ impl Follower {
     /// Waits for the name and the data of the first event.
     pub(crate) fn start(url: &str) -> Self {
         let accept = "accept: text/event-stream";
-        let mut curl = Command::new("curl");
+        let mut curl = millrace_tests::command("curl");
         curl.args(["-sN", "--max-time", "60", "-H", accept, url]);
         let mut curl = curl.stdout(Stdio::piped()).spawn().expect("curl");
         let mut stream = BufReader::new(curl.stdout.take().expect("a pipe"));

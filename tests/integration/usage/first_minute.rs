@@ -235,11 +235,12 @@ fn a_second_broker_on_the_same_port_or_data_is_told_what_to_do() {
     let broker = Broker::start();
     let free = ["--peer-listen", "127.0.0.1:0"];
     let data = broker.data().to_str().expect("text");
+    let unused = tempfile::tempdir().expect("a folder");
     let taken = [
         &[
             "serve",
             "--data",
-            "/tmp/unused",
+            unused.path().to_str().expect("text"),
             "--listen",
             broker.address(),
         ][..],

@@ -153,7 +153,8 @@ fn chromium_shows_the_first_page_and_no_other() {
             "--timeout=20000",
         ];
         let page = ["--dump-dom", &profile, &trusted, &url];
-        text(&run("chromium", &[&flags[..], &page].concat(), b""))
+        let chromium = Cli::program("chromium").args(flags).args(page);
+        text(&chromium.env("HOME", folder.path()).output())
     };
     let page = open("/", &trusted);
     assert!(page.contains("Millrace</title>"), "{page}");

@@ -14,7 +14,7 @@ use crate::cli::{Cli, cli};
 use crate::client::Client;
 use crate::intercept::Installed;
 use crate::wait::Wait;
-use crate::{plugin_cache, shuffle};
+use crate::{environment, mount, plugin_cache, shuffle};
 
 /// The data groups of a new broker. A test can also pass `--groups` or set `MILLRACE_GROUPS`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -139,7 +139,8 @@ impl Broker {
         self.binary = binary;
     }
 
-    /// From the next start on, the data is there.
+    /// From the next start on, the data is there. On a disk that the test has mounted, the broker
+    /// reports real figures.
     pub fn keep_data_in(&mut self, data: PathBuf) {
         self.data = data;
         self.shares_plugins = false;
@@ -219,7 +220,10 @@ impl Broker {
         words.extend([self.binary.clone().into(), "serve".into(), "--data".into()]);
         words.push(self.data.clone().into());
         words.extend(self.flags.iter().map(OsString::from));
-        let mut command = Command::new(&words[0]);
+        let mut command = environment::command(&words[0]);
+        if mount::is_on_test_disk(&self.data) {
+            command.env_remove(environment::IDEAL_DISK);
+        }
         if !self.data.join("identity").exists() && self.setting("groups").is_none() {
             command.envs(self.layout());
         }

@@ -8,14 +8,15 @@ use std::process::{Child, Command, Output, Stdio};
 use serde_json::Value;
 
 use crate::binary::millrace;
+use crate::environment;
 
 /// `millrace` with the words of `line`, which are separated by single spaces.
 pub fn cli(line: &str) -> Cli {
     Cli::program(millrace()).line(line)
 }
 
-/// A command that has not started yet. It inherits neither `MILLRACE_SERVER` nor `MILLRACE_TOKEN`,
-/// and its standard input is empty.
+/// A command that has not started yet. It has the environment of [`command`](crate::command), and
+/// its standard input is empty.
 #[derive(Debug)]
 #[must_use = "a command does nothing until it is run"]
 pub struct Cli {
@@ -31,9 +32,8 @@ impl Cli {
 
     /// Another program.
     pub fn program(program: impl AsRef<OsStr>) -> Self {
-        let mut command = Command::new(program);
-        command.env_remove("MILLRACE_SERVER");
-        command.env_remove("MILLRACE_TOKEN").stdin(Stdio::null());
+        let mut command = environment::command(program);
+        command.stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let input = Vec::new();
         Self { command, input }
@@ -85,10 +85,9 @@ impl Cli {
         self
     }
 
-    /// Removes all variables, including those that were set so far.
-    pub fn env_clear(mut self) -> Self {
-        self.command.env_clear();
-        self
+    /// Adds the host's variables for compilers and package managers, but no setting of Millrace.
+    pub fn with_toolchains(self) -> Self {
+        self.envs(environment::of_toolchains())
     }
 
     /// Sets the working directory.

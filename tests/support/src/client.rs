@@ -34,6 +34,8 @@ impl Client {
     pub fn patient(url: &str, most: Duration) -> Self {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
+            // The default is the proxy of the environment.
+            .proxy(None)
             .timeout_global(Some(most))
             .build();
         Self {

@@ -2,10 +2,10 @@
 //! them. Needs root, iproute2 and nftables, as CI has them.
 
 use std::fs;
-use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::cli::Cli;
+use crate::environment;
 
 /// Where Linux keeps the names of network namespaces.
 const NAMES: &str = "/run/netns";
@@ -215,10 +215,14 @@ fn remove_leftovers() {
 
 /// A namespace goes when its last process is gone: nodes of a killed run are still there.
 fn remove(name: &str) {
-    let pids = Command::new("ip").args(["netns", "pids", name]).output();
+    let pids = environment::command("ip")
+        .args(["netns", "pids", name])
+        .output();
     let pids = pids.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     for pid in pids.unwrap_or_default().split_whitespace() {
-        let _ = Command::new("kill").args(["-9", pid]).status();
+        let _ = environment::command("kill").args(["-9", pid]).status();
     }
-    let _ = Command::new("ip").args(["netns", "del", name]).output();
+    let _ = environment::command("ip")
+        .args(["netns", "del", name])
+        .output();
 }

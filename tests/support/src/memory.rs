@@ -18,8 +18,12 @@ const FREE_BYTES_MIN: u64 = 4 << 30;
 /// When the folder cannot be created.
 pub fn fast_temp_dir() -> io::Result<TempDir> {
     static PARENT: LazyLock<PathBuf> = LazyLock::new(|| match rustix::fs::statvfs(MEMORY) {
-        Ok(it) if it.f_bavail * it.f_frsize >= FREE_BYTES_MIN => MEMORY.into(),
+        Ok(it) if it.f_bavail * it.f_frsize >= FREE_BYTES_MIN && is_writable() => MEMORY.into(),
         _ => std::env::temp_dir(),
     });
     TempDir::new_in(&*PARENT)
+}
+
+fn is_writable() -> bool {
+    TempDir::new_in(MEMORY).is_ok()
 }

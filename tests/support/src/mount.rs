@@ -3,11 +3,20 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use tempfile::TempDir;
 
 use crate::cli::Cli;
+use crate::environment;
+
+/// Begins the name of each folder in which a test mounts a disk.
+const PREFIX: &str = "millrace-test-disk-";
+
+/// Whether `path` is on a disk that a test has mounted, rather than on one of the host.
+pub(crate) fn is_on_test_disk(path: &Path) -> bool {
+    path.iter()
+        .any(|it| it.to_string_lossy().starts_with(PREFIX))
+}
 
 /// A tmpfs of a few megabytes.
 #[derive(Debug)]
@@ -22,7 +31,7 @@ impl TmpDisk {
     /// When it cannot be mounted: the test needs root.
     #[must_use]
     pub fn mount(mebibytes: u32) -> Self {
-        let folder = TempDir::new().expect("a temporary folder");
+        let folder = TempDir::with_prefix(PREFIX).expect("a temporary folder");
         let size = format!("size={mebibytes}m");
         Cli::program("mount")
             .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
@@ -71,7 +80,7 @@ impl LoopDisk {
     }
 
     fn formatted(mkfs: Cli, mebibytes: u32) -> Self {
-        let folder = TempDir::new().expect("a temporary folder");
+        let folder = TempDir::with_prefix(PREFIX).expect("a temporary folder");
         let mut disk = Self {
             folder,
             mounted: false,
@@ -157,7 +166,10 @@ impl LoopDisk {
 
     /// As [`LoopDisk::thaw`], for a test that ended early.
     pub fn thaw_if_frozen(&self) {
-        let thaw = Command::new("fsfreeze").arg("-u").arg(self.path()).output();
+        let thaw = environment::command("fsfreeze")
+            .arg("-u")
+            .arg(self.path())
+            .output();
         drop(thaw);
     }
 
@@ -222,5 +234,5 @@ impl Drop for SlowDisk {
 
 /// Lazily, so that a test which fails with the broker still on it leaves nothing mounted.
 fn unmount(path: &Path) {
-    let _ = Command::new("umount").arg("-l").arg(path).status();
+    let _ = environment::command("umount").arg("-l").arg(path).status();
 }

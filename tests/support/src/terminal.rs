@@ -1,12 +1,12 @@
 //! [`Terminal`]: a command at a pseudo-terminal, which the program `script` provides.
 
 use std::io::Write as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use crate::{Wait, millrace};
+use crate::{Wait, environment, millrace};
 
 const PRINT_MAX: Duration = Duration::from_secs(60);
 
@@ -23,7 +23,7 @@ impl Terminal {
     pub fn start(arguments: &str) -> Self {
         let printed = NamedTempFile::new().expect("a file");
         let line = format!("exec {} {arguments}", millrace().display());
-        let script = Command::new("script")
+        let script = environment::command("script")
             .args(["--quiet", "--flush", "--return", "--command", &line])
             .arg(printed.path())
             .env("TERM", "xterm")

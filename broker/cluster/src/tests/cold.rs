@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::path::Path;
 use std::pin::pin;
-use std::process::Command;
 use std::task::Poll;
 
 use bytes::Bytes;
@@ -23,7 +22,7 @@ fn leave_page_cache(folder: &Path) {
         // It forgets only what is on the disk.
         File::open(&path).unwrap().sync_all().unwrap();
         let input = format!("if={}", path.display());
-        let dropped = Command::new("dd")
+        let dropped = millrace_tests::command("dd")
             .args([&input, "iflag=nocache", "count=0"])
             .output();
         assert!(dropped.unwrap().status.success());

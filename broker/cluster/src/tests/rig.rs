@@ -114,6 +114,7 @@ impl Rig {
     pub(super) fn options(&self, node: u64) -> ClusterOptions {
         let mut options = ClusterOptions::new(self.dirs[&node].path(), node);
         options.log.segment_bytes = self.segment_bytes.get(&node).copied().unwrap_or(1 << 20);
+        options.log.reports_ideal_disk = true;
         options.snapshot_bytes = 16 << 20;
         options.data_groups = self.data_groups;
         options.commit_timeout = self.commit_timeout.unwrap_or(options.commit_timeout);

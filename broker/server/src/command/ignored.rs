@@ -153,7 +153,7 @@ pub(super) fn notes(command: &Command, matches: &ArgMatches) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::definition;
+    use super::super::{definition, without_variables};
     use super::*;
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
                 "--unset delay_seconds has no effect with --delay-seconds",
             ),
         ] {
-            let mut command = definition();
+            let mut command = without_variables(definition());
             let words = ["millrace"].into_iter().chain(line.split(' '));
             let matches = command.try_get_matches_from_mut(words).expect(line);
             assert_eq!(notes(&command, &matches).join("; "), expected, "{line}");

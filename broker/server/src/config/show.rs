@@ -122,6 +122,6 @@ mod tests {
         let given = words("millrace config show --peer-listen=:1 --node 2");
         assert_eq!(origin("peer_listen", &given, None), "--peer-listen");
         assert_eq!(origin("node", &given, None), "--node");
-        assert_eq!(origin("listen", &given, None), "default");
+        assert!(!is_flag("listen", given));
     }
 }

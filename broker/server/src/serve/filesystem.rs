@@ -7,6 +7,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
+use crate::test_host;
+
 /// Such file systems: the number that `statfs` reports, the name, and when the data is lost.
 const EPHEMERAL: [(u32, &str, &str); 3] = [
     (0x0102_1994, "tmpfs", "at a reboot"),
@@ -26,7 +28,8 @@ impl Filesystem {
             let magic = rustix::fs::statfs(data.join(part)).ok()?.f_type as u32;
             EPHEMERAL.into_iter().find(|(known, ..)| *known == magic)
         };
-        let Some((_, name, when)) = ["log", "tables"].iter().find_map(ephemeral) else {
+        let found = ["log", "tables"].iter().find_map(ephemeral);
+        let Some((_, name, when)) = found.filter(|_| !test_host::has_ideal_disk()) else {
             return Self(None);
         };
         tracing::warn!(

@@ -21,7 +21,6 @@ use millrace_watch::{SpanCounts, Watcher};
 use prometheus_client::registry::Registry;
 
 use crate::config::Config;
-use crate::files;
 use crate::serve::apply::Startup;
 use crate::serve::certificates::Certificates;
 use crate::serve::components::Catalog;
@@ -32,6 +31,7 @@ use crate::serve::{
     COMPILE_PLUGIN, damage, greeting, history, plugins, process, shared, shipped, spans, systemd,
     tokens,
 };
+use crate::{files, test_host};
 
 /// How long log and tables may take to become durable at the end.
 const STOP_MAX: Duration = Duration::from_secs(30);
@@ -154,7 +154,8 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
     options.data_groups = config.groups;
     options.balance = config.balance;
     options.hold = config.hold;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    options.log.reports_ideal_disk = test_host::has_ideal_disk();
+    let cores = crate::runtime::cores();
     options.groups_led = u32::try_from(cores / 2).unwrap_or(1).max(1);
     options.join = config.join.as_ref().map(ToString::to_string);
     options.shared_settings = Some(super::shared_settings::of(config));

@@ -160,10 +160,12 @@ impl Log {
         let stat = disk::statvfs(&self.shared.dir);
         let stat = stat.map_err(|error| Fault::new("check free space for the log", error))?;
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-        Ok(Disk {
-            size: stat.f_blocks.saturating_mul(stat.f_frsize),
-            free: free.saturating_add(self.space().free_bytes),
-        })
+        let free = free.saturating_add(self.space().free_bytes);
+        let size = match self.shared.options.reports_ideal_disk {
+            true => free,
+            false => stat.f_blocks.saturating_mul(stat.f_frsize),
+        };
+        Ok(Disk { size, free })
     }
 
     /// Bytes that the disk lacks until the log can grow for a while without refusing anything.

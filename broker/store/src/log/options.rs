@@ -42,6 +42,9 @@ pub struct LogOptions {
     pub full_retry: Duration,
     /// Sees the time of each fdatasync, for a histogram.
     pub on_sync: Option<SyncObserver>,
+    /// For tests on a disk that others use too: its size is reported as its free space, and its
+    /// writes as fast. A disk without space is still full.
+    pub reports_ideal_disk: bool,
     /// For salvage: makes what stands in for a payload of this length that cannot be read.
     pub substitute: Option<fn(u32) -> bytes::Bytes>,
 }
@@ -61,6 +64,14 @@ impl LogOptions {
     /// The space that a copy leaves to receives and acks.
     pub fn settlement_bytes(&self) -> u64 {
         u64::from(self.first_bytes() / 2)
+    }
+
+    /// The duration to report for a sync that `took` so long.
+    pub(crate) fn reported_sync(&self, took: Duration) -> Duration {
+        match self.reports_ideal_disk {
+            true => took.min(Duration::from_millis(1)),
+            false => took,
+        }
     }
 
     /// Bytes of the first segment.
@@ -102,6 +113,7 @@ impl Default for LogOptions {
             queue_bytes: 64 << 20,
             full_retry: Duration::from_secs(1),
             on_sync: None,
+            reports_ideal_disk: false,
             substitute: None,
         }
     }

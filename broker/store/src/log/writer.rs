@@ -77,7 +77,8 @@ impl Writer {
     /// Does `work`. Returns the writer's final result if the log has closed or failed.
     pub(crate) fn perform(&mut self, work: Work) -> Option<Result<(), Arc<LogError>>> {
         let closes = matches!(work, Work::Close);
-        self.shared.metrics.set_writing(true);
+        let is_timed = !self.shared.options.reports_ideal_disk;
+        self.shared.metrics.set_writing(is_timed);
         let done = match work {
             Work::Batch {
                 ops,
@@ -278,7 +279,7 @@ impl Writer {
     fn sync(&mut self) -> Result<(), LogError> {
         let began = Instant::now();
         self.at.tail.sync()?;
-        let took = began.elapsed();
+        let took = self.shared.options.reported_sync(began.elapsed());
         self.shared.metrics.syncs.observe(took);
         if let Some(observe) = &self.shared.options.on_sync {
             observe(took);

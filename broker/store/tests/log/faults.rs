@@ -1,7 +1,5 @@
 //! A disk that fails: nothing is promised after it, and everybody is told.
 
-use std::process::Command;
-
 use millrace_store::log::LogError;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
@@ -17,7 +15,7 @@ fn after_a_failed_write_nothing_is_written_and_everybody_is_told() {
     let ignoring_the_signal =
         "trap '' XFSZ; exec \"$0\" --ignored faults::in_a_process_whose_writes_fail --nocapture";
     let test = std::env::current_exe().unwrap();
-    let mut shell = Command::new("sh");
+    let mut shell = millrace_tests::command("sh");
     let output = shell
         .arg("-c")
         .arg(ignoring_the_signal)

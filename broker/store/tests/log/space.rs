@@ -306,7 +306,7 @@ struct Tmpfs(std::path::PathBuf);
 
 impl Tmpfs {
     fn mount(at: &std::path::Path, size: &str) -> Self {
-        let mut mount = std::process::Command::new("mount");
+        let mut mount = millrace_tests::command("mount");
         mount
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
             .arg(at);
@@ -317,7 +317,7 @@ impl Tmpfs {
 
 impl Drop for Tmpfs {
     fn drop(&mut self) {
-        let _ = std::process::Command::new("umount")
+        let _ = millrace_tests::command("umount")
             .arg("-l")
             .arg(&self.0)
             .status();

@@ -17,7 +17,7 @@ fn started() -> Broker {
 }
 
 fn with_credentials(args: &[&str]) -> Cli {
-    Cli::new(args).env_clear().envs([
+    Cli::new(args).envs([
         ("AWS_REGION", "us-east-1"),
         ("AWS_ACCESS_KEY_ID", "AKIDhidden"),
         ("AWS_SECRET_ACCESS_KEY", "hidden"),
@@ -304,7 +304,9 @@ fn profiles_give_the_credentials_and_the_region() {
         )
     });
     let run = |profile: &str| {
-        let command = import("sqs", source.url()).env_clear();
+        let command = import("sqs", source.url());
+        let variables = ["AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+        let command = variables.into_iter().fold(command, Cli::env_remove);
         let command = command.env("HOME", home.path());
         command.env("AWS_PROFILE", profile).run()
     };

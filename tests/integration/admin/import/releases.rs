@@ -114,6 +114,7 @@ fn released_plugin(commit: &str) -> Vec<u8> {
     let [shell, core] = ["shell", "moody"].map(|name| {
         let file = format!("{commit}:plugins/host/tests/host/fixtures/{name}.wat");
         Cli::program("git")
+            .with_toolchains()
             .dir(repository())
             .args(["show", &file])
             .ok()
@@ -123,7 +124,7 @@ fn released_plugin(commit: &str) -> Vec<u8> {
 
 fn released(commit: &str, flags: &[&str]) -> Broker {
     let script = Cli::program(repository().join("tests/release/binary"));
-    let path = script.arg(commit).ok();
+    let path = script.with_toolchains().arg(commit).ok();
     let mut broker = Broker::with_flags(flags);
     broker.use_binary(repository().join(path.trim()));
     broker.restart();

@@ -1,6 +1,5 @@
 //! [`Monitored`]: a broker whose memory and processor time are measured and capped.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::JoinHandle;
@@ -40,7 +39,7 @@ impl Monitored {
                 peak.fetch_max(mib, SeqCst);
                 if mib > KILLED_MIB {
                     eprintln!("the broker is killed at {mib} MiB");
-                    let _ = Command::new("kill")
+                    let _ = millrace_tests::command("kill")
                         .args(["-KILL", &pid.to_string()])
                         .status();
                     return;

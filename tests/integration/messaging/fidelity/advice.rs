@@ -14,7 +14,7 @@ const ACCOUNT: &str = "111111111111";
 fn shell(home: &Path, line: &str) -> String {
     let arguments = line.strip_prefix("millrace ").expect("a command");
     let shell = Cli::program("/bin/sh").args(["-c", &format!("\"$0\" {arguments}")]);
-    shell.arg(millrace()).env_clear().env("HOME", home).ok()
+    shell.arg(millrace()).env("HOME", home).ok()
 }
 
 #[test]

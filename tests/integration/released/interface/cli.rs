@@ -8,9 +8,9 @@ use super::{Facts, lost};
 /// The help of an argument is indented further than this, and the argument itself is not.
 const ARGUMENT_INDENT_MAX: usize = 6;
 
-/// The standard output of the program without any `MILLRACE_` variable; empty if it fails.
+/// The standard output of the program; empty if it fails.
 fn run(args: &[&str]) -> String {
-    Cli::new(args).env_clear().run().stdout
+    Cli::new(args).run().stdout
 }
 
 /// The facts of each command that has a heading on the page of commands.

@@ -1,7 +1,7 @@
 //! Checks the signature of a pushed request (Standard Webhooks).
 
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,7 @@ const KEY: &str = "key-of-the-scripts-012345";
 
 pub(super) fn is_valid(posted: &Posted) -> bool {
     let header = |name| posted.headers.get(name).map_or("", String::as_str);
-    let mut openssl = Command::new("openssl")
+    let mut openssl = crate::environment::command("openssl")
         .args(["dgst", "-sha256", "-binary", "-hmac", KEY])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -1,11 +1,12 @@
 //! What a newcomer types, and what the tip says.
 
-use super::super::{definition, read};
+use super::super::{definition, read, without_variables};
 use super::*;
 
 fn told(line: &str) -> String {
     let words: Vec<_> = line.split_whitespace().map(OsString::from).collect();
-    read(&words).expect_err(line).to_string()
+    let command = without_variables(definition());
+    read(command, &words).expect_err(line).to_string()
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
-use std::process::Command;
 
 use super::*;
 
@@ -207,7 +206,7 @@ struct SmallDisk(tempfile::TempDir);
 impl SmallDisk {
     fn mount(size: &str) -> Self {
         let dir = millrace_tests::fast_temp_dir().unwrap();
-        let mut mount = Command::new("mount");
+        let mut mount = millrace_tests::command("mount");
         mount
             .args(["-t", "tmpfs", "-o", size, "tmpfs"])
             .arg(dir.path());
@@ -226,7 +225,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        Command::new("umount")
+        millrace_tests::command("umount")
             .arg("-l")
             .arg(self.0.path())
             .status()
