@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use millrace_tests::{Broker, Cli, Groups, Session, faketime};
+use millrace_tests::{Broker, Cli, Groups, Session, cli, faketime};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -15,6 +15,10 @@ pub(super) const ARCHIVE: &str = "fixtures.tar.xz";
 
 /// When `populate.txt` runs.
 pub(super) const POPULATED: &str = "@2016-01-01 00:00:00";
+/// When `restored.txt` runs.
+pub(super) const RESTORED: &str = "@2016-01-01 00:10:00";
+/// When `held.txt` runs.
+pub(super) const HELD: &str = "@2016-01-01 00:20:00";
 /// When the fixtures are opened.
 pub(super) const OPENED: &str = "@2016-01-01 01:00:00";
 /// When `later.txt` runs.
@@ -47,7 +51,7 @@ impl Fixture {
 
     /// Runs `millrace` in the folder.
     #[track_caller]
-    pub(super) fn command(&self, args: &[&str]) -> String {
+    fn command(&self, args: &[&str]) -> String {
         Cli::new(args).dir(self.path("")).ok()
     }
 
@@ -57,14 +61,21 @@ impl Fixture {
         serde_json::from_str(&self.command(&["check", "--output", "json", "data"])).unwrap()
     }
 
-    /// Replaces `data` with a directory that is restored from `backup`.
-    pub(super) fn restore(&self) {
-        fs::rename(self.path("data"), self.path("former")).unwrap();
-        self.command(&["backup", "verify", "backup"]);
-        self.command(&["restore", "backup", "--data", "data"]);
+    /// Writes a backup of a running broker into the folder `to`.
+    pub(super) fn back_up(&self, broker: &Broker, to: &Path) {
+        let backup = cli("backup --token-file tokens --to").arg(to);
+        backup.server(broker.url()).dir(self.path("")).ok();
+    }
+
+    /// Replaces the directory `data` with one that is restored from `backup` at the time `clock`.
+    pub(super) fn restore(&self, data: &str, backup: &str, clock: &str) {
+        fs::rename(self.path(data), self.path("former")).unwrap();
+        self.command(&["backup", "verify", backup]);
+        let restore = Cli::new(&["restore", backup, "--data", data]).dir(self.path(""));
+        restore.envs(faketime::environment(clock)).ok();
         // A backup leaves it out, and operators keep a copy.
         let secrets = |data| self.path(data).join("shared-secrets");
-        fs::copy(secrets("former"), secrets("data")).unwrap();
+        fs::copy(secrets("former"), secrets(data)).unwrap();
     }
 
     /// Starts a broker on `data` at the time `clock`, with more flags.

@@ -29,11 +29,13 @@ fn releases() -> Vec<PathBuf> {
 
 /// The folder of a release's second fixture, which has what format 2 added.
 const BALANCED: &str = "balanced";
+/// The folder of its third fixture, which has what format 3 added.
+const ON_HOLD: &str = "on-hold";
 
 /// The folder of each fixture of each release.
 fn fixtures() -> Vec<PathBuf> {
-    let both = |release: PathBuf| [release.join(BALANCED), release];
-    let folders = releases().into_iter().flat_map(both);
+    let all = |release: PathBuf| [release.join(BALANCED), release.join(ON_HOLD), release];
+    let folders = releases().into_iter().flat_map(all);
     folders.filter(|it| it.is_dir()).collect()
 }
 
@@ -60,9 +62,11 @@ fn read(folder: &Path, name: &str) -> String {
 
 /// The machine copies these alarms into its rows, so any change makes replicas diverge.
 #[test]
-fn the_built_in_alarms_of_format_2_are_unchanged() {
-    let all = millrace_model::observe::alarm::shipped(millrace_model::FormatVersion(2));
-    let digest = millrace_model::base::digest::of(&serde_json::to_vec(&all).unwrap());
-    let expected = "c7a8306a3d6ce00932cc8ec8221eb2132fb0180851c4df434eb43fc70558aa2a";
-    assert_eq!(digest.to_string(), expected);
+fn the_built_in_alarms_of_formats_2_and_3_are_unchanged() {
+    for format in [2, 3].map(millrace_model::FormatVersion) {
+        let all = millrace_model::observe::alarm::shipped(format);
+        let digest = millrace_model::base::digest::of(&serde_json::to_vec(&all).unwrap());
+        let expected = "c7a8306a3d6ce00932cc8ec8221eb2132fb0180851c4df434eb43fc70558aa2a";
+        assert_eq!(digest.to_string(), expected, "format {format}");
+    }
 }

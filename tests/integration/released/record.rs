@@ -1,15 +1,15 @@
 //! Records a release: `tests/release/record` runs this with the binary of that release.
 
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use millrace_tests::{Cli, Session, repository};
+use millrace_tests::{Broker, Cli, Session, repository};
 use serde_json::json;
 
-use super::fixture::{ARCHIVE, Fixture, LATER, OPENED, POPULATED};
+use super::fixture::{ARCHIVE, Fixture, HELD, LATER, OPENED, POPULATED, RESTORED};
 use super::stored::cluster_status;
-use super::{BALANCED, interface, read};
+use super::{BALANCED, ON_HOLD, interface, read};
 
 #[test]
 #[ignore = "run by tests/release/record"]
@@ -21,7 +21,9 @@ fn record_a_release() {
         release.join("scripts"),
         release.join(variable("RELEASE_VERSION")),
     );
-    record_fixture(&source, &scripts.join(BALANCED), &release.join(BALANCED));
+    for folder in [ON_HOLD, BALANCED] {
+        record_fixture(&source, &scripts.join(folder), &release.join(folder));
+    }
     record_fixture(&source, &scripts, &release);
     interface::record(&source, &release);
 }
@@ -49,18 +51,9 @@ fn record_fixture(source: &Path, scripts: &Path, release: &Path) {
     fs::write(release.join("manifest.json"), format!("{manifest:#}\n")).unwrap();
     record(&mut session, "layout.txt");
     record(&mut session, "stored.txt");
-    let backup = original.path("backup");
-    let to = backup.to_str().unwrap();
-    copy.command(&[
-        "backup",
-        "--server",
-        broker.url(),
-        "--token-file",
-        "tokens",
-        "--to",
-        to,
-    ]);
+    copy.back_up(&broker, &original.path("backup"));
     record(&mut session, "access.txt");
+    record(&mut session, "resumed.txt");
     record(&mut session, "used.txt");
     broker.kill();
     let (_broker, mut session) = copy.open(LATER, &[]);
@@ -75,14 +68,18 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     let copy = Cli::program("cp").arg("-r");
     copy.args([source.join("components"), fixture.path("")])
         .ok();
-    if scripts.ends_with(BALANCED) {
+    if scripts.ends_with(BALANCED) || scripts.ends_with(ON_HOLD) {
         fs::create_dir(fixture.path("remote")).unwrap();
     }
     let remote = fixture.open_remote(POPULATED);
     let (mut broker, mut session) = fixture.open(POPULATED, &["--groups", "3"]);
     session.run(&read(scripts, "populate.txt"));
-    broker.kill();
-    drop(remote);
+    match remote {
+        Some(remote) if scripts.ends_with(ON_HOLD) => {
+            restore_and_hold(&fixture, scripts, &mut session, broker, remote);
+        }
+        _ => broker.kill(),
+    }
     let has_last = |part| !files_with(&fixture, &["only-in-the-log".into()], &[part]).is_empty();
     assert!(has_last("data/log"));
     assert!(!has_last("data/tables"), "nothing to replay: record again");
@@ -98,6 +95,31 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
         }
     }
     (fixture, session)
+}
+
+/// Restores the second broker from a backup that lacks `lost.txt`, and puts the first on hold.
+/// Both are killed in the end.
+fn restore_and_hold(
+    fixture: &Fixture,
+    scripts: &Path,
+    session: &mut Session,
+    broker: Broker,
+    remote: (Broker, File),
+) {
+    session.run(&read(scripts, "linked.txt"));
+    fixture.back_up(&remote.0, &fixture.path("remote-backup"));
+    session.run(&read(scripts, "lost.txt"));
+    drop((broker, remote));
+    fixture.restore("remote", "remote-backup", RESTORED);
+    for (script, clock, flags) in [
+        ("restored.txt", RESTORED, &[][..]),
+        ("held.txt", HELD, &["--hold"]),
+    ] {
+        let _remote = fixture.open_remote(clock);
+        let (broker, _) = fixture.open(clock, flags);
+        broker.url().clone_into(&mut session.url);
+        session.run(&read(scripts, script));
+    }
 }
 
 /// Writes the archive, which must hold no path of this machine.

@@ -39,7 +39,7 @@ fn verify_in_every_way(release: &Path) {
             println!("{release:?}: {format:?}, from the backup: {is_restored}");
             let fixture = Fixture::unpack(release);
             if is_restored {
-                fixture.restore();
+                fixture.restore("data", "backup", OPENED);
             }
             if let Some(previous) = &previous {
                 let cache = "data/compiled";
@@ -105,6 +105,7 @@ fn verify(release: &Path, fixture: &Fixture, format: Format, is_restored: bool) 
     }
     session.run(&read(release, "stored.txt"));
     run(&mut session, "access.txt");
+    run(&mut session, "resumed.txt");
     session.run(&read(release, "used.txt"));
     broker.kill();
     let (mut broker, mut session) = fixture.open(LATER, flags);
