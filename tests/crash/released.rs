@@ -34,7 +34,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     upgrade.restart(1, Version::New);
     // The old leader gets every kind of command from a new node, and then the other way round.
     upgrade.lead(2);
-    upgrade.run_script(1, "populate.txt");
+    upgrade.store_data(1);
     upgrade.restart(2, Version::New);
     upgrade.lead(1);
     upgrade.use_stored_data(3);
@@ -63,7 +63,7 @@ fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
     upgrade.restart(2, Version::Held);
     // The old node applies every kind of command that a new leader proposes.
     upgrade.lead(1);
-    upgrade.run_script(2, "populate.txt");
+    upgrade.store_data(2);
     upgrade.send_snapshot_to(3);
     upgrade.restart(3, Version::Held);
     upgrade.assert_gate_closed();
@@ -128,8 +128,18 @@ impl Upgrade {
         upgrade
     }
 
+    fn store_data(&mut self, node: u64) {
+        self.run_script(node, "populate.txt");
+        if has_format_3() {
+            self.run_script(node, "on-hold/populate.txt");
+        }
+    }
+
     fn use_stored_data(&mut self, node: u64) {
         self.run_script(node, "used.txt");
+        if has_format_3() {
+            self.run_script(node, "on-hold/used.txt");
+        }
         if is_lenient() {
             self.run_script(node, "lenient-used.txt");
         }
@@ -155,8 +165,7 @@ impl Upgrade {
         });
         let format = match version {
             Version::Released | Version::Held => released_format(),
-            // While the release has the newest format, the rehearsal format stands for the next.
-            Version::New => u64::from(FormatVersion::MAX.0).max(released_format() + 1),
+            Version::New => next_format(),
         };
         broker.set("MILLRACE_FORMAT_VERSION_MAX", &format.to_string());
         broker.restart();
@@ -288,6 +297,20 @@ fn released_format() -> u64 {
     let manifest = std::fs::read(release().join("manifest.json")).unwrap();
     let manifest: Value = serde_json::from_slice(&manifest).unwrap();
     manifest["format_version"].as_u64().unwrap()
+}
+
+/// The newest format. While the release has that, the rehearsal format stands for the next.
+fn next_format() -> u64 {
+    let newest = u64::from(FormatVersion::MAX.0);
+    match newest > released_format() {
+        true => newest,
+        false => FormatVersion::REHEARSAL.0.into(),
+    }
+}
+
+/// Whether the release can run the scripts in `on-hold`.
+fn has_format_3() -> bool {
+    released_format() >= 3
 }
 
 /// Whether the release accepts the configuration in `lenient.txt`.

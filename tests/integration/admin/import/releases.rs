@@ -133,8 +133,12 @@ fn released(commit: &str, flags: &[&str]) -> Broker {
 
 #[test]
 #[ignore = "needs a build of a released commit; run by tests/run --long import"]
-fn everything_is_copied_from_release_0_1_0() {
-    check_import_from(&released("780b3d17", &[]), &released_plugin("780b3d17"));
+fn everything_is_copied_from_each_release() {
+    for line in include_str!("../../../release/commits").lines() {
+        let (version, commit) = line.split_once(' ').unwrap();
+        println!("release {version}");
+        check_import_from(&released(commit, &[]), &released_plugin(commit));
+    }
 }
 
 #[test]
