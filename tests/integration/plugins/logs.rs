@@ -91,20 +91,24 @@ fn who_follows_is_told_at_once() {
 
 #[test]
 fn a_flood_is_cut_and_the_loss_is_told() {
-    let mut broker = Broker::start();
-    broker.stop_shuffling();
+    flood(&["p"; 2]);
+    flood(&["P"; 20]);
+}
+
+/// Publishes events for which the plugin writes 2,000 lines. Many more could exceed the time of a
+/// call, which would split the batch.
+fn flood(kinds: &[&str]) {
+    let broker = Broker::start();
     let client = broker.client();
     set_up(&client);
-    // Each writes a thousand lines. Many would exceed the time of a call on a slow machine, and
-    // the batch would be split.
-    publish_kinds(&client, &["p"; 2]).expect(200);
+    publish_kinds(&client, kinds).expect(200);
     let (_, lines) = log(&client, "limit=1000");
     assert_eq!(lines.len(), 101, "a call has a hundred lines");
     let lost = lines.last().expect("a line");
     assert_eq!(lost["level"], "warn", "{lost}");
     assert_eq!(
         (lost["events"].as_u64(), lost.get("event")),
-        (Some(2), None)
+        (Some(kinds.len() as u64), None)
     );
     assert_eq!(log(&client, "limit=1000&level=warn").1.len(), 1);
     let metrics = client.get("/metrics").with(200).text();

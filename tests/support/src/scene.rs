@@ -179,15 +179,17 @@ pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
     client.send("POST", path, &headers, body.to_string().as_bytes())
 }
 
-/// Waits until the job or deployment at `path` no longer runs, and returns it. Fails if it
-/// processes nothing for `most`: its total time depends on the machine.
+/// Waits until the job or deployment at `path` no longer runs, and returns it. It has `most` for
+/// each event that it began with, and cannot save any up: one that stalls, starts over or grows
+/// fails the test.
 #[track_caller]
 pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
     let job = || client.get(path).with(200).json();
     let mut last = job();
+    let total = last["total"].as_u64();
+    let progress = |job: &Value| job["processed"].as_u64().min(total);
     while last["state"] == "running" {
-        let has_moved =
-            |job: &Value| job["state"] != "running" || job["processed"] != last["processed"];
+        let has_moved = |job: &Value| job["state"] != "running" || progress(job) > progress(&last);
         last = awaited(path, most, job, has_moved);
     }
     last

@@ -29,16 +29,26 @@ fn leave_page_cache(folder: &Path) {
     }
 }
 
+/// Moves the files of `folder` to another file system, and leaves a link in its place.
+fn move_files(folder: &Path, to: &Path) {
+    for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+    std::fs::remove_dir_all(folder).unwrap();
+    std::os::unix::fs::symlink(to, folder).unwrap();
+}
+
 #[tokio::test]
-#[ignore = "needs /var/tmp on a disk; run by tests/run unit"]
+#[ignore = "needs /var/tmp on a disk, and /dev/shm; run by tests/run unit"]
 async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
-    assert_ne!(read_on_new_node(false).await, Read::Yielded);
+    assert_ne!(read_on_new_node(Place::Cached).await, Read::Yielded);
+    assert_eq!(read_on_new_node(Place::Refused).await, Read::Yielded);
     // An evicted page can still come at once: a read with `RWF_NOWAIT` starts the transfer, and a
     // virtual disk may finish it before the call returns. The node then caches the block, so each
     // attempt needs a new node.
     let mut blocked = 0;
     for _ in 0..50 {
-        match read_on_new_node(true).await {
+        match read_on_new_node(Place::Evicted).await {
             Read::Yielded => return,
             Read::Blocked => blocked += 1,
             Read::AtOnce => {}
@@ -46,6 +56,15 @@ async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
     }
     // A few may have waited for a lock.
     assert!(blocked < 5, "{blocked} of 50 reads blocked the thread");
+}
+
+/// Where the kernel has a payload.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Cached,
+    Evicted,
+    /// On tmpfs, which refuses every read with `RWF_NOWAIT`. So it is cold on any machine.
+    Refused,
 }
 
 /// What the first poll of a read did.
@@ -64,13 +83,22 @@ fn sleeps() -> u64 {
     count.unwrap().trim().parse().unwrap()
 }
 
-async fn read_on_new_node(is_evicted: bool) -> Read {
+async fn read_on_new_node(place: Place) -> Read {
     let mut rig = Rig::new(1);
     // On a disk. The usual folder may be in memory, and the kernel never reads there at once.
     rig.dirs.insert(1, TempDir::new_in("/var/tmp").unwrap());
     let mut options = rig.options(1);
     options.log.cache_bytes = 0;
     let folder = options.dir.join("log");
+    let memory = TempDir::new_in("/dev/shm").unwrap();
+    if place == Place::Refused {
+        // Only the log and no reserve, since a container has little space there.
+        let first = Cluster::start(rig.options(1)).await.unwrap();
+        first.stop().await.unwrap();
+        drop(first);
+        move_files(&folder, memory.path());
+        options.log.disk_reserve_bytes = 0;
+    }
     let node = Cluster::start(options).await.unwrap();
     let queue = queue(&node, "q", QueueConfig::default()).await;
     send_text(&node, queue, "an event").await;
@@ -89,7 +117,7 @@ async fn read_on_new_node(is_evicted: bool) -> Read {
         panic!("{peeked:?}");
     };
     let places = [entries[0].payload];
-    if is_evicted {
+    if place == Place::Evicted {
         leave_page_cache(&folder);
     }
     let read = read_event(&node, &places).await;

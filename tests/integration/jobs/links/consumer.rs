@@ -167,21 +167,20 @@ fn a_shared_queue_counts_the_receives_of_both_sides() {
 fn a_message_that_is_older_than_the_ttl_gets_no_new_one() {
     let (a, b) = (Site::start(), Site::start());
     a.put("queues/q", &json!({"ttl_seconds": 4}));
-    b.post("queues/q", [1]);
-    std::thread::sleep(std::time::Duration::from_secs(4));
+    // After a stall a message expires before the consumer gets it. The link then pulls the next.
+    b.post("queues/q", 0..10);
+    std::thread::sleep(Duration::from_secs(4));
     a.link(&b, "--into q --on-demand");
     let messages = receive_with(&a.client, "q", &json!({"wait_seconds": 30}));
-    // On a slow machine it has expired before the consumer got it.
-    settle(
-        &a.client,
-        "q",
-        "nack",
-        &messages,
-        json!({"delay_seconds": 0}),
-    );
-    a.until("/transferred", 1);
-    std::thread::sleep(std::time::Duration::from_millis(2_100));
-    assert!(receive_with(&a.client, "q", &json!({"wait_seconds": 0})).is_empty());
+    assert_eq!(messages.len(), 1, "a pulled message has 2 s left");
+    let now = json!({"delay_seconds": 0});
+    settle(&a.client, "q", "nack", &messages, now).expect(200);
+    std::thread::sleep(Duration::from_millis(2_100));
+    let later = receive_with(&a.client, "q", &json!({"max": 10, "wait_seconds": 0}));
+    let is_same = |it: &Value| it["event"] == messages[0]["event"];
+    assert!(!later.iter().any(is_same), "{later:?}");
+    let leased = counter(&a.client, "q", "leased");
+    assert_eq!(leased, later.len() as u64, "it is not just hidden");
 }
 
 #[test]
