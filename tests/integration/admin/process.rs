@@ -1,11 +1,19 @@
 //! Startup, output, exit codes and shutdown of the process.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_tests::{Broker, Cli, Client, cli, closed_address, eventually, raw};
 use serde_json::json;
 
-use crate::scene::{counter, queue, receive, receive_with};
+use crate::scene::{await_waiting_receives, counter, queue, receive, receive_with};
+
+/// Sends SIGTERM. The broker must end in good order, and not because it gave up on a connection.
+#[track_caller]
+fn stop(broker: &mut Broker) {
+    let (end, log) = (broker.stop(), broker.log());
+    assert_eq!(end.code(), Some(0), "{log}");
+    assert!(!log.contains("the shutdown timeout expired"), "{log}");
+}
 
 #[test]
 fn sigterm_finishes_what_is_in_flight_and_exits_with_0() {
@@ -37,15 +45,7 @@ fn sigterm_finishes_what_is_in_flight_and_exits_with_0() {
     eventually("responses", Duration::from_secs(60), || {
         counter(&client, "q", "ready") > 8
     });
-    let began = Instant::now();
-    broker.ask_to_stop();
-    let end = broker.wait_for_end(Duration::from_secs(30));
-    assert_eq!(end.code(), Some(0), "{}", broker.log());
-    assert!(
-        began.elapsed() < Duration::from_secs(15),
-        "{:?}",
-        began.elapsed()
-    );
+    stop(&mut broker);
     let acknowledged: usize = senders
         .into_iter()
         .map(|sender| sender.join().expect("only right answers"))
@@ -65,26 +65,11 @@ fn sigterm_does_not_wait_for_long_polls() {
     let mut broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");
-    let poll = std::thread::spawn(move || {
-        let body = json!({"wait_seconds": 30}).to_string();
-        client.call(
-            "POST",
-            "/v1/queues/q/receive",
-            &[("content-type", "application/json")],
-            Some(body.as_bytes()),
-        )
-    });
-    std::thread::sleep(Duration::from_millis(500));
-    let began = Instant::now();
-    assert_eq!(broker.stop().code(), Some(0));
-    assert!(
-        began.elapsed() < Duration::from_secs(15),
-        "{:?}",
-        began.elapsed()
-    );
-    if let Ok(answer) = poll.join().expect("the poll ends") {
-        assert!([200, 503].contains(&answer.status), "{}", answer.text());
-    }
+    let poll = std::thread::spawn(move || receive_with(&client, "q", &json!({"wait_seconds": 30})));
+    await_waiting_receives(&broker.client(), 1);
+    // The poll would outlast the shutdown timeout, and then get no response.
+    stop(&mut broker);
+    assert!(poll.join().expect("a response").is_empty());
 }
 
 #[test]
@@ -98,7 +83,7 @@ fn an_idle_or_silent_connection_holds_up_nobody() {
     assert!(receive(&client, "q", 1).is_empty());
     let answer = raw::exchange(broker.address(), &raw::request("GET", "/livez", &[], b""));
     assert_eq!(answer.expect("an answer").status, 200);
-    assert_eq!(broker.stop().code(), Some(0), "nor the end of the broker");
+    stop(&mut broker);
     drop(connections);
 }
 

@@ -94,7 +94,7 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
     queue(&client, "q");
     let component = padded(LARGEST);
     let published = std::thread::scope(|scope| {
-        // The compiler has the lowest priority, and other tests keep the cores busy.
+        // The compiler has a low priority, and other tests keep the cores busy.
         let patient = Client::patient(broker.url(), Duration::from_secs(300));
         let component = &component;
         let upload = scope.spawn(move || upload_version(&patient, "p", "1.0.0", component));

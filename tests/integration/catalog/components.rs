@@ -1,20 +1,21 @@
 //! Invalid, malicious and unsigned plugins are refused, and a version never changes.
 
-use std::time::{Duration, Instant};
-
 use millrace_tests::{Broker, Client};
 use serde_json::json;
 
-use crate::scene::{drain, publish, queue, shipped, subscribe, topic, upload, upload_version};
+use crate::scene::{
+    drain, moody_text, publish, queue, shipped, subscribe, topic, upload, upload_version,
+};
 
-/// The broker refuses the component as invalid, and goes on.
+/// The broker refuses the component as invalid, and goes on. Returns the reason.
 #[track_caller]
-fn refused(client: &Client, component: &[u8]) {
-    upload(client, "hostile", component).refused(422, "invalid_component");
+fn refused(client: &Client, component: &[u8]) -> String {
+    let problem = upload(client, "hostile", component).refused(422, "invalid_component");
     client
         .get("/v1/plugins/hostile")
         .refused(404, "plugin_not_found");
     client.get("/readyz").expect(200);
+    problem["detail"].as_str().expect("a sentence").to_owned()
 }
 
 fn text(component: &str) -> Vec<u8> {
@@ -54,26 +55,26 @@ fn imports_that_are_not_given_are_refused_by_name() {
 }
 
 #[test]
-fn a_component_that_loops_or_grows_in_its_start_is_refused_in_time() {
+fn a_component_that_loops_or_grows_in_its_start_is_stopped_by_its_limits() {
     let broker = Broker::start();
     let client = broker.client();
-    for start in [
-        "(loop (br 0))",
-        "(loop (drop (memory.grow (i32.const 1000))) (br 0))",
-        "unreachable",
+    for (start, limit) in [
+        ("(loop (br 0))", "the plugin exceeded its"),
+        (
+            "(loop (drop (memory.grow (i32.const 1000))) (br 0))",
+            "the plugin exceeded its",
+        ),
+        (
+            "(drop (memory.grow (i32.const 60000))) unreachable",
+            "exceeded its memory limit",
+        ),
+        ("unreachable", "unreachable"),
     ] {
-        let component = text(&format!(
-            "(component
-                (core module $m (memory 1) (func $f {start}) (start $f))
-                (core instance (instantiate $m)))"
-        ));
-        let began = Instant::now();
-        refused(&client, &component);
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{start}: {:?}",
-            began.elapsed()
-        );
+        // A whole plugin: any other component is refused before it starts.
+        let describe = r#"(func (export "describe") (result i32)"#;
+        let starting = format!("(func $start {start}) (start $start) {describe}");
+        let reason = refused(&client, &text(&moody_text().replace(describe, &starting)));
+        assert!(reason.contains(limit), "{start}: {reason}");
     }
 }
 

@@ -2,6 +2,7 @@
 //! queue, stopping at a plugin failure, and rewinding.
 
 use std::time::Duration;
+use std::{fs, io};
 
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
@@ -186,13 +187,18 @@ fn an_event_that_its_queue_would_drop_before_its_time_is_parked() {
     assert!(parked.text().contains("out_of_range"), "{}", parked.text());
 }
 
-/// What the broker has used of its processors, in seconds.
-fn processor_seconds(client: &Client) -> f64 {
-    let metrics = client.get("/metrics").with(200).text();
-    let mut lines = metrics.lines();
-    let seconds = lines.find_map(|line| line.strip_prefix("process_cpu_seconds_total "));
-    let seconds = seconds.expect("the metric is there").parse();
-    seconds.expect("a number")
+/// Whether no thread of the broker runs or waits for a core, in many samples in a row. A thread
+/// that spins does one of the two, however busy or slow the machine is.
+fn is_asleep(broker: &Broker) -> bool {
+    let is_runnable = |task: io::Result<fs::DirEntry>| {
+        let stat = task.and_then(|it| fs::read_to_string(it.path().join("stat")));
+        stat.is_ok_and(|it| it.contains(") R "))
+    };
+    (0..20).all(|_| {
+        std::thread::sleep(Duration::from_millis(1));
+        let tasks = fs::read_dir(format!("/proc/{}/task", broker.pid()));
+        !tasks.expect("the broker runs").any(is_runnable)
+    })
 }
 
 #[test]
@@ -207,13 +213,10 @@ fn an_event_that_its_topic_drops_at_once_keeps_no_subscription_busy() {
     assert_eq!(data(&take(&client, 1)), [1]);
     // The subscription waits for the next event, which is gone when it looks.
     publish(&client, "t", &json!("x".repeat(10_000)));
-    let before = processor_seconds(&client);
-    std::thread::sleep(Duration::from_secs(1));
-    let used = processor_seconds(&client) - before;
-    assert!(used < 0.25, "{used} s of a second");
     eventually("the event is missed", SOON, || {
         cursor(&client)["missed"] == 1
     });
+    eventually("the broker rests", 3 * SOON, || is_asleep(&broker));
     let here = cursor(&client);
     assert_eq!([&here["missed"], &here["lag"]], [1, 0], "{here}");
     publish(&client, "t", &json!(3));

@@ -4,7 +4,7 @@ mod waiting;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use millrace_tests::{Broker, cli, eventually};
 use serde_json::{Value, json};
@@ -21,18 +21,32 @@ impl Reader {
         let request =
             format!("GET /v1/queues/q/stream?{query} HTTP/1.0\r\nhost: localhost\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("sent");
-        stream
-            .set_read_timeout(Some(Duration::from_millis(600)))
-            .expect("a socket");
         Self(BufReader::new(stream))
     }
 
-    /// The next event of the stream: its type, and its data. `None` when nothing comes.
-    fn next(&mut self) -> Option<(String, Value)> {
+    /// The next event of the stream: its type, and its data.
+    #[track_caller]
+    fn next(&mut self) -> (String, Value) {
+        self.within(Duration::from_secs(60)).expect("an event")
+    }
+
+    /// Asserts that no event comes for a while.
+    #[track_caller]
+    fn assert_silent(&mut self) {
+        assert_eq!(self.within(Duration::from_millis(600)), None);
+    }
+
+    fn within(&mut self, most: Duration) -> Option<(String, Value)> {
+        let (socket, began) = (self.0.get_ref(), Instant::now());
+        socket.set_read_timeout(Some(most)).expect("a socket");
         let mut kind = "message".to_owned();
         loop {
             let mut line = String::new();
             if self.0.read_line(&mut line).ok()? == 0 {
+                return None;
+            }
+            // Comments keep a stream alive, and restart the socket's timeout.
+            if line.starts_with(':') && began.elapsed() > most {
                 return None;
             }
             if let Some(name) = line.strip_prefix("event: ") {
@@ -43,14 +57,6 @@ impl Reader {
             }
         }
     }
-
-    /// The data of the events that come until nothing does.
-    fn all(&mut self) -> Vec<Value> {
-        let messages = std::iter::from_fn(|| self.next());
-        messages
-            .map(|(_, message)| message["event"]["data"].clone())
-            .collect()
-    }
 }
 
 #[test]
@@ -59,16 +65,18 @@ fn a_stream_waits_for_acks() {
     let client = broker.client();
     queue(&client, "q");
     (1..=4).for_each(|number| drop(send(&client, "q", &json!(number))));
-    let mut stream = Reader::open(&broker, "max_in_flight=2");
-    let (kind, first) = stream.next().expect("a message");
+    let mut stream = Reader::open(&broker, "max_in_flight=2&visibility_seconds=600");
+    let (kind, first) = stream.next();
     assert_eq!(
         (kind.as_str(), &first["event"]["data"]),
         ("message", &json!(1))
     );
-    assert_eq!(stream.all(), [2], "two are in flight");
+    assert_eq!(stream.next().1["event"]["data"], 2);
+    stream.assert_silent();
     let receipts = json!({"receipts": [first["receipt"]]});
     client.post("/v1/queues/q/ack", &receipts).expect(200);
-    assert_eq!(stream.all(), [3], "one was acked");
+    assert_eq!(stream.next().1["event"]["data"], 3, "one was acked");
+    stream.assert_silent();
     // What a client has not acked when it goes comes again when its lease ends.
     drop(stream);
     assert_eq!(
@@ -86,21 +94,21 @@ fn messages_come_as_they_are_sent_and_are_acked_if_that_is_asked() {
     let client = broker.client();
     queue(&client, "q");
     let mut stream = Reader::open(&broker, "auto_ack=true");
-    assert!(stream.next().is_none());
+    stream.assert_silent();
     for number in 1..=3 {
         // JSON may have line breaks, a line of the stream has none.
         let data = format!("{{\"n\":\n{number}}}");
         let json = [("content-type", "application/json")];
         let sent = client.send("POST", "/v1/queues/q/messages", &json, data.as_bytes());
         sent.expect(200);
-        let (_, message) = stream.next().expect("a message");
+        let (_, message) = stream.next();
         assert_eq!(message["event"]["data"], json!({"n": number}));
     }
     eventually("all are acked", Duration::from_secs(25), || {
         counter(&client, "q", "leased") == 0
     });
     client.delete("/v1/queues/q").expect(204);
-    let (kind, problem) = stream.next().expect("the reason of the end");
+    let (kind, problem) = stream.next();
     assert_eq!(
         (kind.as_str(), &problem["code"]),
         ("problem", &json!("queue_not_found"))
@@ -183,7 +191,7 @@ fn a_stream_counts_its_messages_over_all_partitions() {
     }
     let mut stream = Reader::open(&broker, "max_in_flight=1&visibility_seconds=600");
     for left in (0..6).rev() {
-        let (_, message) = (0..100).find_map(|_| stream.next()).expect("a message");
+        let (_, message) = stream.next();
         assert_eq!(counter(&client, "q", "ready"), left);
         settle(&client, "q", "ack", &[message], json!({})).expect(200);
     }

@@ -31,6 +31,9 @@ pub enum Groups {
 /// Longest start, replay of the log included, before a test gives up.
 const START_SECONDS_MAX: u64 = 180;
 
+/// Longest stop before a test gives up. The broker's own timeouts add up to less.
+const STOP_SECONDS_MAX: u64 = 120;
+
 const FREE_PORTS: [&str; 4] = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
 
 /// What the broker prints when it serves.
@@ -417,7 +420,7 @@ impl Broker {
     /// Sends SIGTERM and waits for the end.
     pub fn stop(&mut self) -> ExitStatus {
         self.ask_to_stop();
-        self.wait_for_end(Duration::from_secs(30))
+        self.wait_for_end(Duration::from_secs(STOP_SECONDS_MAX))
     }
 
     /// Waits until the process has ended.

@@ -78,6 +78,18 @@ pub fn receive_with(client: &Client, queue: &str, request: &Value) -> Vec<Value>
     answer["messages"].as_array().expect("a list").clone()
 }
 
+/// Waits until `count` long polls wait on this node. A poll counts once for each partition.
+#[track_caller]
+pub fn await_waiting_receives(client: &Client, count: u32) {
+    let waiting = || {
+        let metrics = client.get("/metrics").with(200).text();
+        let mut lines = metrics.lines();
+        lines.find_map(|it| it.strip_prefix("millrace_waiting_receives ")?.parse().ok())
+    };
+    let most = Duration::from_secs(60);
+    awaited("waiting receives", most, waiting, |it| *it == Some(count));
+}
+
 /// Receives everything that is there and acks it; gives the data of the events.
 #[track_caller]
 pub fn drain(client: &Client, queue: &str) -> Vec<Value> {

@@ -1,14 +1,16 @@
 //! Many clients that ask for much and read nothing.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Request};
-use millrace_gateway::GatewayConfig;
 use millrace_gateway::http::body::{Body, Unread};
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::router::Found;
+use millrace_gateway::{GatewayConfig, listen};
 use millrace_service::{Limits, Permit, Principal, Who};
+use millrace_tests::eventually;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
@@ -151,28 +153,51 @@ async fn a_list_ends_where_its_items_are_large() {
     assert!(names.is_sorted());
 }
 
-/// Lets this process have as many sockets as the system allows.
-fn raise_file_limit() {
+/// The size of a storm: 1,500 connections, if the system allows this process enough sockets.
+fn storm_size() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.maximum,
         maximum: limit.maximum,
     };
     setrlimit(Resource::Nofile, raised).expect("up to the maximum");
+    // Both ends of each connection, and as many for the other tests.
+    let allowed = limit.maximum.map_or(u64::MAX, |files| files / 4);
+    allowed.min(1_500) as usize
+}
+
+fn connect(address: SocketAddr) -> std::net::TcpStream {
+    std::net::TcpStream::connect_timeout(&address, PATIENCE).expect("the backlog has space")
+}
+
+#[tokio::test]
+async fn the_listen_backlog_is_as_long_as_the_kernel_allows() {
+    let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").expect("a limit");
+    let allowed: usize = allowed.trim().parse().expect("a number");
+    let listener = listen((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
+    let address = listener.local_addr().expect("an address");
+    // Nobody accepts, so a connection stays in the backlog even after its client has closed it.
+    for _ in 0..allowed.min(1_500) {
+        connect(address);
+    }
 }
 
 #[tokio::test]
 async fn a_storm_of_connections_waits_for_nobody() {
-    raise_file_limit();
+    let size = storm_size();
     let server = server(GatewayConfig::default()).await;
     let mut first = server.connect().await;
     first.write_all(LIVE).await.expect("sent");
     answer(&mut first).await;
-    // The one thread that serves requests is busy with this, so it takes nobody in.
-
-    let connect = |_| std::net::TcpStream::connect_timeout(&server.address, PATIENCE);
-    let storm: Result<Vec<_>, _> = (0..1_500).map(connect).collect();
-    let mut storm = storm.expect("the kernel's queue never runs over");
+    // This blocks the only thread that serves requests. Each accepted connection becomes a task.
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let (before, mut storm) = (runtime.num_alive_tasks(), Vec::new());
+    while storm.len() < size {
+        // Fewer than any backlog holds.
+        storm.extend((0..50).map(|_| connect(server.address)));
+        let is_accepted = || runtime.num_alive_tasks() == before + storm.len();
+        eventually("the connections are accepted", PATIENCE, is_accepted);
+    }
     let last = storm.pop().expect("the last one");
     last.set_nonblocking(true).expect("a flag");
     let mut last = TcpStream::from_std(last).expect("a socket");

@@ -164,6 +164,10 @@ async fn a_long_poll_answers_at_the_first_message() {
     let empty = node.invoke("/v1/queues/work/receive", &wait).await;
     assert_eq!(empty.json(), json!({"messages": []}));
     assert_eq!(began.elapsed().as_secs(), 25);
+    let config = json!({"wait_seconds": 3});
+    node.put("/v1/queues/patient", &config).await.expect(201);
+    node.invoke("/v1/queues/patient/receive", &json!({})).await;
+    assert_eq!(began.elapsed().as_secs(), 28, "the queue's own wait");
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::rig::{Answer, Node};
-use super::sockets::{answer, behind};
+use super::sockets::{PATIENCE, answer, behind};
 use super::strangers::{TOKEN, closed};
 
 const SEND: &str = "/v1/queues/work/messages";
@@ -142,7 +142,7 @@ async fn a_connection_past_the_limit_is_closed_and_a_closed_one_makes_room() {
         let ask = async || get(&mut server.connect().await, &ann, "/v1/me").await;
         while !ask().await.contains(" 200 OK") {}
     };
-    let served = timeout(Duration::from_secs(10), served).await;
+    let served = timeout(PATIENCE, served).await;
     served.expect("room again");
 }
 

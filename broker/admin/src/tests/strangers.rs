@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::docs;
 use super::rig::Node;
-use super::sockets::{LIVE, Server, answer, behind};
+use super::sockets::{LIVE, PATIENCE, Server, answer, behind};
 
 pub(super) const TOKEN: &str = "0123456789abcdef";
 
@@ -153,8 +153,11 @@ async fn strangers_get_so_many_answers_at_once_and_others_all() {
     assert!(took >= Duration::from_millis(1_500), "{took:?}");
     let good = format!("authorization: Bearer {TOKEN}\r\n");
     exchange(&mut stream, &head(&good, 1)).await;
-    let took = ask(&mut stream, 100).await;
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    // A paused clock stands still while a blocking task runs, so no response can wait for a timer.
+    tokio::time::pause();
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(2 * PATIENCE));
+    assert_eq!(ask(&mut stream, 100).await, Duration::ZERO);
 }
 
 #[tokio::test]

@@ -9,7 +9,6 @@ use millrace_model::config::subscription::PluginBinding;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::router::{ConfigureError, Plan, PlanError, Rejection};
 use millrace_plugin_host::Limits;
-use rustix::time::{ClockId, clock_gettime};
 use serde_json::json;
 
 use crate::support::{World, events, fixture};
@@ -38,11 +37,6 @@ pub(crate) fn endless() -> Limits {
         instances_max: 32,
         ..Limits::default()
     }
-}
-
-/// CPU time of this thread, which runs the plugins of a test. A stall does not count.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap()
 }
 
 fn parked(plan: &Plan) -> &str {
@@ -281,10 +275,12 @@ async fn a_thousand_lines_of_log_do_no_harm() {
 async fn lines_of_log_of_megabytes_do_not_run_past_the_time_of_a_call() {
     let world = moody("park").await;
     world.plan("orders", events(&["ok"])).await;
-    let before = cpu_time();
     let plans = world.plan("orders", events(&["big"])).await;
-    let took = cpu_time() - before;
-    assert!(took < Duration::from_secs(2), "it took {took:?}");
+    // Only written lines are decoded, and the first uses up the bytes of a call. If even that one
+    // takes too long, the event gets a second call.
+    let labels = r#"plugin="moody@1",topic="orders",subscription="moody""#;
+    let written = world.metric(&format!("millrace_plugin_log_lines_total{{{labels}}}"));
+    assert!((1..=2).contains(&written), "{written} lines");
     let fate = (plans[0].deliveries.len(), plans[0].parked.len());
     assert!([(1, 0), (0, 1)].contains(&fate), "{plans:?}");
 }

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::automatic::{balanced, group};
 use super::{BALANCING, PATIENCE};
 use crate::scene::{
-    french, get, numbered, orders, post_all, queue, queue_with, ready, receive_with, relocate,
-    rules, subscribe, topic,
+    await_waiting_receives, french, get, numbered, orders, post_all, queue, queue_with, ready,
+    receive_with, relocate, rules, subscribe, topic,
 };
 
 /// Runs `steps` while a resource moves back and forth.
@@ -208,19 +208,14 @@ fn a_long_poll_sees_the_partitions_of_a_raise() {
     let client = broker.client();
     let config = |it: u32| json!({"kind": "fifo", "deduplication_by_key": true, "partitions": it});
     queue_with(&client, "q", &config(1));
-    let wait = Duration::from_secs(20);
+    let request = json!({"wait_seconds": 30});
     thread::scope(|scope| {
-        let poll = scope.spawn(|| {
-            let (request, began) = (json!({"wait_seconds": wait.as_secs()}), Instant::now());
-            (
-                receive_with(&broker.client(), "q", &request),
-                began.elapsed(),
-            )
-        });
-        thread::sleep(Duration::from_millis(300));
+        let poll = scope.spawn(|| receive_with(&broker.client(), "q", &request));
+        await_waiting_receives(&client, 1);
         client.put("/v1/queues/q", &config(32)).expect(200);
+        // Otherwise it would find the message only by its last attempt, after its wait.
+        await_waiting_receives(&client, 32);
         post_all(&client, "queues/q", None, [numbered(1)]);
-        let (messages, waited) = poll.join().unwrap();
-        assert!(messages.len() == 1 && waited < wait, "{waited:?}");
+        assert_eq!(poll.join().unwrap().len(), 1);
     });
 }
