@@ -103,17 +103,28 @@ fn flood(kinds: &[&str]) {
     set_up(&client);
     publish_kinds(&client, kinds).expect(200);
     let (_, lines) = log(&client, "limit=1000");
-    assert_eq!(lines.len(), 101, "a call has a hundred lines");
-    let lost = lines.last().expect("a line");
-    assert_eq!(lost["level"], "warn", "{lost}");
-    assert_eq!(
-        (lost["events"].as_u64(), lost.get("event")),
-        (Some(kinds.len() as u64), None)
-    );
-    assert_eq!(log(&client, "limit=1000&level=warn").1.len(), 1);
+    let is_cut = |it: &&Value| it["text"].to_string().contains("further lines are dropped");
+    let cuts: Vec<_> = lines.iter().filter(is_cut).collect();
+    // A publish that meets a move is planned again.
+    let (calls, may_move) = (cuts.len(), std::env::var_os("SHUFFLE_SEED").is_some());
+    assert!(calls == 1 || (calls > 1 && may_move), "{cuts:?}");
+    assert_eq!(lines.last(), cuts.last().copied());
+    for cut in cuts {
+        assert_eq!(cut["level"], "warn", "{cut}");
+        assert_eq!(
+            (&cut["events"], cut.get("event")),
+            (&json!(kinds.len()), None)
+        );
+    }
+    // Each later call begins with the number of lines that were lost before it.
+    let warnings = log(&client, "limit=1000&level=warn").1.len();
+    assert_eq!(warnings, 2 * calls - 1);
+    let written = lines.len() - warnings;
+    assert_eq!(written, 100 * calls, "a call has a hundred lines");
     let metrics = client.get("/metrics").with(200).text();
     let labels = r#"plugin="moody@1.0.0",topic="stuck",subscription="s""#;
-    let counter = format!("millrace_plugin_log_lines_lost_total{{{labels}}} 1900");
+    let lost = 1_900 * calls;
+    let counter = format!("millrace_plugin_log_lines_lost_total{{{labels}}} {lost}\n");
     assert!(metrics.contains(&counter), "{metrics}");
 }
 
