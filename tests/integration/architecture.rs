@@ -2,6 +2,7 @@
 
 mod cycles;
 mod environment;
+mod references;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -113,7 +113,7 @@ fn resolve<'a, 't>(
 }
 
 /// Splits Rust source into words and punctuation, without comments and literals.
-fn tokens(mut rest: &str) -> Vec<&str> {
+pub(super) fn tokens(mut rest: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     while let Some(first) = rest.chars().next() {
         if let Some(length) = comment_or_literal(rest) {
