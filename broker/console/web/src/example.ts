@@ -19,17 +19,18 @@ const order = (total: number) => ({
 })
 
 export async function makeExample() {
-  const isPart = true
+  // A second attempt replaces what a failed one has left.
+  const part = { isPart: true, before: 'any' } as const
   const [archive, large] = QUEUES
   const make = (queue: string) =>
-    call('put', '/v1/queues/{queue}', { path: { queue }, body: LIMITS, isPart })
-  const keep = { path: { topic: TOPIC }, body: { retention_seconds: 3_600 }, isPart }
+    call('put', '/v1/queues/{queue}', { path: { queue }, body: LIMITS, ...part })
+  const keep = { path: { topic: TOPIC }, body: { retention_seconds: 3_600 }, ...part }
   await Promise.all([call('put', '/v1/topics/{topic}', keep), ...QUEUES.map(make)])
   const subscribe = (subscription: string, body: object) =>
     call('put', '/v1/topics/{topic}/subscriptions/{subscription}', {
       path: { topic: TOPIC, subscription },
       body,
-      isPart,
+      ...part,
     })
   const filter = { match: { total: [{ numeric: ['>', 100] }] }, scope: 'data' }
   await Promise.all([
@@ -40,7 +41,7 @@ export async function makeExample() {
     call('put', '/v1/schedules/{schedule}', {
       path: { schedule },
       body: { every_seconds, to: { topic: TOPIC }, event: order(total), missed: 'skip' },
-      isPart,
+      ...part,
     })
   await Promise.all([repeat(SCHEDULES[0]!, 1, 42), repeat(SCHEDULES[1]!, 4, 420)])
   const events = Array.from({ length: 10 }, (_, at) => ({

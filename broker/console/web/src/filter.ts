@@ -1,5 +1,6 @@
 // Filters of subscriptions as forms and pictures have them.
-import type { Schemas } from './api/client'
+import { whole, type Schemas } from './api/client'
+import { oneOf } from './api/merge'
 
 type Filter = Schemas['FilterConfig'] | null | undefined
 
@@ -58,4 +59,14 @@ export function filterOf(way: Way, value: string): Filter {
   if (way === 'tags' || way === 'keys') return { [way]: words }
   if (isScope(way)) return { match: JSON.parse(value), scope: way }
   return undefined
+}
+
+type Choice = ReturnType<typeof wayOf>
+
+/** The changes to a subscription or link. An untouched filter stays exactly as it is stored. */
+export function filterChanges(before: Choice, { way, value }: Choice): object {
+  if (way === before.way && value === before.value) return {}
+  const filter = filterOf(way, value)
+  const match = filter?.match && whole(filter.match)
+  return { filter: filter && oneOf(['tags', 'keys', 'scope'], { ...filter, match }) }
 }

@@ -28,19 +28,24 @@ export const label = (all: Stage[]) => all.map((one) => `${one.name}@${one.versi
 export interface Draft {
   version: string
   text: string
+  /** The stored stage. Lists are not merged, so each item carries the fields that forms lack. */
+  stored?: Stage
 }
 
 export function draftOf(stage: Stage): Draft {
   const version = label([stage])
   const { expression } = (stage.config ?? {}) as { expression?: string }
-  return { version, text: (isJq(version) && expression) || JSON.stringify(stage.config, null, 2) }
+  const text = (isJq(version) && expression) || JSON.stringify(stage.config, null, 2)
+  return { version, text, stored: stage }
 }
 
 /** The stage for a request. The configuration is sent as typed, so that large numbers stay exact. */
 export function stageOf(draft: Draft) {
   const [name = '', version = ''] = draft.version.split('@')
-  const config = isJq(draft.version) ? { expression: draft.text } : new RawJson(draft.text || '{}')
-  return { name, version, config }
+  const config = isJq(draft.version)
+    ? { ...(draft.stored?.config as object), expression: draft.text }
+    : new RawJson(draft.text || '{}')
+  return { ...draft.stored, name, version, config }
 }
 
 /** Where a version is deployed: a subscription, or the admission of a topic. */

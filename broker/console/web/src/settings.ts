@@ -87,31 +87,6 @@ export const TOPIC = {
   ],
 } satisfies Record<string, Field[]>
 
-/** What the broker adds to a configuration, and nobody can change. */
-const ADDED = [
-  'name',
-  'version',
-  'created_at',
-  'updated_at',
-  'counters',
-  'group',
-  'moving',
-  'partitioning',
-  'topic',
-  'next_at',
-  'has_policy',
-  'webhook_secrets',
-]
-
-/** The configuration in an answer, free to be changed. */
-export function configOf(thing: object): Config {
-  // A null retention means no limit, whereas a missing one means the default.
-  const own = Object.entries(thing).filter(
-    ([key, value]) => !ADDED.includes(key) && (value !== null || key === 'retention_seconds'),
-  )
-  return structuredClone(Object.fromEntries(own))
-}
-
 export function read(config: Config, path: string): unknown {
   return path.split('.').reduce<unknown>((part, key) => (part as Config | undefined)?.[key], config)
 }

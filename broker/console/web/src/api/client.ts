@@ -1,5 +1,6 @@
 // The public API, typed by the OpenAPI document that the broker serves (`npm run types`).
 import { session } from '../session.svelte'
+import { configOf, merge } from './merge'
 import type { components, paths } from './schema'
 
 export type Schemas = components['schemas']
@@ -32,8 +33,15 @@ interface Sent {
   /** How long the answer may take, in milliseconds. */
   patience?: number
 }
-type Options<O> = Named<O> & Asked<O> & Sent
-type AnyOptions = Sent & { path?: object; query?: object }
+interface Put {
+  /**
+   * The resource as it was read, or `undefined` for a new one. `body` is merged into it, and the
+   * request fails after a concurrent change. `'any'` replaces whatever is stored with `body`.
+   */
+  before: { version?: number } | undefined | 'any'
+}
+type Options<M, O> = Named<O> & Asked<O> & Sent & (M extends 'put' ? Put : unknown)
+type AnyOptions = Sent & Partial<Put> & { path?: object; query?: object }
 
 const PATIENCE = 15_000
 
@@ -54,17 +62,23 @@ export class Problem extends Error {
 export async function call<M extends Method, P extends Known<M>>(
   method: M,
   path: P,
-  options: Options<paths[P][M]>,
+  options: Options<M, paths[P][M]>,
 ): Promise<Answer<paths[P][M]>> {
-  const response = await send(method, path, options as AnyOptions)
+  const given = options as AnyOptions
+  const response = await send(method, path, method === 'put' ? update(given) : given)
   const isJson = response.headers.get('content-type')?.startsWith('application/json')
   if (!isJson) return undefined as Answer<paths[P][M]>
   return options.isExact ? parseExact(await response.text()) : await response.json()
 }
 
-/** Headers that make a PUT fail unless the resource is still `before`, or still does not exist. */
-export const precondition = (before?: { version?: number } | null): Record<string, string> =>
-  before ? { 'if-match': `"${before.version}"` } : { 'if-none-match': '*' }
+/** A `PUT` replaces the whole resource, so it must repeat the fields that do not change. */
+function update({ before, body = {}, ...options }: AnyOptions): AnyOptions {
+  if (before === 'any') return { ...options, body }
+  const headers = { ...options.headers }
+  if (before) headers['if-match'] = `"${before.version}"`
+  else headers['if-none-match'] = '*'
+  return { ...options, headers, body: merge(configOf(before), body) }
+}
 
 /** A token of JSON text: a string, a number or word, or punctuation. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[^\s"{}[\],:]+|\S/g
@@ -79,6 +93,9 @@ export class RawJson {
     return content !== undefined && /\p{Surrogate}/u.test(content) ? undefined : content
   }
 }
+
+/** A value that replaces the stored one, instead of being merged into it. */
+export const whole = (value: unknown) => new RawJson(stringify(value))
 
 /** How a token changes the level of nesting. */
 const nesting = (token: string) => Number('{['.includes(token)) - Number('}]'.includes(token))

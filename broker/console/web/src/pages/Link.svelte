@@ -1,6 +1,6 @@
 <script lang="ts">
   // One link: its problems, traffic, lag and settings.
-  import { call, precondition } from '../api/client'
+  import { call } from '../api/client'
   import { Deed } from '../deed.svelte'
   import { look } from '../figures'
   import { brief, wayOf } from '../filter'
@@ -9,7 +9,6 @@
   import { minuteRate } from '../past.svelte'
   import { label, stages } from '../pipeline'
   import { link } from '../route.svelte'
-  import { configOf } from '../settings'
   import { linkText } from '../text/links'
   import Facts from '../ui/Facts.svelte'
   import Figure from '../ui/Figure.svelte'
@@ -68,8 +67,8 @@
   const onclose = () => (dialog = undefined)
 
   function toggle(one: Link) {
-    const body = { ...configOf(one), paused: !one.paused }
-    void deed.run(() => call('put', '/v1/links/{link}', { path, body, headers: precondition(one) }))
+    const body = { paused: !one.paused }
+    void deed.run(() => call('put', '/v1/links/{link}', { path, before: one, body }))
   }
 
   function facts(one: Link): [string, string | undefined][] {

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { call, precondition } from '../api/client'
+  import { call } from '../api/client'
   import { Deed } from '../deed.svelte'
   import { diagnose, isPaused, letterSources, type Finding } from '../diagnosis'
   import { look, noteQueues, SHOWN_MAX, subscriptions, type Queue } from '../figures'
@@ -7,7 +7,6 @@
   import { live, OFTEN, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
   import { router } from '../route.svelte'
-  import { configOf, write } from '../settings'
   import Figure from '../ui/Figure.svelte'
   import History from '../ui/History.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -54,9 +53,9 @@
   const deed = new Deed()
 
   function toggle(queue: Queue) {
-    const body = write(configOf(queue), queue.push ? 'push.paused' : 'paused', !isPaused(queue))
-    const headers = precondition(queue)
-    void deed.run(() => call('put', '/v1/queues/{queue}', { path, body, headers }))
+    const paused = !isPaused(queue)
+    const body = queue.push ? { push: { paused } } : { paused }
+    void deed.run(() => call('put', '/v1/queues/{queue}', { path, before: queue, body }))
   }
 
   function leaseLimit({ max_leased: most, max_leased_per_key: perKey }: Queue): string {

@@ -5,7 +5,6 @@
   import { duration, language, time } from '../language.svelte'
   import { attention, live, SELDOM } from '../live.svelte'
   import { link, router } from '../route.svelte'
-  import { configOf } from '../settings'
   import ResourceList from '../ui/ResourceList.svelte'
   import Edit from './schedule/Edit.svelte'
 
@@ -29,10 +28,9 @@
   }
 
   function toggle(one: Schedule) {
-    // The copy that `configOf` makes would lose the text of the data.
-    const body = { ...configOf(one), event: one.event, enabled: one.enabled === false }
+    const body = { enabled: one.enabled === false }
     const path = { schedule: one.name }
-    void deed.run(() => call('put', '/v1/schedules/{schedule}', { path, body }))
+    void deed.run(() => call('put', '/v1/schedules/{schedule}', { path, before: one, body }))
   }
 </script>
 

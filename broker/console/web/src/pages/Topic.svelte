@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { call } from '../api/client'
+  import { call, type RawJson } from '../api/client'
   import { look, noteTopics, SHOWN_MAX } from '../figures'
   import { withObstacles } from '../health'
   import { language, pace, short, whole } from '../language.svelte'
@@ -7,7 +7,7 @@
   import { speed } from '../past.svelte'
   import { ofAdmission, ofSubscription } from '../pipeline'
   import { open, router } from '../route.svelte'
-  import { TOPIC, type Config } from '../settings'
+  import { TOPIC } from '../settings'
   import { fields } from '../text/fields'
   import Confirm from '../ui/Confirm.svelte'
   import Figure from '../ui/Figure.svelte'
@@ -50,8 +50,8 @@
   const rate = $derived(speed(`topic:${name} published`))
   let asked = $state<'' | 'publish' | 'delete'>('')
 
-  const save = (body: Config, version: number) =>
-    call('put', '/v1/topics/{topic}', { path, body, headers: { 'if-match': `"${version}"` } })
+  const save = (body: RawJson, before: { version: number }) =>
+    call('put', '/v1/topics/{topic}', { path, before, body })
 
   async function remove() {
     await call('delete', '/v1/topics/{topic}', { path, query: { cascade: true } })

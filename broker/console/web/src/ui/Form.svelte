@@ -1,8 +1,10 @@
 <script lang="ts">
   // The settings of a thing: as fields, or as the JSON that the API takes.
+  import { whole, type RawJson } from '../api/client'
+  import { configOf } from '../api/merge'
   import { Deed } from '../deed.svelte'
   import { bytes, duration, language } from '../language.svelte'
-  import { configOf, read, write, type Config, type Field as Spec } from '../settings'
+  import { read, write, type Config, type Field as Spec } from '../settings'
   import { told } from '../told.svelte'
   import Field from './Field.svelte'
   import Refusal from './Refusal.svelte'
@@ -14,7 +16,7 @@
     /** The label and the help of each field, by its path. */
     words: Record<string, string[]>
     /** Stores the configuration, if nobody has changed it meanwhile. */
-    save: (config: Config, version: number) => Promise<{ version: number }>
+    save: (body: RawJson, before: { version: number }) => Promise<{ version: number }>
   }
 
   let { thing, groups, words, save }: Props = $props()
@@ -90,7 +92,7 @@
     const sent = draft
     let saved = thing
     const isDone = await deed.run(async () => {
-      saved = await save(sent, version)
+      saved = await save(whole(sent), { version })
       version = saved.version
     })
     if (!isDone) return

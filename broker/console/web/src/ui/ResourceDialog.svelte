@@ -3,7 +3,6 @@
   import type { Snippet } from 'svelte'
   import type { HTMLInputAttributes } from 'svelte/elements'
 
-  import { precondition } from '../api/client'
   import { Deed } from '../deed.svelte'
   import { language } from '../language.svelte'
   import { told } from '../told.svelte'
@@ -13,13 +12,13 @@
 
   interface Props {
     /** The resource as it was when the dialog opened; `undefined` for a new one. */
-    before?: { name: string; version?: number }
+    before?: { name: string }
     name: string
     nameField?: { label?: string; help?: string; input?: HTMLInputAttributes }
     /** The title while the resource is new. */
     create: string
-    /** Stores the resource. The headers make the request fail after a concurrent change. */
-    put: (headers: Record<string, string>) => Promise<unknown>
+    /** Stores the resource. */
+    put: () => Promise<unknown>
     /** With `why`, deleting needs a confirmation. */
     removal?: { title: string; why?: string; run: () => Promise<unknown> }
     submit?: string
@@ -53,7 +52,7 @@
   let isConfirming = $state(false)
 
   async function save() {
-    if (!(await deed.run(() => put(precondition(before))))) return
+    if (!(await deed.run(put))) return
     told.say(language.text.settings.saved)
     onsaved()
   }

@@ -16,9 +16,10 @@
   const me = live((signal) => call('get', '/v1/me', { signal }), SELDOM)
   const present = $derived(session.account || me.data?.account)
 
+  // A newer broker may have limits that this console has no text for.
   const limits = (all: Partial<Limits>) =>
     Object.entries(all)
-      .map(([name, most]) => text.most[name as keyof Limits](most))
+      .map(([name, most]) => text.most[name as keyof Limits]?.(most) ?? `${name}: ${most}`)
       .join(', ')
 </script>
 

@@ -5,7 +5,7 @@
   import { session } from '../../session.svelte'
   import Field from '../../ui/Field.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
-  import { ACCOUNT_LIMITS, given } from './limits'
+  import { ACCOUNT_LIMITS, changes } from './limits'
   import Limits from './Limits.svelte'
 
   let { account, onclose }: { account?: Schemas['Account']; onclose: () => void } = $props()
@@ -20,9 +20,9 @@
   let limits = $state({ ...before?.limits })
   let isDisabled = $state(before?.disabled ?? false)
 
-  function put(headers: Record<string, string>) {
-    const body = { display_name: title, disabled: isDisabled, limits: given(limits) }
-    return call('put', '/v1/accounts/{account}', { path: { account: number }, body, headers })
+  function put() {
+    const body = { display_name: title, disabled: isDisabled, limits: changes(limits) }
+    return call('put', '/v1/accounts/{account}', { path: { account: number }, before, body })
   }
 
   async function remove() {

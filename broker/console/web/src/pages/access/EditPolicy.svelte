@@ -1,7 +1,7 @@
 <script lang="ts">
-  import { call, type Schemas } from '../../api/client'
+  import { call, RawJson, type Schemas } from '../../api/client'
+  import { configOf } from '../../api/merge'
   import { language } from '../../language.svelte'
-  import { configOf } from '../../settings'
   import { isJson } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -21,8 +21,7 @@
   let json = $state(JSON.stringify(before ? configOf(before) : EXAMPLE, null, 2))
   const path = $derived({ policy: name })
 
-  const put = (headers: Record<string, string>) =>
-    call('put', '/v1/policies/{policy}', { path, body: JSON.parse(json), headers })
+  const put = () => call('put', '/v1/policies/{policy}', { path, before, body: new RawJson(json) })
   const remove = () => call('delete', '/v1/policies/{policy}', { path })
 </script>
 

@@ -19,8 +19,7 @@
   let chosen = $state(before?.policies ?? [])
   const path = $derived({ team: name })
 
-  const put = (headers: Record<string, string>) =>
-    call('put', '/v1/teams/{team}', { path, body: { policies: chosen }, headers })
+  const put = () => call('put', '/v1/teams/{team}', { path, before, body: { policies: chosen } })
   // Needs no confirmation: the broker refuses to delete a team that has users.
   const remove = () => call('delete', '/v1/teams/{team}', { path })
 </script>

@@ -8,7 +8,7 @@
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
   import Choice from './Choice.svelte'
   import Keys from './Keys.svelte'
-  import { given, REQUEST_LIMITS } from './limits'
+  import { changes, REQUEST_LIMITS } from './limits'
   import Limits from './Limits.svelte'
   import May from './May.svelte'
 
@@ -29,9 +29,9 @@
   let limits = $state({ ...before?.limits })
   let isDisabled = $state(before?.disabled ?? false)
 
-  function put(headers: Record<string, string>) {
-    const body = { policies: chosen, teams: own, disabled: isDisabled, limits: given(limits) }
-    return call('put', '/v1/users/{user}', { path: { user: name }, body, headers })
+  function put() {
+    const body = { policies: chosen, teams: own, disabled: isDisabled, limits: changes(limits) }
+    return call('put', '/v1/users/{user}', { path: { user: name }, before, body })
   }
 
   const remove = () => call('delete', '/v1/users/{user}', { path: { user: name } })

@@ -2,7 +2,7 @@
   // The limits of a user or an account. An empty field is no limit.
   import { language } from '../../language.svelte'
   import Field from '../../ui/Field.svelte'
-  import { given, REQUEST_LIMITS, type LimitName } from './limits'
+  import { REQUEST_LIMITS, type LimitName } from './limits'
 
   interface Props {
     names: readonly Name[]
@@ -12,7 +12,7 @@
   let { names, limits = $bindable() }: Props = $props()
 
   const text = $derived(language.text.access)
-  const wasLimited = Object.keys(given(limits)).length > 0
+  const wasLimited = Object.values(limits).some((most) => typeof most === 'number')
   const least = (name: LimitName) => (REQUEST_LIMITS.some((one) => one === name) ? 1 : 0)
 </script>
 

@@ -1,10 +1,10 @@
 <script lang="ts">
   // The policy that a queue or topic has itself: who may do what with it.
-  import { call, precondition, type Schemas } from '../../api/client'
+  import { call, RawJson, type Schemas } from '../../api/client'
+  import { configOf } from '../../api/merge'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
-  import { configOf } from '../../settings'
   import { told } from '../../told.svelte'
   import { isJson } from '../../ui/Compose.svelte'
   import Confirm from '../../ui/Confirm.svelte'
@@ -52,12 +52,12 @@
   }
 
   async function save() {
-    const headers = precondition(edited)
-    const body = JSON.parse(json)
+    const before = edited ?? undefined
+    const body = new RawJson(json)
     const isDone = await deed.run(() =>
       kind === 'queue'
-        ? call('put', OF_QUEUE, { path: queue, body, headers })
-        : call('put', OF_TOPIC, { path: topic, body, headers }),
+        ? call('put', OF_QUEUE, { path: queue, before, body })
+        : call('put', OF_TOPIC, { path: topic, before, body }),
     )
     if (!isDone) return
     told.say(language.text.settings.saved)

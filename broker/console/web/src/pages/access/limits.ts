@@ -17,6 +17,6 @@ export const ACCOUNT_LIMITS = [
 
 export type LimitName = (typeof ACCOUNT_LIMITS)[number]
 
-/** The limits that have a number: a field that was emptied holds `null`. */
-export const given = (limits: object) =>
-  Object.fromEntries(Object.entries(limits).filter(([, most]) => typeof most === 'number'))
+/** The limits of a form, as changes. A field that was emptied holds `null`, and is removed. */
+export const changes = (limits: Partial<Record<LimitName, number>>) =>
+  Object.fromEntries(ACCOUNT_LIMITS.map((name) => [name, limits[name] ?? undefined]))

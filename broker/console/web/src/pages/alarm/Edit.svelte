@@ -1,13 +1,13 @@
 <script lang="ts">
   // An alarm, and what it would have said.
   import { call, type Schemas } from '../../api/client'
+  import { configOf, merge } from '../../api/merge'
   import { Deed } from '../../deed.svelte'
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { Preview } from '../../preview.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
-  import { configOf } from '../../settings'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -46,19 +46,19 @@
   const names = $derived(own.map((one) => `${one.object}.${one.name}`).concat(metric))
 
   function body(): Schemas['AlarmConfig'] {
-    const kept = before ? (configOf(before) as Schemas['AlarmConfig']) : undefined
     // What was made of another series does not fit this one.
-    if (kept && kept.metric !== metric) delete kept.statistic
+    const statistic = before?.metric === metric ? before.statistic : undefined
     const when = { period_seconds: period, consecutive }
-    return { ...kept, metric, comparison, threshold, match, severity, notify, note, ...when }
+    return { metric, statistic, comparison, threshold, match, severity, notify, note, ...when }
   }
 
-  const put = (headers: Record<string, string>) =>
-    call('put', '/v1/alarms/{alarm}', { path: { alarm: name }, body: body(), headers })
+  const put = () =>
+    call('put', '/v1/alarms/{alarm}', { path: { alarm: name }, before, body: body() })
 
   async function check() {
     await trial.run(async () => {
-      const found = await call('post', '/v1/alarms/check', { body: body(), isQuestion: true })
+      const config = merge(configOf(before), body())
+      const found = await call('post', '/v1/alarms/check', { body: config, isQuestion: true })
       return text.tried(found.would_fire.length, found.objects)
     })
   }

@@ -1,6 +1,7 @@
 <script lang="ts">
   // Who is told, and a way to try that.
   import { call, type Schemas } from '../../api/client'
+  import { oneOf } from '../../api/merge'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
   import { Preview } from '../../preview.svelte'
@@ -34,13 +35,7 @@
     queue: text.queue,
   })
 
-  // What the form does not show stays as it is.
-  const kept = {
-    ...(before?.emergency && { emergency: true }),
-    ...(before?.heartbeat_seconds && { heartbeat_seconds: before.heartbeat_seconds }),
-  }
-
-  const body = (): Schemas['NotifierConfig'] => ({ ...kept, ...target() })
+  const body = () => oneOf(KINDS, target())
 
   function target(): Schemas['NotifierConfig'] {
     if (kind === 'slack') return { slack: place ? { url: place } : {} }
@@ -49,10 +44,13 @@
     return { webhook: { url: place, ...(secret && { secrets: [secret] }) } }
   }
 
-  // Unconditional, because a test also saves the notifier and changes its version.
-  const put = () => {
+  // A test also saves the notifier, and so changes its version.
+  let stored = before
+
+  async function put() {
     const path = { notifier: name }
-    return call('put', '/v1/notifiers/{notifier}', { path, body: body() })
+    const same = stored?.name === name ? stored : undefined
+    stored = await call('put', '/v1/notifiers/{notifier}', { path, before: same, body: body() })
   }
 
   async function test() {

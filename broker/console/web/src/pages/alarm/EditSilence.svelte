@@ -31,7 +31,7 @@
   async function save() {
     const to = new Date(Date.now() + hours * 3_600_000).toISOString()
     const body = { alarm: ofAlarm, object: ofObject, to, reason }
-    const put = { path: { silence: name }, body, headers: { 'if-none-match': '*' } }
+    const put = { path: { silence: name }, before: undefined, body }
     if (!(await deed.run(() => call('put', '/v1/silences/{silence}', put)))) return
     told.say(text.silenced)
     onclose()

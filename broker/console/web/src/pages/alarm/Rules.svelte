@@ -5,7 +5,6 @@
   import { language } from '../../language.svelte'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
-  import { configOf } from '../../settings'
   import ResourceList from '../../ui/ResourceList.svelte'
   import Edit from './Edit.svelte'
   import { amount, called } from './words'
@@ -21,8 +20,9 @@
     `${one.metric} ${one.comparison ?? '>'} ${amount(one.metric, one.threshold)}`
 
   function toggle(one: Alarm) {
-    const body = { ...(configOf(one) as Alarm), enabled: one.enabled === false }
-    void deed.run(() => call('put', '/v1/alarms/{alarm}', { path: { alarm: one.name }, body }))
+    const body = { enabled: one.enabled === false }
+    const path = { alarm: one.name }
+    void deed.run(() => call('put', '/v1/alarms/{alarm}', { path, before: one, body }))
   }
 </script>
 

@@ -1,11 +1,10 @@
 <script lang="ts">
   // Creates, edits or deletes a link. Its direction and its two ends are fixed at creation.
-  import { call } from '../../api/client'
-  import { filterOf, isScope, wayOf, WAYS } from '../../filter'
+  import { call, whole } from '../../api/client'
+  import { filterChanges, isScope, wayOf, WAYS } from '../../filter'
   import { language } from '../../language.svelte'
   import { draftOf, stageOf, stages } from '../../pipeline'
   import { open } from '../../route.svelte'
-  import { configOf } from '../../settings'
   import { linkText } from '../../text/links'
   import { isJson } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
@@ -59,7 +58,7 @@
   }
 
   const outbound = () => ({
-    filter: way === filter.way && value === filter.value ? before?.filter : filterOf(way, value),
+    ...filterChanges(filter, { way, value }),
     plugins: drafts.map(stageOf),
     on_failure: onFailure,
     ...(isFromOldest && { start: { sequence: 0 } }),
@@ -70,23 +69,24 @@
     deduplication_seconds: deduplication ?? undefined,
   })
 
-  function put(headers: Record<string, string>) {
+  function put() {
     const target = { kind: system, ...(system !== 'sqs' && { [remoteKind]: remoteName }) }
+    const secrets = credentials.value()
     const body = {
-      ...(before ? configOf(before) : { direction, local: { [localKind]: localName } }),
+      ...(!before && { direction, local: { [localKind]: localName } }),
       remote: {
-        ...(before?.remote ?? target),
+        ...(!before && target),
         urls,
         region: system === 'sqs' ? region : undefined,
         ca: ca.trim() ? ca : undefined,
-        credentials: credentials.value(),
+        credentials: secrets && whole(secrets),
       },
       ...(isOutbound ? outbound() : inbound()),
       dead_letter: deadLetter || undefined,
       max_per_second: limit ?? undefined,
     }
     const path = { link: name }
-    return call('put', '/v1/links/{link}', { path, body, headers, patience: COMPILING })
+    return call('put', '/v1/links/{link}', { path, before, body, patience: COMPILING })
   }
 
   async function remove() {

@@ -17,7 +17,8 @@ export const isOutbound = (one: Link): boolean => one.direction === 'outbound'
 
 /** The topic or queue of a link in this cluster. */
 export function localEnd({ local }: Link): { kind: 'topic' | 'queue'; name: string; href: string } {
-  const [kind, name] = Object.entries(local)[0] as ['topic' | 'queue', string]
+  const [kind, name] =
+    'topic' in local ? (['topic', local.topic] as const) : (['queue', local.queue] as const)
   return { kind, name, href: link([`${kind}s`, name]) }
 }
 

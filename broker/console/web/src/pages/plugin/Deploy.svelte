@@ -46,7 +46,9 @@
   onDestroy(() => (isOpen = false))
 
   const hasPlaces = $derived(places.every((place) => place.name))
-  const to = $derived(target.subscription && hasPlaces ? toOf(places) : undefined)
+  const to = $derived(
+    target.subscription && hasPlaces ? toOf(places, target.subscription.to) : undefined,
+  )
   const rights = live((signal) => permissions(target, drafts, signal, to), ONCE)
   const added = $derived(rights.data?.added ?? [])
   const remembers = $derived(!!rights.data?.stateful)

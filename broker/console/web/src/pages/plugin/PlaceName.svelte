@@ -1,6 +1,6 @@
 <script lang="ts">
   // The name of a destination, with an offer to create one that does not exist.
-  import { call, precondition, type Problem } from '../../api/client'
+  import { call, type Problem } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
@@ -24,11 +24,10 @@
   const isMissing = $derived(missing.data === `${kind}/${name}`)
 
   function create() {
-    const headers = precondition()
     void deed.run(() =>
       kind === 'queue'
-        ? call('put', '/v1/queues/{queue}', { path: { queue: name }, headers })
-        : call('put', '/v1/topics/{topic}', { path: { topic: name }, headers }),
+        ? call('put', '/v1/queues/{queue}', { path: { queue: name }, before: undefined })
+        : call('put', '/v1/topics/{topic}', { path: { topic: name }, before: undefined }),
     )
   }
 </script>

@@ -6,21 +6,25 @@
     as: string
     kind: 'queue' | 'topic'
     name: string
+    /** The fields of the stored destination that the form lacks. */
+    others?: object
   }
 
   export const placesOf = (to?: Subscription['to']): Place[] =>
-    (to ? destinations(to) : [{}]).map((place) => ({
-      as: place.as ?? '',
-      kind: place.topic ? 'topic' : 'queue',
-      name: place.queue ?? place.topic ?? '',
+    (to ? destinations(to) : [{}]).map(({ as = '', queue, topic, ...others }) => ({
+      as,
+      kind: topic ? 'topic' : 'queue',
+      name: queue ?? topic ?? '',
+      others,
     }))
 
-  /** The field `to` of a request. */
-  export function toOf(places: Place[]) {
-    const place = ({ kind, name }: Place) => ({ [kind]: name })
+  /** The field `to` of a request that replaces `stored`. */
+  export function toOf(places: Place[], stored?: Subscription['to']) {
+    const place = ({ kind, name, others }: Place) => ({ ...others, [kind]: name })
     const named = Object.fromEntries(places.map((one) => [one.as || one.name, place(one)]))
     const isOne = places.length === 1 && !places[0]!.as
-    return (isOne ? place(places[0]!) : { destinations: named }) as Subscription['to']
+    const others = stored && 'destinations' in stored && stored
+    return (isOne ? place(places[0]!) : { ...others, destinations: named }) as Subscription['to']
   }
 </script>
 

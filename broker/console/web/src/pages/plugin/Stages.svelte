@@ -38,7 +38,7 @@
     const before = drafts[at]
     const isSame = before?.version.split('@')[0] === version.split('@')[0]
     const keeps = before && isSame && isJq(before.version) === isJq(version)
-    drafts[at] = { version, text: keeps ? before.text : isJq(version) ? '.' : '' }
+    drafts[at] = keeps ? { ...before, version } : { version, text: isJq(version) ? '.' : '' }
   }
 
   function add(select: HTMLSelectElement) {

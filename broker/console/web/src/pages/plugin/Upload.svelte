@@ -44,6 +44,7 @@
     const isDone = await deed.run(() =>
       call('put', '/v1/plugins/{plugin}/versions/{version}', {
         path,
+        before: 'any',
         body: file,
         headers,
         patience: COMPILING,

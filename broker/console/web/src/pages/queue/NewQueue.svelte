@@ -18,10 +18,9 @@
 
   async function create() {
     const config = { kind, dead_letter: letters ? { queue: letters, max_receives: 5 } : undefined }
-    const headers = { 'if-none-match': '*' }
     const path = { queue: name }
     const isDone = await deed.run(() =>
-      call('put', '/v1/queues/{queue}', { path, body: config, headers }),
+      call('put', '/v1/queues/{queue}', { path, before: undefined, body: config }),
     )
     if (isDone) open(['queues', name])
   }

@@ -1,9 +1,9 @@
 <script lang="ts">
-  import { call } from '../../api/client'
+  import { call, type RawJson } from '../../api/client'
   import type { Queue } from '../../figures'
   import { language } from '../../language.svelte'
   import { open } from '../../route.svelte'
-  import { QUEUE, type Config } from '../../settings'
+  import { QUEUE } from '../../settings'
   import { fields } from '../../text/fields'
   import Confirm from '../../ui/Confirm.svelte'
   import Form from '../../ui/Form.svelte'
@@ -14,8 +14,8 @@
   const path = $derived({ queue: queue.name })
   let isLeaving = $state(false)
 
-  const save = (body: Config, version: number) =>
-    call('put', '/v1/queues/{queue}', { path, body, headers: { 'if-match': `"${version}"` } })
+  const save = (body: RawJson, before: { version: number }) =>
+    call('put', '/v1/queues/{queue}', { path, before, body })
 
   async function remove() {
     await call('delete', '/v1/queues/{queue}', { path })

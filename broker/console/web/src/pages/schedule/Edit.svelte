@@ -1,7 +1,7 @@
 <script lang="ts">
   import { call, indented, RawJson, type Schemas } from '../../api/client'
+  import { oneOf } from '../../api/merge'
   import { language } from '../../language.svelte'
-  import { configOf } from '../../settings'
   import { isJson } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -30,11 +30,14 @@
   let place = $state(to.queue ?? to.topic ?? '')
   let json = $state(indented(event))
 
-  function put(headers: Record<string, string>) {
+  function put() {
     const time = way === 'cron' ? { cron, time_zone: zone } : { every_seconds: seconds }
-    const { cron: _, every_seconds: __, ...kept } = before ? configOf(before) : {}
-    const body = { ...kept, ...time, to: { [kind]: place }, event: new RawJson(json) }
-    return call('put', '/v1/schedules/{schedule}', { path: { schedule: name }, body, headers })
+    const body = {
+      ...oneOf(['cron', 'every_seconds'], time),
+      to: oneOf(['queue', 'topic'], { [kind]: place }),
+      event: new RawJson(json),
+    }
+    return call('put', '/v1/schedules/{schedule}', { path: { schedule: name }, before, body })
   }
 
   const remove = () => call('delete', '/v1/schedules/{schedule}', { path: { schedule: name } })

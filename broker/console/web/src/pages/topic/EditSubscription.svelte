@@ -1,12 +1,11 @@
 <script lang="ts">
   // Makes or changes a subscription: which events, through which plugins, to where.
-  import { call, precondition } from '../../api/client'
+  import { call, whole } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { aliases, type Subscription } from '../../figures'
-  import { filterOf, isScope, wayOf, WAYS } from '../../filter'
+  import { filterChanges, isScope, wayOf, WAYS } from '../../filter'
   import { language } from '../../language.svelte'
   import { draftOf, stageOf, stages } from '../../pipeline'
-  import { configOf } from '../../settings'
   import { told } from '../../told.svelte'
   import { isJson } from '../../ui/Compose.svelte'
   import Confirm from '../../ui/Confirm.svelte'
@@ -32,11 +31,11 @@
   // The form begins with the subscription as it is, and then belongs to whoever types.
   // svelte-ignore state_referenced_locally
   const before = subscription
-  const chosen = before && wayOf(before)
+  const chosen = wayOf(before ?? {})
 
   let name = $state(before?.name ?? '')
-  let way = $state(chosen?.way ?? 'all')
-  let value = $state(chosen?.value ?? '')
+  let way = $state(chosen.way)
+  let value = $state(chosen.value)
   let places = $state(placesOf(before?.to))
   let drafts = $state(stages(before).map(draftOf))
   let onFailure = $state(before?.on_failure ?? 'park')
@@ -60,24 +59,22 @@
 
   async function save() {
     const body = {
-      ...(before ? configOf(before) : {}),
-      filter: filterOf(way, value),
+      ...filterChanges(chosen, { way, value }),
       unmatched: way === 'unmatched',
       plugin: undefined,
       plugins: drafts.map(stageOf),
-      to: toOf(places),
+      to: whole(toOf(places, before?.to)),
       run: runs === 'at_publish' ? ('at_publish' as const) : ('from_events' as const),
       start: isFollower ? before.start : runs === 'past' ? { sequence: 0 } : undefined,
       on_failure: onFailure,
       paused: isPaused,
     }
-    const headers = precondition(before)
     const path = { topic, subscription: name }
     const isDone = await deed.run(() =>
       call('put', '/v1/topics/{topic}/subscriptions/{subscription}', {
         path,
+        before,
         body,
-        headers,
         patience: COMPILING,
       }),
     )

@@ -13,9 +13,8 @@
   let name = $state('')
 
   async function create() {
-    const headers = { 'if-none-match': '*' }
     const isDone = await deed.run(() =>
-      call('put', '/v1/topics/{topic}', { path: { topic: name }, headers }),
+      call('put', '/v1/topics/{topic}', { path: { topic: name }, before: undefined }),
     )
     if (isDone) open(['topics', name])
   }
