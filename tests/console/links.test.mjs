@@ -55,7 +55,7 @@ async function startRemote() {
 before(async () => {
   await startRemote()
   await api('PUT', 'topics/orders', {})
-  await api('PUT', 'queues/returned', {})
+  await api('PUT', 'queues/returned', { max_entries: 100, overflow: 'drop_oldest' })
   const event = { specversion: '1.0', id: '1', source: 'shop', type: 'order.placed' }
   const type = { 'content-type': 'application/cloudevents+json' }
   await ask('POST', '/v1/topics/orders/messages', event, { ...headers, ...type })
@@ -121,8 +121,16 @@ test('an inbound link appears in the topology and the audit log, and can be dele
   await fill('Remote queue', 'inbox')
   await fill('Node URLs', remote)
   await fill('Token', operator)
+  const dropping = page.getByLabel('Let a full drop_oldest queue')
+  await dropping.check()
   await save()
   await shows('main .tag', 'Running')
+  assert.equal((await api('GET', 'links/from-west')).drop_oldest, true)
+  await click('Edit')
+  assert.ok(await dropping.isChecked())
+  await dropping.uncheck()
+  await save()
+  assert.equal((await api('GET', 'links/from-west')).drop_oldest, undefined)
   await go('topology')
   const left = async (hasText) => (await page.locator('.part', { hasText }).boundingBox()).x
   assert.ok((await left('from-west')) < (await left('returned')))

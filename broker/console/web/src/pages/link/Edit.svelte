@@ -42,6 +42,7 @@
   let onFailure = $state(before?.on_failure ?? 'stop')
   let isFromOldest = $state(false)
   let isOnDemand = $state(before?.on_demand ?? false)
+  let dropsOldest = $state(before?.drop_oldest ?? false)
   let deduplication = $state(before?.deduplication_seconds)
   let deadLetter = $state(before?.dead_letter ?? '')
   let limit = $state(before?.max_per_second)
@@ -66,6 +67,7 @@
 
   const inbound = () => ({
     on_demand: isOnDemand && localKind === 'queue',
+    drop_oldest: (dropsOldest && localKind === 'queue') || undefined,
     deduplication_seconds: deduplication ?? undefined,
   })
 
@@ -195,6 +197,9 @@
   {:else if localKind === 'queue'}
     <label class="row">
       <input type="checkbox" bind:checked={isOnDemand} />{text.onDemandHelp}
+    </label>
+    <label class="row">
+      <input type="checkbox" bind:checked={dropsOldest} />{text.dropOldest}
     </label>
   {/if}
   <div class="fields">

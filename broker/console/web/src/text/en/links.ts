@@ -48,6 +48,8 @@ export const links = {
   fromOldest: 'Also send the events that the topic has retained',
   onDemand: 'On demand',
   onDemandHelp: 'Pull only while local consumers are waiting',
+  dropOldest:
+    'Let a full drop_oldest queue drop its oldest messages for this link. By default the link waits.',
   deduplication: 'Deduplication window',
   deadLetter: 'Dead-letter queue',
   deadLetterHelp: 'Local queue for events that the destination refuses.',

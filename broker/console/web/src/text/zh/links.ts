@@ -47,6 +47,7 @@ export const links = {
   fromOldest: '同时发送主题已保留的事件',
   onDemand: '按需拉取',
   onDemandHelp: '仅在本地消费者等待时拉取',
+  dropOldest: '允许已满的 drop_oldest 队列为此链路丢弃最旧的消息。默认情况下链路会等待。',
   deduplication: '去重窗口',
   deadLetter: '死信队列',
   deadLetterHelp: '本地队列，接收被目标拒绝的事件。',
