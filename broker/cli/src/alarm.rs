@@ -8,7 +8,7 @@ use serde_json::{Number, Value};
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
-use crate::resource::{self, Collection, Fields, Kind, Resource, Verbs};
+use crate::resource::{Collection, Fields, Kind, ReadOnly, Resource, Verbs};
 use crate::response::{Named, decode};
 
 const EXAMPLES: &str = "\
@@ -261,7 +261,11 @@ impl Verbs for AlarmVerb {
                 hours,
             } => {
                 let present = match &name {
-                    Some(name) => alarms.get(name).await?,
+                    Some(name) => {
+                        let shown = alarms.get(name).await?;
+                        let read_only = ReadOnly::fetch(&mut alarms.client).await;
+                        read_only.settings(AlarmConfig::KIND.path, &shown).into()
+                    }
                     None => Value::Object(config.whole()?.0),
                 };
                 check(&mut alarms.client, out, (&present, &config), hours).await
@@ -325,7 +329,7 @@ async fn check(
     (present, config): (&Value, &AlarmConfig),
     hours: Option<u64>,
 ) -> Result<()> {
-    let mut rule = resource::configuration(present, AlarmConfig::KIND.fields);
+    let Fields(mut rule) = Fields::kept(present);
     rule.extend(config.fields(present)?.0);
     let endpoint = Endpoint::of(["v1", "alarms", "check"]).query("hours", hours);
     let answer = client.post(endpoint, &Value::Object(rule)).await?;

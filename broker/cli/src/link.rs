@@ -221,7 +221,7 @@ impl LinkConfig {
             }
             None => self.from_topic.clone().map(Destination::Topic),
         };
-        let mut remote = Fields::of(present)
+        let mut remote = Fields::kept(present)
             .with("urls", Some(&self.url).filter(|it| !it.is_empty()))
             .with("kind", self.kind)
             .with("region", self.region.as_ref())
@@ -280,7 +280,7 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
         .with("key_id", Some(found.key_id))
         .with("secret", Some(found.secret))
         .with("session_token", found.session_token);
-    let mut fields = Fields::of(remote);
+    let mut fields = Fields::kept(remote);
     fields.0.remove("credentials_expire_at");
     let fields = fields.with("credentials", Some(credentials.0));
     *remote = fields

@@ -84,12 +84,15 @@ impl Resource for NotifierConfig {
                 .as_str()
                 .filter(|_| self.is_secret())
         });
-        let webhook = url.map(|url| match &self.secret[..] {
-            [] => json!({ "url": url }),
-            secrets => json!({ "url": url, "secrets": secrets }),
-        });
-        let slack = self.slack.as_ref().map(|url| json!({ "url": url }));
-        let email = (!self.email.is_empty()).then(|| json!({ "to": self.email }));
+        let place =
+            |name: &str, field, value| Fields::kept(&present[name]).with(field, Some(value));
+        let secrets = Some(&self.secret).filter(|it| !it.is_empty());
+        let webhook = url.map(|url| place("webhook", "url", json!(url)).with("secrets", secrets));
+        let slack = self
+            .slack
+            .as_ref()
+            .map(|url| place("slack", "url", json!(url)));
+        let email = (!self.email.is_empty()).then(|| place("email", "to", json!(self.email)));
         let fields = Fields::default()
             .with("webhook", webhook)
             .with("slack", slack)
@@ -108,26 +111,31 @@ impl Resource for NotifierConfig {
         Ok(fields)
     }
 
-    /// A notifier has one target, so a new target replaces the old one.
-    fn replaced(&self) -> &[&str] {
-        match (self.has_place(), self.is_secret()) {
-            (true, _) => &PLACES,
-            // A new secret goes with the present webhook URL.
-            (_, true) => &PLACES[1..],
-            _ => &[],
-        }
+    /// A notifier has one target, so a new target replaces one of another kind.
+    fn replaced(&self) -> Vec<&str> {
+        // A new secret goes with the present webhook URL.
+        let own = self.place().or(self.is_secret().then_some("webhook"));
+        let is_replaced = |place: &&str| own.is_some_and(|own| own != *place);
+        PLACES.into_iter().filter(is_replaced).collect()
     }
 }
 
 impl NotifierConfig {
     /// Whether only the secret of a webhook is given.
     fn is_secret(&self) -> bool {
-        !self.secret.is_empty() && !self.has_place()
+        !self.secret.is_empty() && self.place().is_none()
     }
 
-    fn has_place(&self) -> bool {
-        let places = [&self.webhook, &self.slack, &self.topic, &self.queue];
-        !self.email.is_empty() || places.into_iter().any(Option::is_some)
+    /// The field of the target that is given.
+    fn place(&self) -> Option<&'static str> {
+        let given = [
+            self.webhook.is_some(),
+            self.slack.is_some(),
+            !self.email.is_empty(),
+            self.topic.is_some(),
+            self.queue.is_some(),
+        ];
+        Some(PLACES[given.iter().position(|it| *it)?])
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod command;
 mod missing;
+mod read_only;
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -13,6 +14,7 @@ use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
+pub(crate) use read_only::ReadOnly;
 
 /// The fields that no update can change: the kind of a queue, and the ends of a link.
 const FIXED_FIELDS: [&str; 3] = ["kind", "direction", "local"];
@@ -27,6 +29,12 @@ impl Fields {
         let mut fields = json!(options).as_object().cloned().unwrap_or_default();
         fields.retain(|_, value| !value.is_null());
         Self(fields)
+    }
+
+    /// The fields of a setting as the broker has it, including those that this version does not
+    /// know. An option that changes a part of a setting starts from them.
+    pub(crate) fn kept(present: &Value) -> Self {
+        Self(present.as_object().cloned().unwrap_or_default())
     }
 
     /// With this field, if it has a value.
@@ -93,7 +101,7 @@ pub(crate) struct Kind {
     pub(crate) path: &'static str,
     /// Whether each resource belongs to a topic, whose name precedes its own.
     pub(crate) is_per_topic: bool,
-    /// The writable fields. An update does not send back the rest of a response, such as counters.
+    /// The settings that `update --unset` can remove.
     pub(crate) fields: &'static [&'static str],
     /// The columns of `list`.
     pub(crate) columns: &'static [&'static str],
@@ -215,7 +223,8 @@ impl Collection {
         bail!("{noun} {name} exists with another configuration: {different}. {advice}")
     }
 
-    /// Changes some fields and keeps the rest. Fails if the resource is changed concurrently.
+    /// Changes some fields and keeps the rest, known or not. Fails if the resource is changed
+    /// concurrently.
     ///
     /// `changes` gets the current configuration without the `unset` fields, so that it can merge
     /// fields that are given only in part.
@@ -240,7 +249,7 @@ impl Collection {
         let (endpoint, Kind { fields, .. }) = (self.item(name), self.kind);
         let client = &mut self.client;
         let current = client.fetch(endpoint.clone()).await?;
-        let mut config = configuration(&current.json()?, fields);
+        let mut config = read_only::put_body(&current.json()?);
         for &field in unset {
             if !fields.contains(&field) {
                 let known = fields.join(", ");
@@ -333,14 +342,6 @@ fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
         true => present[name] == *wanted,
         false => has(&present[name], wanted),
     }
-}
-
-/// The configuration within what `GET` shows.
-pub(crate) fn configuration(shown: &Value, known: &[&str]) -> Map<String, Value> {
-    let fields = known
-        .iter()
-        .filter_map(|name| Some(((*name).to_owned(), shown.get(name)?.clone())));
-    fields.collect()
 }
 
 /// Deletes something that is not in a [`Collection`], such as a key.

@@ -107,11 +107,11 @@ impl Resource for ScheduleConfig {
     }
 
     /// A schedule has either `cron` or `every_seconds`.
-    fn replaced(&self) -> &[&str] {
+    fn replaced(&self) -> Vec<&str> {
         match (&self.cron, self.every_seconds) {
-            (Some(_), _) => &["every_seconds"],
-            (_, Some(_)) => &["cron", "time_zone"],
-            _ => &[],
+            (Some(_), _) => vec!["every_seconds"],
+            (_, Some(_)) => vec!["cron", "time_zone"],
+            _ => Vec::new(),
         }
     }
 

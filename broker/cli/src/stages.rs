@@ -100,17 +100,22 @@ impl AdmissionOptions {
     /// A topic's new `admission`. A configuration that is not given stays as it is in `present`.
     pub(crate) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
         let current = Vec::from_iter(with_later(present).cloned());
-        Ok(self.bindings(&current)?.map(|it| admission(&it)))
+        Ok(self.bindings(&current)?.map(|it| admission(&it, present)))
     }
 }
 
-/// The `admission` of a topic with these stages.
-pub(crate) fn admission(stages: &[Value]) -> Value {
-    match stages {
-        [] => Value::Null,
-        [only] => json!({ "plugin": only }),
-        [first, then @ ..] => json!({ "plugin": first, "then": then }),
-    }
+/// The `admission` of a topic with these stages, and the other fields of the `present` one.
+pub(crate) fn admission(stages: &[Value], present: &Value) -> Value {
+    let [first, then @ ..] = stages else {
+        return Value::Null;
+    };
+    let mut admission = present.as_object().cloned().unwrap_or_default();
+    admission.insert("plugin".to_owned(), first.clone());
+    match then {
+        [] => admission.remove("then"),
+        _ => admission.insert("then".to_owned(), then.into()),
+    };
+    admission.into()
 }
 
 /// As [`of`], with the later stages of an `admission`.
@@ -145,7 +150,8 @@ impl PluginOptions {
     }
 }
 
-/// The stage at `index` as the API has it. It inherits a configuration as in a deployment.
+/// The stage at `index` as the API has it. It inherits from the current stage of the same plugin,
+/// as in a deployment.
 fn binding(
     flags: &Flags,
     stages: &[Stage],
@@ -156,11 +162,14 @@ fn binding(
     let name = &plugin.name;
     let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
     let same = Vec::from_iter(current.iter().filter(|it| it["name"] == *name));
-    let config = match (config, &same[..]) {
-        (Some(config), _) => Some(config),
-        (None, []) => None,
-        (None, [only]) => only.get("config"),
-        _ if same.len() == count(stages) => same[count(&stages[..index])].get("config"),
+    let inherited = match &same[..] {
+        [] => None,
+        [only] => Some(*only),
+        _ if same.len() == count(stages) => Some(same[count(&stages[..index])]),
+        _ if config.is_some() => same
+            .iter()
+            .find(|it| it.get("config") == config.as_ref())
+            .copied(),
         _ => {
             return Err(Usage::new(format!(
                 "the {} has {} stages of {name}: add --{} after stage {}",
@@ -171,7 +180,10 @@ fn binding(
             )));
         }
     };
-    let mut binding = json!({"name": name, "version": plugin.version});
+    let mut binding = inherited
+        .cloned()
+        .unwrap_or_else(|| json!({ "name": name }));
+    binding["version"] = json!(plugin.version);
     if let Some(config) = config {
         binding["config"] = config.clone();
     }

@@ -119,21 +119,24 @@ impl FilterArgs {
     /// The filter; of a policy and its scope, the part that is not given stays as it is `present`.
     pub(crate) fn filter(&self, present: &Value) -> Result<Option<Value>, Usage> {
         if self.policy.is_none() && self.scope.is_none() {
-            let tags = (!self.tags.is_empty()).then(|| json!({ "tags": self.tags }));
-            let keys = (!self.keys.is_empty()).then(|| json!({ "keys": self.keys }));
-            return Ok(tags.or(keys));
+            let lists = [("tags", &self.tags), ("keys", &self.keys)];
+            let given = lists.into_iter().find(|(_, list)| !list.is_empty());
+            return Ok(given.map(|(form, list)| filter_with(present, form, json!(list)).0.into()));
         }
         let policy = self.policy.as_ref().map(|policy| &policy.0);
         let Some(policy) = policy.or_else(|| present.get("match")) else {
             let sentence = "--scope requires --match: there is no filter policy";
             return Err(Usage::new(sentence));
         };
-        let scope = self.scope.map(|scope| json!(scope));
-        let filter = Fields::default()
-            .with("match", Some(policy))
-            .with("scope", scope.as_ref().or_else(|| present.get("scope")));
+        let filter = filter_with(present, "match", policy.clone()).with("scope", self.scope);
         Ok(Some(Value::Object(filter.0)))
     }
+}
+
+/// A filter with this field. The rest of `present` stays, unless that is a filter of another form.
+fn filter_with(present: &Value, form: &str, value: Value) -> Fields {
+    let kept = present.get(form).map(|_| Fields::kept(present));
+    kept.unwrap_or_default().with(form, Some(value))
 }
 
 const FILTER: &str = "Filter";

@@ -41,7 +41,8 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
     };
     let stages = stages::of(&canary);
     if field == "admission_canary" {
-        fields.insert("admission".to_owned(), stages::admission(stages));
+        let present = fields.remove("admission").unwrap_or_default();
+        fields.insert("admission".to_owned(), stages::admission(stages, &present));
         return;
     }
     if let Some(to) = canary.get("to") {

@@ -83,8 +83,8 @@ fn an_update_keeps_every_setting_that_the_broker_shows() {
     assert_eq!(exported(&broker), expected);
 }
 
-/// `update` drops a setting that the command does not know. The refusal of a wrong `--unset` lists
-/// the known settings, so this test also covers settings that the broker gets later.
+/// `--unset` removes only a setting that the command knows, and its refusal lists them. So this
+/// test also covers settings that the broker gets later.
 #[test]
 fn an_update_knows_every_setting_of_the_contract() {
     let broker = scene();

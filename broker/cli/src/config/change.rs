@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::document::Document;
 use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
 use crate::client::{Client, Endpoint};
-use crate::resource::has;
+use crate::resource::{ReadOnly, has};
 use crate::{failure, output, stages};
 
 /// A difference between the file and the broker.
@@ -100,13 +100,15 @@ impl fmt::Display for Change {
 
 /// Compares the broker with a file. Accounts for which the file has no section are left alone.
 pub(super) async fn plan(client: &mut Client, file: &Document, prune: bool) -> Result<Vec<Change>> {
-    let mut planned = changes(&listing::all(client).await?, &file.own, prune);
+    let own = listing::shown_in_own(client).await?;
+    let read_only = ReadOnly::fetch(client).await;
+    let mut planned = changes(&listing::settings(own, &read_only), &file.own, prune);
     for (account, wanted) in &file.accounts {
         let present = match listing::shown_in(client, account).await {
             Err(error) if failure::is(&error, "account_not_found") => Things::new(),
-            shown => listing::settings(shown.with_context(|| format!("account {account}"))?),
+            shown => shown.with_context(|| format!("account {account}"))?,
         };
-        for change in changes(&present, wanted, prune) {
+        for change in changes(&listing::settings(present, &read_only), wanted, prune) {
             let account = Some(account.clone());
             planned.push(Change { account, ..change });
         }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::document::{DEFAULT_ACCOUNT, Document};
 use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
 use crate::client::{Client, Endpoint};
+use crate::resource::ReadOnly;
 use crate::trial::{self, Trial};
 use crate::{failure, shipped, stages};
 
@@ -26,6 +27,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
         is_hidden
     };
     let mut own = listing::shown(client, &mut is_optional).await?;
+    let read_only = ReadOnly::fetch(client).await;
     let selected = client.replace_account(None);
     client.replace_account(selected.clone());
     let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
@@ -49,7 +51,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
                 let previous = client.replace_account(Some(account.clone()));
                 omissions.remove_shipped(client, &prefix).await;
                 client.replace_account(previous);
-                accounts.insert(account.clone(), listing::settings(things));
+                accounts.insert(account.clone(), listing::settings(things, &read_only));
             }
             Err(error) if failure::is(&error, "forbidden") => {
                 notes.push(format!("account {account} is not exported: {error}"));
@@ -58,7 +60,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
         }
     }
     notes.extend(omissions.notes());
-    let own = listing::settings(own);
+    let own = listing::settings(own, &read_only);
     Ok((Document { own, accounts }, notes))
 }
 

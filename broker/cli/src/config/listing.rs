@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
+use crate::resource::ReadOnly;
 use crate::response::{Named, Pages, decode};
 use crate::{KINDS, failure};
 
@@ -18,22 +19,6 @@ pub(super) const SUBSCRIPTIONS: &str = "subscriptions";
 /// The kinds of resource policies, each with the kind of its owners.
 pub(super) const RESOURCE_POLICIES: [(&str, &str); 2] =
     [("queue_policies", "queues"), ("topic_policies", "topics")];
-
-/// The read-only fields that the broker adds to a configuration.
-const ADDED: [&str; 12] = [
-    "name",
-    "version",
-    "created_at",
-    "updated_at",
-    "counters",
-    "group",
-    "moving",
-    "partitioning",
-    "fifo",
-    "next_at",
-    "has_policy",
-    "webhook_secrets",
-];
 
 /// Configurations by kind and name; subscriptions by topic and name.
 pub(crate) type Things = BTreeMap<String, BTreeMap<String, Value>>;
@@ -51,11 +36,17 @@ pub(super) fn kinds() -> Vec<&'static str> {
 
 /// Everything that the broker has.
 pub(crate) async fn all(client: &mut Client) -> Result<Things> {
+    let things = shown_in_own(client).await?;
+    Ok(settings(things, &ReadOnly::fetch(client).await))
+}
+
+/// The resources of the client's own account, with the read-only fields.
+pub(super) async fn shown_in_own(client: &mut Client) -> Result<Things> {
     // Only the default account may list accounts.
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
         kind == ACCOUNTS && failure::is(error, "forbidden")
     };
-    Ok(settings(shown(client, &mut is_optional).await?))
+    shown(client, &mut is_optional).await
 }
 
 /// The resources of another account than the client's own, with the read-only fields.
@@ -115,10 +106,13 @@ pub(crate) async fn shown(
 }
 
 /// The configurations without the read-only fields.
-pub(crate) fn settings(mut things: Things) -> Things {
-    for config in things.values_mut().flat_map(BTreeMap::values_mut) {
-        if let Value::Object(fields) = config {
-            fields.retain(|field, value| !is_added(field, value));
+pub(crate) fn settings(mut things: Things, read_only: &ReadOnly) -> Things {
+    for (kind, configs) in &mut things {
+        let path = path_of(kind);
+        for config in configs.values_mut() {
+            let mut fields = read_only.settings(&path, config);
+            fields.retain(|field, value| !is_shown_default(field, value));
+            *config = fields.into();
         }
     }
     // Responses have only the names of these headers. Without the field, a `PUT` keeps them.
@@ -135,12 +129,21 @@ pub(crate) fn settings(mut things: Things) -> Things {
     things
 }
 
-/// Whether a response has the field although the configuration does not.
-fn is_added(field: &str, value: &Value) -> bool {
+/// Whether a response has this default although the stored configuration omits it.
+fn is_shown_default(field: &str, value: &Value) -> bool {
     match field {
         "content_deduplication" => *value == false,
         "rewind_seconds" => *value == 0,
-        _ => ADDED.contains(&field),
+        _ => false,
+    }
+}
+
+/// The fixed segments in the path of a resource of this kind.
+fn path_of(kind: &str) -> String {
+    match RESOURCE_POLICIES.iter().find(|(own, _)| *own == kind) {
+        Some((_, of)) => format!("{of}/policy"),
+        None if kind == SUBSCRIPTIONS => format!("topics/{kind}"),
+        None => kind.to_owned(),
     }
 }
 

@@ -12,6 +12,7 @@ use super::item::Inventory;
 use crate::client::{Answer, Client, Endpoint, Payload};
 use crate::config::{self, Things};
 use crate::failure::{self, Problem};
+use crate::resource::ReadOnly;
 use crate::response::decode;
 
 /// Attempts of one request while a broker is busy or elects a leader.
@@ -84,7 +85,7 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     };
     let shown = config::shown(client, &mut is_optional).await?;
     let mut inventory = Inventory {
-        configs: config::settings(shown.clone()),
+        configs: config::settings(shown.clone(), &ReadOnly::fetch(client).await),
         ..Inventory::default()
     };
     match plugins(client).await {

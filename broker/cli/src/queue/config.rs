@@ -209,12 +209,10 @@ impl QueueConfig {
         let max_receives = max_receives.or_else(|| present["max_receives"].as_u64());
         match (queue, max_receives) {
             (Some(queue), Some(max_receives)) => {
-                let expired = self.dead_letter_expired.map(Value::from);
-                let expired = expired.or_else(|| present.get("expired").cloned());
-                let Fields(setting) = Fields::default()
+                let Fields(setting) = Fields::kept(present)
                     .with("queue", Some(queue))
                     .with("max_receives", Some(max_receives))
-                    .with("expired", expired);
+                    .with("expired", self.dead_letter_expired);
                 Ok(Some(Value::Object(setting)))
             }
             (None, _) => Err(Usage::new(

@@ -19,8 +19,8 @@ pub(crate) trait Resource: Args {
     fn fields(&self, present: &Value) -> Result<Fields, Usage>;
 
     /// The fields that an update removes, because the given ones exclude them.
-    fn replaced(&self) -> &[&str] {
-        &[]
+    fn replaced(&self) -> Vec<&str> {
+        Vec::new()
     }
 
     async fn create(&self, all: &mut Collection, name: &str) -> Result<()> {

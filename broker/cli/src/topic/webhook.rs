@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::choice::JsonArg;
 use crate::failure::Usage;
+use crate::resource::Fields;
 
 #[derive(Debug, Args)]
 pub(super) struct WebhookOptions {
@@ -43,7 +44,12 @@ impl WebhookOptions {
         let file = self.webhook_secret_file.as_deref();
         let mut webhook = match self.webhook.map(|it| json!(it)) {
             Some(scheme) if scheme == present["scheme"] => present.clone(),
-            Some(scheme) if file.is_some() => json!({ "scheme": scheme }),
+            Some(scheme) if file.is_some() => {
+                let Fields(mut webhook) = Fields::kept(present).with("scheme", Some(scheme));
+                // These details belong to the former scheme.
+                webhook.remove("hmac");
+                webhook.into()
+            }
             Some(_) => return Err(Usage::new("--webhook requires --webhook-secret-file")),
             None if file.is_none() && self.webhook_hmac.is_none() => return Ok(None),
             None if present.is_object() => present.clone(),

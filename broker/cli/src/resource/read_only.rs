@@ -1,0 +1,72 @@
+//! Tells the fields that only responses have from the settings of a resource.
+//!
+//! Every other field counts as a setting, so that those of a newer broker are not lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use crate::client::{Client, Endpoint};
+
+/// The read-only fields that this version knows.
+const KNOWN: [&str; 12] = [
+    "name",
+    "version",
+    "created_at",
+    "updated_at",
+    "counters",
+    "group",
+    "moving",
+    "partitioning",
+    "fifo",
+    "next_at",
+    "has_policy",
+    "webhook_secrets",
+];
+
+/// A response as the body of a `PUT`. The read-only fields of a newer broker may stay, because a
+/// `PUT` ignores those of its own `GET`.
+pub(super) fn put_body(shown: &Value) -> Map<String, Value> {
+    let mut fields = shown.as_object().cloned().unwrap_or_default();
+    fields.retain(|field, _| !KNOWN.contains(&field.as_str()));
+    fields
+}
+
+/// The read-only fields of one broker, by the fixed segments of a path: `topics/subscriptions`.
+pub(crate) struct ReadOnly(BTreeMap<String, BTreeSet<String>>);
+
+impl ReadOnly {
+    /// Reads them from the broker's OpenAPI document. If a proxy hides that, only the known ones
+    /// count.
+    pub(crate) async fn fetch(client: &mut Client) -> Self {
+        let document = client.get(Endpoint::of(["openapi.json"])).await;
+        Self::described(&document.unwrap_or_default())
+    }
+
+    /// The fields that the response of a `PUT` has, and its request does not.
+    fn described(document: &Value) -> Self {
+        let properties = |body: &Value| {
+            let reference = body["content"]["application/json"]["schema"]["$ref"].as_str()?;
+            document.pointer(reference.strip_prefix('#')?)?["properties"].as_object()
+        };
+        let paths = document["paths"].as_object().into_iter().flatten();
+        let kinds = paths.filter_map(|(path, operations)| {
+            let settings = properties(&operations["put"]["requestBody"])?;
+            let shown = properties(&operations["put"]["responses"]["200"])?;
+            let added = shown.keys().filter(|it| !settings.contains_key(*it));
+            let segments = path.strip_prefix("/v1/")?.split('/');
+            let fixed = Vec::from_iter(segments.filter(|it| !it.starts_with('{')));
+            Some((fixed.join("/"), added.cloned().collect()))
+        });
+        Self(kinds.collect())
+    }
+
+    /// The settings in a response from this path.
+    pub(crate) fn settings(&self, path: &str, shown: &Value) -> Map<String, Value> {
+        let mut fields = put_body(shown);
+        for field in self.0.get(path).into_iter().flatten() {
+            fields.remove(field);
+        }
+        fields
+    }
+}
