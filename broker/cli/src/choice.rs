@@ -10,7 +10,7 @@ use millrace_trust::text::{self, BOM};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::client::Endpoint;
+use crate::client::{Client, Endpoint};
 use crate::{failure, json_error, output, shipped};
 
 /// JSON given in place (`{"a": 1}`) or as the name of a file that holds it.
@@ -88,7 +88,7 @@ impl FromStr for Start {
     }
 }
 
-/// A plugin's version, written `NAME@VERSION`. The name of a shipped plugin is enough.
+/// A plugin's version, written `NAME@VERSION`.
 #[derive(Debug, Clone)]
 pub(crate) struct PluginVersion {
     pub(crate) name: String,
@@ -100,7 +100,6 @@ impl PluginVersion {
         Endpoint::of(["v1", "plugins", &self.name, "versions", &self.version])
     }
 
-    /// Requires the version, also of a shipped plugin.
     pub(crate) fn exact(text: &str) -> Result<Self, String> {
         match text.split_once('@') {
             Some((name, version)) if !name.is_empty() && !version.is_empty() => Ok(Self {
@@ -112,16 +111,35 @@ impl PluginVersion {
     }
 }
 
-impl FromStr for PluginVersion {
+/// A [`PluginVersion`], or only the name of a shipped plugin.
+#[derive(Debug, Clone)]
+pub(crate) struct PluginChoice {
+    pub(crate) name: String,
+    pub(crate) version: Option<String>,
+}
+
+impl PluginChoice {
+    /// The version that is named, or else the newest that the broker ships.
+    pub(crate) async fn resolve(&self, client: &mut Client) -> PluginVersion {
+        let name = self.name.clone();
+        if let Some(version) = self.version.clone() {
+            return PluginVersion { name, version };
+        }
+        let version = shipped::newest(client, &name).await;
+        shipped::note_choice(&name, &version);
+        PluginVersion { name, version }
+    }
+}
+
+impl FromStr for PluginChoice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let Some(version) = shipped::version(text) else {
-            return Self::exact(text).map_err(|it| it + ", or the name of a shipped plugin");
+        let (name, version) = match PluginVersion::exact(text) {
+            Ok(PluginVersion { name, version }) => (name, Some(version)),
+            Err(_) if !shipped::versions(text).is_empty() => (text.to_owned(), None),
+            Err(why) => return Err(why + ", or the name of a shipped plugin"),
         };
-        // The user may have uploaded later versions under this name.
-        failure::note(&format!("using {text}@{version}, the shipped version"));
-        let name = text.to_owned();
         Ok(Self { name, version })
     }
 }

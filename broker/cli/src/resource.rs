@@ -13,6 +13,7 @@ use crate::ClientArgs;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::output::Output;
+use crate::stages::shorthand::{self, Purpose};
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
 pub(crate) use read_only::ReadOnly;
 
@@ -193,7 +194,12 @@ impl Collection {
 
     /// Creates a resource. An existing one is left unchanged, and must have these fields.
     pub(crate) async fn create(&mut self, name: &str, fields: Fields) -> Result<()> {
-        let (noun, out, wanted) = (self.kind.noun, self.out, Value::Object(fields.0));
+        let (noun, out, mut wanted) = (self.kind.noun, self.out, Value::Object(fields.0));
+        if shorthand::is_used(&wanted) {
+            let endpoint = self.item(name);
+            let present = shorthand::present(&mut self.client, endpoint).await?;
+            shorthand::resolve(&mut self.client, &mut wanted, &present, Purpose::Create).await;
+        }
         if let Some(created) = self.client.create(self.item(name), &wanted).await? {
             return out.done(&format!("{noun} {name} created"), &created.json()?);
         }
@@ -257,14 +263,16 @@ impl Collection {
             }
             config.remove(field);
         }
-        let Fields(given) = changes(&Value::Object(config.clone()))?;
+        let present = Value::Object(config.clone());
+        let Fields(given) = changes(&present)?;
         let named = given
             .keys()
             .map(String::as_str)
             .chain(unset.iter().copied());
         let names_plugins = named.into_iter().any(crate::trial::is_version_field);
         config.extend(given);
-        let config = Value::Object(config);
+        let mut config = Value::Object(config);
+        shorthand::resolve(client, &mut config, &present, Purpose::Update).await;
         if names_plugins {
             crate::trial::check_update(&config)?;
         }

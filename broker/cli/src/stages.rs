@@ -1,18 +1,24 @@
 //! The plugins of a version on the command line: `--plugin` and `--jq`, in the order given.
 
+pub(crate) mod shorthand;
+
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use serde_json::{Map, Value, json};
 
-use crate::choice::{JsonArg, PluginVersion};
+use crate::choice::{JsonArg, PluginChoice, Subscription};
+use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
-use crate::shipped;
+use shorthand::Purpose;
 
 const POSITIONAL: &str = "stages";
 const PLUGIN: &str = "plugin";
 const CONFIG: &str = "config";
-const JQ: &str = "jq";
+pub(crate) const JQ: &str = "jq";
 const NO_PLUGIN: &str = "no-plugin";
+
+const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq, and a new one \
+                       gets the broker's newest";
 
 /// The version that a `plugin` command names, also in positional arguments.
 pub(crate) type VersionArgs = Stages<OF_COMMAND>;
@@ -53,30 +59,65 @@ pub(crate) struct Stages<const PLACE: usize> {
 
 #[derive(Debug)]
 struct Stage {
-    plugin: PluginVersion,
+    plugin: PluginChoice,
     config: Option<Value>,
 }
 
-/// The shipped plugin that runs an expression, and its configuration.
-pub(crate) fn jq(expression: &str) -> (PluginVersion, Value) {
-    let plugin = PluginVersion {
-        name: JQ.to_owned(),
-        version: shipped::version(JQ).expect("jq is in the manifest"),
-    };
-    (plugin, json!({ "expression": expression }))
+impl Stage {
+    /// The version, or a placeholder. `is_existing` says that the stage replaces one of its plugin.
+    fn version(&self, is_existing: bool) -> &str {
+        match &self.plugin.version {
+            Some(version) => version,
+            None if is_existing && self.config.is_none() => shorthand::NEWEST,
+            None => shorthand::MATCHING,
+        }
+    }
+
+    /// The stage in a deployment, backtest or redo, where the broker inherits the configuration.
+    fn in_rollout(&self) -> Value {
+        json!({"name": self.plugin.name, "version": self.version(true), "config": self.config})
+    }
+}
+
+/// The configuration with which [`JQ`] runs an expression.
+pub(crate) fn jq_config(expression: &str) -> Value {
+    json!({ "expression": expression })
 }
 
 impl VersionArgs {
     /// The ids of the arguments that name a version.
     pub(crate) const IDS: [&str; 4] = [POSITIONAL, PLUGIN, JQ, NO_PLUGIN];
 
+    /// Chooses the versions that were not named. It must precede [`Self::add_to`].
+    pub(crate) async fn resolve(
+        &mut self,
+        client: &mut Client,
+        on: &Subscription,
+    ) -> anyhow::Result<()> {
+        let stages = self.stages.iter_mut().flatten().enumerate();
+        let open = Vec::from_iter(stages.filter(|(_, it)| it.plugin.version.is_none()));
+        if open.is_empty() {
+            return Ok(());
+        }
+        let owner = match on.is_admission() {
+            true => Endpoint::of(["v1", "topics", &on.topic]),
+            false => on.path(),
+        };
+        let present = shorthand::present(client, owner).await?;
+        for (index, stage) in open {
+            let wanted = stage.in_rollout();
+            let version = shorthand::version(client, &wanted, index, &present, Purpose::Rollout);
+            stage.plugin.version = Some(version.await);
+        }
+        Ok(())
+    }
+
     /// Adds the version to a request: one plugin as the field `single`, and otherwise `plugins`.
     pub(crate) fn add_to(&self, request: &mut Value, single: &str) {
-        let stage = |Stage { plugin, config }: &Stage| json!({"name": plugin.name, "version": plugin.version, "config": config});
         match self.stages.as_deref() {
             None => {}
-            Some([only]) => request[single] = stage(only),
-            Some(stages) => request["plugins"] = stages.iter().map(stage).collect(),
+            Some([only]) => request[single] = only.in_rollout(),
+            Some(stages) => request["plugins"] = stages.iter().map(Stage::in_rollout).collect(),
         }
     }
 }
@@ -183,7 +224,7 @@ fn binding(
     let mut binding = inherited
         .cloned()
         .unwrap_or_else(|| json!({ "name": name }));
-    binding["version"] = json!(plugin.version);
+    binding["version"] = json!(stages[index].version(inherited.is_some()));
     if let Some(config) = config {
         binding["config"] = config.clone();
     }
@@ -262,7 +303,7 @@ fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) 
 
 impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut plugins = positioned::<PluginVersion>(matches, PLUGIN);
+        let mut plugins = positioned::<PluginChoice>(matches, PLUGIN);
         if PLACE == OF_COMMAND {
             plugins.extend(positioned(matches, POSITIONAL));
         }
@@ -276,8 +317,8 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             stages.push((position, Stage { plugin, config }));
         }
         for (position, expression) in positioned::<String>(matches, JQ) {
-            let (plugin, config) = jq(&expression);
-            let config = Some(config);
+            let (name, version) = (JQ.to_owned(), None);
+            let (plugin, config) = (PluginChoice { name, version }, Some(jq_config(&expression)));
             stages.push((position, Stage { plugin, config }));
         }
         stages.sort_by_key(|(position, _)| *position);
@@ -312,7 +353,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
                 .value_name(value_name)
                 .action(ArgAction::Append)
         };
-        let versions = || value_parser!(PluginVersion);
+        let versions = || value_parser!(PluginChoice);
         let flags = &FLAGS[PLACE];
         let plugin = repeated(PLUGIN, "NAME@VERSION").long(flags.plugin);
         let plugin = plugin.value_parser(versions()).help(format!(
@@ -330,12 +371,15 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
         let config = config.value_parser(value_parser!(JsonArg));
         let jq = repeated(JQ, "EXPRESSION").long(flags.jq);
         if PLACE == OF_TOPIC {
-            let help = "jq expression that changes or refuses each event before it is stored; \
-                        repeatable";
+            let help = format!(
+                "jq expression that changes or refuses each event before it is stored; {JQ_HELP}"
+            );
             let options = [plugin, config, jq.help(help)];
             return command.args(options.map(|option| option.help_heading("Admission")));
         }
-        let jq = jq.help("jq expression that reshapes, filters or routes each event; repeatable");
+        let jq = jq.help(format!(
+            "jq expression that reshapes, filters or routes each event; {JQ_HELP}"
+        ));
         let none = Arg::new(NO_PLUGIN)
             .long(NO_PLUGIN)
             .action(ArgAction::SetTrue)
@@ -378,7 +422,7 @@ mod tests {
         let line = "a@1.0.0 --jq .x --plugin b@1.0.0 --config [1] c@1.0.0 --config [2]";
         let stages = [
             stage("a", &Value::Null),
-            json!({"name": "jq", "version": "1.1.0", "config": {"expression": ".x"}}),
+            json!({"name": "jq", "version": shorthand::MATCHING, "config": {"expression": ".x"}}),
             stage("b", &json!([1])),
             stage("c", &json!([2])),
         ];

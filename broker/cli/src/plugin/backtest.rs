@@ -180,6 +180,11 @@ impl Condition {
 }
 
 impl Candidate {
+    /// Chooses the versions that were not named.
+    pub(super) async fn resolve(&mut self, client: &mut Client) -> Result<()> {
+        self.version.resolve(client, &self.on).await
+    }
+
     /// Adds the plugins and the destinations to a request.
     pub(super) fn add_to(&self, request: &mut Value) -> Result<()> {
         self.version.add_to(request, "plugin");
@@ -229,7 +234,7 @@ fn ended(mut json: Value) -> Result<Value> {
 
 impl BacktestArgs {
     /// Prints what would change, and judges it.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+    pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         if let Some(id) = self.cancel {
             let endpoint = self.candidate.endpoint_of(&id.to_string());
             let task = client.delete(endpoint).await?.verbatim()?;
@@ -239,6 +244,7 @@ impl BacktestArgs {
             let said = format!("backtest {id} compared {processed} of {total} events");
             return out.headed_rows(&said, &[], &[], &task);
         }
+        self.candidate.resolve(client).await?;
         let until = self
             .follow
             .map(|seconds| Instant::now() + Duration::from_secs(seconds));

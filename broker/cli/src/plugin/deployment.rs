@@ -178,7 +178,8 @@ impl Which {
 impl DeployArgs {
     /// Compares if that is asked for, and deploys. Programs get one object: the deployment, or the
     /// comparison that forbids it.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+    pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
+        self.candidate.resolve(client).await?;
         if self.judgement.is_asked() {
             let report = self.judgement.compare(client, &self.candidate, json!({}));
             let report = report.await?;

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::choice::PluginVersion;
+use crate::choice::{PluginChoice, PluginVersion};
 use crate::client::{Client, Endpoint};
 use crate::log_line;
 use crate::output::{self, Output};
@@ -24,7 +24,7 @@ Examples:
   millrace plugin logs order-router@1.0.0 --on orders/route --level warn --since 10m")]
 pub(crate) struct LogsArgs {
     /// Name and version
-    plugin: PluginVersion,
+    plugin: PluginChoice,
     /// Only lines for this topic or subscription
     #[arg(long, value_name = "TOPIC[/SUBSCRIPTION]")]
     on: Option<String>,
@@ -53,7 +53,8 @@ struct Log {
 impl LogsArgs {
     /// Prints the lines that the nodes have. With `--follow`, prints new lines as they come.
     pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
-        let mut log: Log = decode(&client.get(self.endpoint(false)).await?)?;
+        let plugin = self.plugin.resolve(client).await;
+        let mut log: Log = decode(&client.get(self.endpoint(&plugin, false)).await?)?;
         tell_missing(&log);
         if !self.follow {
             return print(out, &log, "the plugin has no retained log lines");
@@ -64,17 +65,17 @@ impl LogsArgs {
             if log.missing.is_some() {
                 tokio::time::sleep(MISSING_PAUSE).await;
             }
-            log = decode(&client.get(self.endpoint(true)).await?)?;
+            log = decode(&client.get(self.endpoint(&plugin, true)).await?)?;
         }
     }
 
-    fn endpoint(&self, follows: bool) -> Endpoint {
+    fn endpoint(&self, plugin: &PluginVersion, follows: bool) -> Endpoint {
         let on = self.on.as_deref();
         let (topic, subscription) = match on.and_then(|on| on.split_once('/')) {
             Some((topic, subscription)) => (Some(topic), Some(subscription)),
             None => (on, None),
         };
-        let logs = self.plugin.endpoint().then("logs");
+        let logs = plugin.endpoint().then("logs");
         logs.query("topic", topic)
             .query("subscription", subscription)
             .query("level", self.level.as_ref())

@@ -75,12 +75,13 @@ struct RedoQueue {
 
 impl RedoArgs {
     /// Begins a redo, and shows how it gets on; or stops one.
-    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+    pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = self.on.endpoint("redo");
         if self.cancel {
             let stopped = client.delete(endpoint).await?;
             return show(out, &stopped.json()?);
         }
+        self.version.resolve(client, &self.on).await?;
         let started = client.post(endpoint.clone(), &self.body()).await?;
         let hint = "the redo continues if you interrupt this command; --cancel stops it";
         let wait = Wait {

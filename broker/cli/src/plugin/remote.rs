@@ -9,7 +9,7 @@ use millrace_trust::{sign_plugin, text};
 use serde_json::{Value, json};
 
 use super::{project, sheet};
-use crate::choice::{PluginVersion, Subscription};
+use crate::choice::{PluginChoice, PluginVersion, Subscription};
 use crate::client::{Answer, Client, Endpoint, Payload};
 
 use crate::failure::{self, Usage};
@@ -116,17 +116,12 @@ impl ShowArgs {
     /// file.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let needs_version = self.wasm.is_some() || self.on.is_some();
-        let version = if needs_version {
-            self.plugin.parse()
-        } else {
-            PluginVersion::exact(&self.plugin)
-        };
-        let version = match version {
-            Ok(version) => version,
+        let version = match self.plugin.parse::<PluginChoice>() {
+            Ok(choice) if needs_version || choice.version.is_some() => choice.resolve(client).await,
             Err(how) if needs_version => {
                 return Err(Usage::new(format!("a version is required: {how}")).into());
             }
-            Err(_) => {
+            _ => {
                 let mut answer = client
                     .get(Endpoint::of(["v1", "plugins", &self.plugin]))
                     .await?;

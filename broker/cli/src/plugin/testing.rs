@@ -12,7 +12,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{project, remote, trial};
-use crate::choice::PluginVersion;
+use crate::choice::{PluginChoice, PluginVersion};
 use crate::client::Client;
 use crate::failure::Usage;
 use crate::output::{Output, Verbatim};
@@ -148,8 +148,8 @@ async fn decide(
 async fn provide(client: &mut Client, component: &Path) -> Result<PluginVersion> {
     let name = component.to_str().filter(|_| !component.exists());
     let name = name.filter(|name| !name.contains('/') && !name.ends_with(".wasm"));
-    if let Some(shipped) = name.and_then(|name| name.parse().ok()) {
-        return Ok(shipped);
+    if let Some(shipped) = name.and_then(|name| name.parse::<PluginChoice>().ok()) {
+        return Ok(shipped.resolve(client).await);
     }
     let plugin = PluginVersion::exact("test@0.0.0").map_err(Usage::new)?;
     remote::upload(client, Method::PUT, plugin.endpoint(), component, None).await?;

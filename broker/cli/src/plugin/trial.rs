@@ -13,12 +13,12 @@ use serde::de::IgnoredAny;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use crate::choice::{JsonArg, PluginVersion};
+use crate::choice::{JsonArg, PluginChoice, PluginVersion};
 use crate::client::{Client, Payload};
 use crate::failure::Usage;
 use crate::output::{self, Output, Verbatim};
 use crate::response::decode;
-use crate::stages;
+use crate::{shipped, stages};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -33,7 +33,7 @@ Format of a test file:
 pub(crate) struct TryArgs {
     /// Name and version
     #[arg(required_unless_present = "jq")]
-    plugin: Option<PluginVersion>,
+    plugin: Option<PluginChoice>,
     /// jq expression to run on the events of --topic, instead of a plugin
     #[arg(long, value_name = "EXPRESSION", requires = "topic", conflicts_with_all = ["plugin", "config"])]
     jq: Option<String>,
@@ -80,8 +80,13 @@ impl TryArgs {
     /// Prints the answers of the plugin. Fails if one of them is not the expected one.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let (plugin, config) = match (&self.plugin, &self.jq) {
-            (Some(plugin), _) => (plugin.clone(), json!(self.config)),
-            (None, expression) => stages::jq(expression.as_deref().unwrap_or_default()),
+            (Some(plugin), _) => (plugin.resolve(client).await, json!(self.config)),
+            (None, expression) => {
+                let name = stages::JQ.to_owned();
+                let version = shipped::newest(client, &name).await;
+                let config = stages::jq_config(expression.as_deref().unwrap_or_default());
+                (PluginVersion { name, version }, config)
+            }
         };
         let trial = match &self.file {
             Some(file) => read(file)?,
