@@ -5,6 +5,7 @@ mod bundle;
 mod cluster;
 mod finding;
 mod node;
+mod older;
 mod picture;
 mod placement;
 mod plugins;

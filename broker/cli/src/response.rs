@@ -82,6 +82,8 @@ pub(crate) struct Me<T> {
 #[derive(Deserialize)]
 pub(crate) struct Queue {
     pub(crate) name: String,
+    pub(crate) max_entries: Option<u64>,
+    pub(crate) max_bytes: Option<u64>,
     pub(crate) counters: Option<Counters>,
 }
 
@@ -90,6 +92,8 @@ pub(crate) struct Counters {
     pub(crate) ready: u64,
     pub(crate) leased: u64,
     pub(crate) delayed: u64,
+    #[serde(default)]
+    pub(crate) bytes: u64,
     pub(crate) oldest_ready_age_seconds: Option<u64>,
 }
 
@@ -112,6 +116,8 @@ pub(crate) struct Diagnosis {
 
 #[derive(Deserialize)]
 pub(crate) struct QueueFinding {
+    pub(crate) code: String,
+    pub(crate) severity: String,
     pub(crate) text: String,
     pub(crate) fix: Option<String>,
 }

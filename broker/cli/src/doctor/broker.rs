@@ -3,6 +3,7 @@
 use serde::Deserialize;
 
 use super::finding::{Finding, Severity};
+use super::older;
 use crate::client::{Client, Endpoint};
 use crate::failure::Problem;
 use crate::output::count;
@@ -30,7 +31,14 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
     let response = client.get(Endpoint::of(["v1", "diagnosis"])).await;
     let diagnosis = match response.and_then(|it| decode::<Diagnosis>(&it)) {
         Ok(diagnosis) => diagnosis,
-        Err(error) => return vec![unseen(&error)],
+        Err(error)
+            if error
+                .downcast_ref::<Problem>()
+                .is_some_and(|it| it.status == 404) =>
+        {
+            return older::look(client).await;
+        }
+        Err(error) => return vec![Finding::queues_unseen(&error)],
     };
     let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(convert));
     if diagnosis.unexamined > 0 {
@@ -50,11 +58,7 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
 }
 
 fn convert(found: ResourceFinding) -> Finding {
-    let severity = match found.severity.as_str() {
-        "bad" => Severity::Bad,
-        "warn" => Severity::Warn,
-        _ => Severity::Info,
-    };
+    let severity = Severity::named(&found.severity);
     let ResourceFinding {
         kind,
         name,
@@ -69,21 +73,4 @@ fn convert(found: ResourceFinding) -> Finding {
         _ => text,
     };
     Finding::new(severity, &code, text, fix.unwrap_or_default())
-}
-
-fn unseen(error: &anyhow::Error) -> Finding {
-    if error
-        .downcast_ref::<Problem>()
-        .is_some_and(|it| it.status == 404)
-    {
-        let text = "this node is older than the command, so only nodes and versions were checked";
-        let fix = "Ask an upgraded node, or run the doctor of this node's version.";
-        return Finding::new(Severity::Warn, "queues_unseen", text, fix);
-    }
-    let reason = format!("{error:#}");
-    let text = format!(
-        "cannot check the queues: {}",
-        reason.lines().next().unwrap_or_default()
-    );
-    Finding::new(Severity::Bad, "queues_unseen", text, "")
 }

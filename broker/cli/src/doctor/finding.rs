@@ -18,6 +18,17 @@ pub(super) enum Severity {
     Info,
 }
 
+impl Severity {
+    /// Reads the severity of a broker's finding.
+    pub(super) fn named(name: &str) -> Self {
+        match name {
+            "bad" => Self::Bad,
+            "warn" => Self::Warn,
+            _ => Self::Info,
+        }
+    }
+}
+
 /// One thing that was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
@@ -43,6 +54,14 @@ impl Finding {
             text: text.into(),
             fix: fix.into(),
         }
+    }
+
+    /// The queues cannot be checked, because of this error.
+    pub(super) fn queues_unseen(error: &anyhow::Error) -> Self {
+        let reason = format!("{error:#}");
+        let reason = reason.lines().next().unwrap_or_default();
+        let text = format!("cannot check the queues: {reason}");
+        Self::new(Severity::Bad, "queues_unseen", text, "")
     }
 
     /// Whether something is to be done.

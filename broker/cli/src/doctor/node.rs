@@ -10,7 +10,7 @@ use crate::failure::Problem;
 use crate::response::decode;
 
 /// Clocks may differ so much, in seconds. Signed requests and times of events need no more.
-const CLOCK_OFFSET_MAX: f64 = 5.0;
+pub(super) const CLOCK_OFFSET_MAX: f64 = 5.0;
 
 /// Slowest sync of the log on average, in seconds: each publish waits for one.
 const SYNC_MAX: f64 = 0.05;
@@ -26,9 +26,10 @@ const EPHEMERAL: [(&str, &str); 3] = [
 ];
 
 /// Certificates are to be replaced so long before their end, in seconds.
-const CERTIFICATE_LEFT_MIN: f64 = 14.0 * 86_400.0;
+pub(super) const CERTIFICATE_LEFT_MIN: f64 = 14.0 * 86_400.0;
 
-const CERTIFICATE_FIX: &str = "Replace it; the broker reloads the file without a restart.";
+pub(super) const CERTIFICATE_FIX: &str =
+    "Replace it; the broker reloads the file without a restart.";
 
 /// What a node tells of itself.
 #[derive(Debug, Default, Serialize)]

@@ -7,6 +7,14 @@ use super::finding::{Finding, Severity};
 use crate::client::{Client, Endpoint};
 use crate::response::decode;
 
+/// Parts of the warnings that a healthy cluster can have, so that they do not fail the doctor.
+const ADVICE: [&str; 4] = [
+    "was silent recently",
+    "one zone has half of the replicas",
+    "surplus data groups stay",
+    "some nodes hold no data",
+];
+
 #[derive(Deserialize)]
 struct Plan {
     balancing: Option<Value>,
@@ -24,7 +32,7 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
             it if it.starts_with("too few replicas") => ("too_few_replicas", Severity::Warn),
             // The others are about what balancing would do.
             _ if plan.balancing.is_none() => return None,
-            it if it.contains("was silent recently") => ("placement", Severity::Info),
+            it if ADVICE.iter().any(|part| it.contains(part)) => ("placement", Severity::Info),
             _ => ("placement", Severity::Warn),
         };
         Some(Finding::new(severity, code, warning, ""))

@@ -67,6 +67,8 @@ mod tests {
     #[test]
     fn what_to_do_stands_below_what_was_found() {
         let finding = |text: &str, fix: Option<&str>| QueueFinding {
+            code: String::new(),
+            severity: String::new(),
             text: text.to_owned(),
             fix: fix.map(str::to_owned),
         };

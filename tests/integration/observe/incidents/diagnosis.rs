@@ -61,7 +61,19 @@ fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
     assert_eq!(get(&client, "diagnosis")["summary"]["dead_letters"], 1);
     cli(broker.url(), &["link", "pause", "l"]).unwrap();
     publish(&client, "t", &json!("waits"));
-    run_advice(broker.url(), &first(&client, "l", "link_paused")["fix"]);
+    let paused = || {
+        let findings = get(&client, "diagnosis")["findings"].take();
+        let mut findings = findings.as_array().unwrap().iter();
+        findings
+            .find(|it| it["code"] == "link_paused")
+            .cloned()
+            .unwrap_or_default()
+    };
+    let paused = awaited("the pause", PATIENCE, paused, |it| {
+        it["evidence"]["messages"] == 1
+    });
+    assert_eq!(paused["severity"], "info");
+    run_advice(broker.url(), &paused["fix"]);
 }
 
 #[test]

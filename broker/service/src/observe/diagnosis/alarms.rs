@@ -10,6 +10,12 @@ use super::findings::finding;
 use crate::observe::alarms::{AlarmState, AlarmStatesQuery, AlarmView};
 use crate::{Observe, Principal};
 
+/// Built-in alarms, each with the finding that says that a setting asks for what it reports.
+const INTENDED: [(&str, Cause); 2] = [
+    ("queue-full", Cause::DropsOldest),
+    ("events-parked", Cause::SubscriptionPaused),
+];
+
 impl Observe<'_> {
     /// Leaves out alarms that only repeat a `known` finding.
     pub(super) async fn firing_alarms(
@@ -38,17 +44,18 @@ impl Observe<'_> {
                     && it.finding.severity <= new.finding.severity
             })
         };
-        // The note of this built-in alarm says that the queue refuses messages.
-        let only_drops = |state: &&AlarmView| {
-            state.alarm.name.as_str() == "queue-full"
-                && known
-                    .iter()
-                    .any(|it| it.finding.code == Cause::DropsOldest && it.name == state.object)
+        let is_intended = |state: &&AlarmView| {
+            INTENDED.iter().any(|(alarm, cause)| {
+                state.alarm.name.as_str() == *alarm
+                    && known
+                        .iter()
+                        .any(|it| it.finding.code == *cause && it.name == state.object)
+            })
         };
         let found = firing
             .states
             .iter()
-            .filter(|it| !only_drops(it))
+            .filter(|it| !is_intended(it))
             .filter_map(fired);
         let mut found = Vec::from_iter(found.filter(|it| !is_known(it)));
         found.sort_by_key(|it| it.finding.severity);

@@ -172,15 +172,13 @@ impl Observe<'_> {
 
     fn link_pause(self, name: &str, counters: &LinkCounters) -> Option<Finding> {
         let lag = (counters.state == LinkState::Paused).then(|| counters.lag.unwrap_or(0))?;
-        let (severity, text) = match lag {
-            0 => (Severity::Info, format!("link {name} is paused")),
-            _ => (
-                Severity::Warn,
-                format!("link {name} is paused, and events wait: {lag}"),
-            ),
+        // A pause is deliberate. The alarm `link-lags` reports one that lasts.
+        let text = match lag {
+            0 => format!("link {name} is paused"),
+            _ => format!("link {name} is paused, and events wait: {lag}"),
         };
         let fix = format!("Run `millrace link resume {}`.", self.arguments(name));
-        Some(finding(Cause::LinkPaused, severity, text, counted(lag)).with(fix))
+        Some(finding(Cause::LinkPaused, Severity::Info, text, counted(lag)).with(fix))
     }
 
     fn link_expiry(self, link: &Link, counters: &LinkCounters) -> Option<Finding> {

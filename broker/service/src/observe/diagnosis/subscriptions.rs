@@ -58,20 +58,10 @@ impl Observe<'_> {
         let (mut all, on) = (Vec::new(), self.arguments(&format!("{topic} {name}")));
         // The findings of its link cover a pause or a block.
         let is_link = scope.catalog.subscription_owner(topic, name).is_some();
-        if own.settings.config.paused && !is_link {
-            let waiting = row.parked + row.lag;
-            let severity = if waiting > 0 {
-                Severity::Warn
-            } else {
-                Severity::Info
-            };
-            let text = format!("The subscription is paused. Events that wait: {waiting}.");
-            let paused = finding(Cause::SubscriptionPaused, severity, text, counted(waiting));
-            return vec![paused.with(format!(
-                "Run `millrace subscription update --paused=false {on}`."
-            ))];
-        }
-        if row.lag > 0
+        let is_paused = own.settings.config.paused && !is_link;
+        if is_paused {
+            all.push(paused(row.parked + row.lag, &on));
+        } else if row.lag > 0
             && !is_link
             && let Some((_, obstacle)) = self.obstacle(scope.principal, topic, &row.name).await
         {
@@ -79,6 +69,7 @@ impl Observe<'_> {
             all.push(held_up(&obstacle, row.lag).with(fix));
         }
         if row.holds_timers
+            && !is_paused
             && let Some(held) = self.held_timers(scope.principal, (topic, name)).await
         {
             all.push(timers_held(
@@ -100,6 +91,10 @@ impl Observe<'_> {
             Ok(Some(first)) => (Some(first.code), first.plugin),
             Err(_) => (None, None),
         };
+        // A pause parks events too. Failures from before it come first.
+        if is_paused && code.as_deref().is_none_or(|it| it == "paused") {
+            return all;
+        }
         let why = code
             .as_ref()
             .map(|it| format!(" The first has the code {it}."));
@@ -128,6 +123,20 @@ impl Observe<'_> {
             account => format!("--account {account} {separator}{names}"),
         }
     }
+}
+
+/// A pause is deliberate, so it is only a note. `on` names the subscription in a command.
+fn paused(waiting: u64, on: &str) -> Finding {
+    let text = format!("The subscription is paused. Events that wait: {waiting}.");
+    let found = finding(
+        Cause::SubscriptionPaused,
+        Severity::Info,
+        text,
+        counted(waiting),
+    );
+    found.with(format!(
+        "Run `millrace subscription update --paused=false {on}`."
+    ))
 }
 
 fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
