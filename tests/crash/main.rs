@@ -33,6 +33,7 @@ mod power;
 mod promise;
 mod recovery;
 mod released;
+mod released_commands;
 mod repair;
 mod rolling;
 mod runbook;

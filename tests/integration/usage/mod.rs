@@ -2,5 +2,6 @@
 
 pub(crate) mod first_minute;
 pub(crate) mod front;
+mod other_versions;
 pub(crate) mod programs;
 pub(crate) mod saved_files;
