@@ -17,6 +17,9 @@ use crate::stages::shorthand::{self, Purpose};
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
 pub(crate) use read_only::ReadOnly;
 
+/// Switches that a `PUT` turns off only by naming them.
+const KEPT_IF_OMITTED: [&str; 1] = ["drop_oldest"];
+
 /// The fields that no update can change: the kind of a queue, and the ends of a link.
 const FIXED_FIELDS: [&str; 3] = ["kind", "direction", "local"];
 
@@ -261,7 +264,9 @@ impl Collection {
                 let known = fields.join(", ");
                 bail!(Usage::new(format!("--unset {field}: choose from {known}")));
             }
-            config.remove(field);
+            if config.remove(field).is_some() && KEPT_IF_OMITTED.contains(&field) {
+                config.insert(field.to_owned(), false.into());
+            }
         }
         let present = Value::Object(config.clone());
         let Fields(given) = changes(&present)?;

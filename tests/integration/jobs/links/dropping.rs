@@ -60,7 +60,7 @@ fn a_link_from_format_2_keeps_dropping() {
     site.put("links/l", &link(&source, &json!({"max_per_second": 1_000})));
     feed(&site, &source, 30);
 
-    site.run("link update l --drop-oldest=false");
+    site.run("link update l --unset drop_oldest");
     source.post("queues/q", [30]);
     site.until("/error/code", "queue_full");
 }
