@@ -85,7 +85,9 @@ fn the_manifest_describes_the_components_and_the_readme_example_runs() {
         fields.retain(|field, _| !matches!(field.as_str(), "name" | "version"));
         let mut description = fields.clone();
         description.retain(|field, _| !matches!(field.as_str(), "digest" | "bytes"));
-        entries.push(json!({"name": name, "version": version, "description": description}));
+        entries.push(json!({
+            "name": name, "version": version, "digest": fields["digest"], "description": description,
+        }));
         checks.push((name, version, fields.clone()));
     }
     let manifest = repository().join("plugins/shipped.json");

@@ -9,7 +9,7 @@ use millrace_model::{Name, limit};
 use millrace_service::ShippedPlugin;
 use serde::Deserialize;
 
-/// The descriptions of the components, which would otherwise have to be compiled to be listed.
+/// The descriptions and digests of the components. Computing them would block a request thread.
 const MANIFEST: &str = include_str!("../../../../plugins/shipped.json");
 
 macro_rules! components {
@@ -38,6 +38,7 @@ static COMPONENTS: &[(&str, &[u8])] = &components!(
 struct Entry {
     name: Name,
     version: String,
+    digest: String,
     description: Description,
 }
 
@@ -55,5 +56,11 @@ fn with_component(entry: Entry) -> ShippedPlugin {
     let found = COMPONENTS.iter().find(|it| it.0 == label);
     let (_, component) = found.expect("each plugin of the manifest is in COMPONENTS");
     let component = Bytes::from_static(component);
-    ShippedPlugin::new(entry.name, entry.version, entry.description, component)
+    ShippedPlugin::new(
+        entry.name,
+        entry.version,
+        entry.digest,
+        entry.description,
+        component,
+    )
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::config::plugin::Description;
 use millrace_model::{Name, PluginVersion, Timestamp};
-use sha2::{Digest as _, Sha256};
 
 /// The `uploaded_at` of a version that is not stored. The catalog sets the real time.
 const NOT_STORED: Timestamp = Timestamp(0);
@@ -28,15 +27,19 @@ pub struct ShippedPlugin {
 }
 
 impl ShippedPlugin {
-    /// `description` must be what the component says of itself: it is stored unchecked.
+    /// `digest` and `description` must be those of the component: they are stored unchecked.
     #[must_use]
-    pub fn new(name: Name, version: String, description: Description, component: Bytes) -> Self {
-        let digest = Sha256::digest(&component);
-        let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    pub fn new(
+        name: Name,
+        version: String,
+        digest: String,
+        description: Description,
+        component: Bytes,
+    ) -> Self {
         let version = Arc::new(PluginVersion {
             name,
             version,
-            digest: format!("sha256:{hex}"),
+            digest,
             bytes: component.len() as u64,
             uploaded_at: NOT_STORED,
             description,
