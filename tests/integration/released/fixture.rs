@@ -89,7 +89,9 @@ impl Fixture {
     /// Starts the second broker, if the fixture has one. Other tests wait for its address.
     pub(super) fn open_remote(&self, clock: &str) -> Option<(Broker, File)> {
         self.path("remote").exists().then(|| {
-            let lock = File::create(std::env::temp_dir().join("millrace-remote.lock")).unwrap();
+            // Another user may own the file.
+            let path = std::env::temp_dir().join("millrace-remote.lock");
+            let lock = File::open(&path).or_else(|_| File::create(&path)).unwrap();
             lock.lock().unwrap();
             let flags = ["--listen", Session::REMOTE];
             (self.start("remote", clock, &flags), lock)

@@ -7,8 +7,8 @@ use ureq::http::{HeaderMap, Request};
 
 use crate::intercept;
 
-/// Longest answer, a long poll included.
-const ANSWER_SECONDS_MAX: u64 = 60;
+/// Ends a request that hangs. An upload that compiles a plugin can take minutes on a busy machine.
+const ANSWER_SECONDS_MAX: u64 = 300;
 
 /// Largest answer that a test reads: more than the largest component of a plugin.
 const ANSWER_BYTES_MAX: u64 = 80 * 1024 * 1024;
