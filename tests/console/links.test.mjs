@@ -130,7 +130,7 @@ test('an inbound link appears in the topology and the audit log, and can be dele
   assert.ok(await dropping.isChecked())
   await dropping.uncheck()
   await save()
-  assert.equal((await api('GET', 'links/from-west')).drop_oldest, undefined)
+  assert.equal((await api('GET', 'links/from-west')).drop_oldest, false)
   await go('topology')
   const left = async (hasText) => (await page.locator('.part', { hasText }).boundingBox()).x
   assert.ok((await left('from-west')) < (await left('returned')))

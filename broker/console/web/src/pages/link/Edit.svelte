@@ -68,7 +68,8 @@
   const inbound = () => ({
     on_demand: isOnDemand && localKind === 'queue',
     // The broker keeps the stored value if this is omitted, and an older format refuses it.
-    drop_oldest: dropsOldest === !!before?.drop_oldest ? undefined : dropsOldest && localKind === 'queue',
+    drop_oldest:
+      dropsOldest === !!before?.drop_oldest ? undefined : dropsOldest && localKind === 'queue',
     deduplication_seconds: deduplication ?? undefined,
   })
 
