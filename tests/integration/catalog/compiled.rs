@@ -18,13 +18,14 @@ fn many_versions(client: &Client) {
     topic(client, "t");
     queue(client, "q");
     for number in 0..VERSIONS {
-        let mut component = shipped("content-router");
+        // The smallest one, since each version is compiled twice.
+        let mut component = shipped("country");
         // A custom section makes it another component.
         component.extend_from_slice(&[0, 3, 1, b'v', number]);
         let version = format!("1.0.{number}");
         upload_version(client, "p", &version, &component).expect(201);
-        let plugin = json!({"name": "p", "version": version, "config": {"rules": [{"to": ["q"]}]}});
-        let to = json!({"destinations": {"q": {"queue": "q"}}});
+        let plugin = json!({"name": "p", "version": version});
+        let to = json!({"destinations": {"other": {"queue": "q"}}});
         subscribe(
             client,
             "t",
@@ -57,7 +58,7 @@ fn many_plugin_versions_run_at_once_after_a_restart_or_when_they_are_compiled_ag
         metrics.contains(&loaded),
         "ready before all are loaded: {metrics}"
     );
-    publish(&client, "t", &json!(1));
+    publish(&client, "t", &json!({"country": "fr"}));
     assert_eq!(drain(&client, "q").len(), usize::from(VERSIONS));
     assert_eq!(compilations(&client), 0);
     compiles_before_it_is_ready(&mut broker);
@@ -81,7 +82,7 @@ fn compiles_before_it_is_ready(broker: &mut Broker) {
     };
     assert!(reasons.contains("the plugin p@1.0."), "{reasons}");
     broker.get_ready();
-    publish(&client, "t", &json!(1));
+    publish(&client, "t", &json!({"country": "fr"}));
     assert_eq!(drain(&client, "q").len(), usize::from(VERSIONS));
     assert_eq!(compilations(&client), u64::from(VERSIONS));
 }

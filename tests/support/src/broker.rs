@@ -28,8 +28,8 @@ pub enum Groups {
     Automatic,
 }
 
-/// Longest start, replay of the log included, before a test gives up.
-const START_SECONDS_MAX: u64 = 180;
+/// Ends a start that hangs. One that compiles plugins can take minutes on a busy machine.
+const START_SECONDS_MAX: u64 = 600;
 
 /// Longest stop before a test gives up. The broker's own timeouts add up to less.
 const STOP_SECONDS_MAX: u64 = 120;
