@@ -36,6 +36,7 @@ const OPTIONS: &[&str] = &[
     "late",
     "after",
     "rejected",
+    "dropping",
     "among",
     "away",
     "before",

@@ -33,18 +33,18 @@ fn upgrade(site: &mut Site) {
     site.restart();
 }
 
-/// Sends ten more messages to the source, and waits until the link has transferred `total`.
+/// Sends ten more messages to the source, and waits until the queue has the last three of `total`.
 #[track_caller]
 fn feed(site: &Site, source: &Site, total: u64) {
     source.post("queues/q", total - 10..total);
-    source.until_at("queues/q", "/counters/ready", 0);
-    source.until_at("queues/q", "/counters/leased", 0);
-    let kept = get(&site.client, "queues/q/messages")["items"].take();
-    let sequences = Vec::from_iter(kept.as_array().unwrap().iter().map(|it| &it["sequence"]));
-    assert_eq!(
-        sequences,
-        [total - 2, total - 1, total].map(Value::from).each_ref()
-    );
+    let sequences = || {
+        let kept = get(&site.client, "queues/q/messages")["items"].take();
+        let kept = kept.as_array().unwrap().iter();
+        Vec::from_iter(kept.map(|it| it["sequence"].as_u64().unwrap()))
+    };
+    awaited("the latest three", PATIENCE, sequences, |it| {
+        *it == [total - 2, total - 1, total]
+    });
 }
 
 #[test]
