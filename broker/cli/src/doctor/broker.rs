@@ -58,7 +58,11 @@ pub(super) async fn look(client: &mut Client) -> Vec<Finding> {
 }
 
 fn convert(found: ResourceFinding) -> Finding {
-    let severity = Severity::named(&found.severity);
+    let severity = match found.code.as_str() {
+        // Release 0.3.0 reports a pause as a warning.
+        "subscription_paused" | "link_paused" => Severity::Info,
+        _ => Severity::named(&found.severity),
+    };
     let ResourceFinding {
         kind,
         name,
