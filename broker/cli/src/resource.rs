@@ -17,8 +17,8 @@ use crate::stages::shorthand::{self, Purpose};
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
 pub(crate) use read_only::ReadOnly;
 
-/// Switches that a `PUT` turns off only by naming them.
-const KEPT_IF_OMITTED: [&str; 1] = ["drop_oldest"];
+/// Settings that a `PUT` changes only by naming them. Those at the top level are switches.
+pub(crate) const KEPT_IF_OMITTED: [&str; 2] = ["drop_oldest", "absence"];
 
 /// The fields that no update can change: the kind of a queue, and the ends of a link.
 const FIXED_FIELDS: [&str; 3] = ["kind", "direction", "local"];
@@ -347,6 +347,9 @@ fn has_field(present: &Value, name: &str, wanted: &Value) -> bool {
     {
         let mut pairs = own.iter().zip(stages);
         return own.len() == stages.len() && pairs.all(|(own, stage)| has(own, stage));
+    }
+    if KEPT_IF_OMITTED.contains(&name) && present[name].is_null() && *wanted == false {
+        return true;
     }
     if name == "admission" && wanted["then"].is_null() && present[name]["then"].is_array() {
         return false;

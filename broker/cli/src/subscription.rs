@@ -113,23 +113,43 @@ pub(crate) struct FilterArgs {
     /// Part of the event that the filter policy applies to [default: attributes]
     #[arg(long, value_enum, conflicts_with_all = ["tags", "keys"], help_heading = FILTER)]
     scope: Option<Scope>,
+    /// With --scope message: when `exists: false` matches [default: strict]
+    #[arg(long, value_enum, conflicts_with_all = ["tags", "keys"], help_heading = FILTER)]
+    absence: Option<Absence>,
 }
 
 impl FilterArgs {
     /// The filter; of a policy and its scope, the part that is not given stays as it is `present`.
     pub(crate) fn filter(&self, present: &Value) -> Result<Option<Value>, Usage> {
-        if self.policy.is_none() && self.scope.is_none() {
+        if self.policy.is_none() && self.scope.is_none() && self.absence.is_none() {
             let lists = [("tags", &self.tags), ("keys", &self.keys)];
             let given = lists.into_iter().find(|(_, list)| !list.is_empty());
             return Ok(given.map(|(form, list)| filter_with(present, form, json!(list)).0.into()));
         }
         let policy = self.policy.as_ref().map(|policy| &policy.0);
         let Some(policy) = policy.or_else(|| present.get("match")) else {
-            let sentence = "--scope requires --match: there is no filter policy";
+            let option = if self.scope.is_some() {
+                "scope"
+            } else {
+                "absence"
+            };
+            let sentence = format!("--{option} requires --match: there is no filter policy");
             return Err(Usage::new(sentence));
         };
-        let filter = filter_with(present, "match", policy.clone()).with("scope", self.scope);
-        Ok(Some(Value::Object(filter.0)))
+        let mut filter = filter_with(present, "match", policy.clone()).with("scope", self.scope);
+        // `absence` belongs to the stored filter, and a changed one starts anew.
+        let is_changed = present.as_object() != Some(&filter.0);
+        if is_changed
+            && filter.0.remove("absence").is_some_and(|it| it == "lenient")
+            && self.absence.is_none()
+            && filter.0.get("scope").is_some_and(|it| it == "message")
+        {
+            crate::failure::note(
+                "the changed filter does not match events without message attributes; \
+                 add --absence lenient to keep that",
+            );
+        }
+        Ok(Some(Value::Object(filter.with("absence", self.absence).0)))
     }
 }
 
@@ -151,6 +171,15 @@ pub(crate) enum Scope {
     Data,
     /// SQS and SNS message attributes, which can have any name
     Message,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Absence {
+    /// Only if the event has another message attribute, as in SNS
+    Strict,
+    /// Also if the event has no message attribute
+    Lenient,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]

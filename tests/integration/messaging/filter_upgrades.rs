@@ -59,14 +59,19 @@ fn a_filter_from_format_2_keeps_its_meaning_until_it_is_changed() {
     let client = restart_at(&mut broker, "5");
     assert!(delivers(&client));
     assert_eq!(client.get(PATH).json()["version"], version);
+    assert_eq!(client.get(PATH).json()["filter"]["absence"], "lenient");
     assert!(doubted(&client).is_empty());
     client.put(PATH, &labelled(all_but("test"))).expect(200);
     assert!(delivers(&client));
     let client = restart_at(&mut broker, "5");
     assert!(delivers(&client));
 
-    client.put(PATH, &all_but("trial")).expect(200);
+    let change = r#"subscription update t s --match {"trial":[{"exists":false}]}"#;
+    let changed = broker.cli(change).run().exits(0).text();
+    assert!(changed.contains("--absence lenient"), "{changed}");
     assert!(!delivers(&client));
+    broker.cli("subscription update t s --absence lenient").ok();
+    assert!(delivers(&client));
     client.put(PATH, &all_but("test")).expect(200);
     assert!(!delivers(&client));
 }
@@ -82,6 +87,9 @@ fn the_doctor_names_a_filter_that_went_through_format_3() {
     let client = restart_at(&mut broker, "3");
     assert!(!delivers(&client));
     assert_eq!(doubted(&client), ["t/s"]);
+    let mut lenient = all_but("test");
+    lenient["filter"]["absence"] = "lenient".into();
+    client.put(PATH, &lenient).refused(409, "upgrade_first");
 
     let client = restart_at(&mut broker, "5");
     subscribe(&client, "t", "new", &all_but("test"));
@@ -91,12 +99,14 @@ fn the_doctor_names_a_filter_that_went_through_format_3() {
     assert!(report.contains("t/s"), "{report}");
 
     client.put(PATH, &labelled(all_but("test"))).expect(200);
-    assert!(doubted(&client).is_empty());
-    assert!(!delivers(&client));
+    assert_eq!(doubted(&client), ["t/s"]);
 
-    // The advice of the finding.
-    let mut advised = all_but("test");
-    advised["filter"]["scope"] = "attributes".into();
-    client.put(PATH, &advised).expect(200);
+    let advice = report
+        .split('`')
+        .find_map(|it| it.strip_prefix("millrace subscription"));
+    broker.cli(&format!("subscription{}", advice.unwrap())).ok();
+    assert!(doubted(&client).is_empty());
+    // The configuration file is applied again.
+    client.put(PATH, &all_but("test")).expect(200);
     assert!(delivers(&client));
 }

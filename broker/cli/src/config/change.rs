@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::document::Document;
 use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
 use crate::client::{Client, Endpoint};
-use crate::resource::{ReadOnly, has};
+use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
 use crate::{failure, output, stages};
 
 /// A difference between the file and the broker.
@@ -174,7 +174,7 @@ fn with_pause(kind: &str, wanted: &Value, present: Option<&Value>) -> Value {
     wanted
 }
 
-/// Whether the file names every setting that a thing has, at any depth.
+/// Whether the file names every setting that writing it would reset, at any depth.
 fn names_all(wanted: &Value, present: &Value) -> bool {
     if let (Value::Array(wanted), Value::Array(present)) = (wanted, present) {
         return wanted
@@ -183,5 +183,8 @@ fn names_all(wanted: &Value, present: &Value) -> bool {
             .all(|(it, own)| names_all(it, own));
     }
     let mut fields = present.as_object().into_iter().flatten();
-    fields.all(|(name, value)| wanted.get(name).is_some_and(|it| names_all(it, value)))
+    fields.all(|(name, value)| match wanted.get(name) {
+        Some(it) => names_all(it, value),
+        None => KEPT_IF_OMITTED.contains(&name.as_str()),
+    })
 }

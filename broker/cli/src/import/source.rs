@@ -187,6 +187,7 @@ impl Source {
             }
             gaps.extend(self.state_gap(&subscription).await?);
         }
+        gaps.extend(self.filter_gaps(shown).await?);
         for name in shown["users"].keys() {
             let keys = Endpoint::of(["v1", "users", name, "keys"]);
             let keys: Option<Listed<IgnoredAny>> = self.look(&keys).await?;
@@ -195,6 +196,26 @@ impl Source {
                 let detail = format!("{keys} {noun}: create new ones with `millrace key create`");
                 gaps.push(Gap::new("users", name, detail));
             }
+        }
+        Ok(gaps)
+    }
+
+    /// The filters that are lenient in a source before format 3, and would be strict in the target.
+    async fn filter_gaps(&mut self, shown: &Things) -> Result<Vec<Gap>> {
+        let detail = "its `exists: false` also matches events without message attributes: \
+                      update it in the target with `--absence lenient`";
+        let mut gaps = Vec::new();
+        for kind in ["subscriptions", "links"] {
+            let affected = shown.get(kind).into_iter().flatten().filter(|(_, it)| {
+                let filter = &it["filter"];
+                filter["scope"] == "message"
+                    && filter["match"].to_string().contains(r#""exists":false"#)
+            });
+            gaps.extend(affected.map(|(name, _)| Gap::new(kind, name, detail)));
+        }
+        if !gaps.is_empty() {
+            let cluster: Value = self.look(&Endpoint::of(["v1", "cluster"])).await?;
+            gaps.retain(|_| cluster["format_version"].as_u64().is_some_and(|it| it < 3));
         }
         Ok(gaps)
     }

@@ -68,5 +68,7 @@ export function filterChanges(before: Choice, { way, value }: Choice): object {
   if (way === before.way && value === before.value) return {}
   const filter = filterOf(way, value)
   const match = filter?.match && whole(filter.match)
-  return { filter: filter && oneOf(['tags', 'keys', 'scope'], { ...filter, match }) }
+  // `absence` belongs to the stored filter, and is invalid with another scope.
+  const changed = { ...filter, match, absence: undefined }
+  return { filter: filter && oneOf(['tags', 'keys', 'scope'], changed) }
 }

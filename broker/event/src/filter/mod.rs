@@ -51,6 +51,10 @@ pub struct FilterConfig {
     /// The part of the event that `match` applies to. Default: `attributes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
+    /// With the scope `message`: when `exists: false` matches. Default: the stored value if the
+    /// filter is otherwise unchanged, or `strict`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absence: Option<Absence>,
 }
 
 /// The part of the event that a `match` filter applies to.
@@ -68,7 +72,8 @@ pub enum Scope {
 }
 
 /// When `exists: false` matches in a filter on message attributes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum Absence {
     /// Only if the event has another message attribute, as in SNS.
     #[default]
@@ -78,6 +83,32 @@ pub enum Absence {
 }
 
 impl FilterConfig {
+    /// The filter to store for `new`, in place of `before`. A program that predates `absence` must
+    /// not reset it by repeating its filter.
+    #[must_use]
+    pub fn following(new: Option<&Self>, before: Option<&Self>) -> Option<Self> {
+        let new = new?;
+        let inherited = Self {
+            absence: new.absence.or(before.and_then(|it| it.absence)),
+            ..new.clone()
+        };
+        Some(if before == Some(&inherited) {
+            inherited
+        } else {
+            new.clone()
+        })
+    }
+
+    /// Whether an event without message attributes matches under [`Absence::Lenient`] only.
+    #[must_use]
+    pub fn depends_on_absence(&self) -> bool {
+        let holds = |it: Filter| {
+            it.policy(Scope::Message)
+                .is_some_and(Policy::takes_no_values)
+        };
+        self.scope == Some(Scope::Message) && Filter::compile(self).is_ok_and(holds)
+    }
+
     /// What is wrong with the filter; pointers are into the subscription (`/filter/...`).
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
@@ -126,11 +157,15 @@ impl Filter {
             let detail = "scope requires match; remove it";
             problems.push(invalid("/filter/scope", detail));
         }
+        if config.absence.is_some() && config.scope != Some(Scope::Message) {
+            let detail = "absence requires the scope message; remove it";
+            problems.push(invalid("/filter/absence", detail));
+        }
         let rule = compile_rule(config, purpose, &mut problems);
         match rule {
             Some(rule) if problems.is_empty() => Ok(Self {
                 rule,
-                absence: Absence::default(),
+                absence: config.absence.unwrap_or_default(),
             }),
             _ => Err(problems),
         }
@@ -146,13 +181,6 @@ impl Filter {
     #[must_use]
     pub fn absence(&self) -> Absence {
         self.absence
-    }
-
-    /// Whether an event without message attributes matches under [`Absence::Lenient`] only.
-    #[must_use]
-    pub fn depends_on_absence(&self) -> bool {
-        self.policy(Scope::Message)
-            .is_some_and(Policy::takes_no_values)
     }
 
     /// Whether the filter looks at the event's data.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::config::link::LinkConfig;
 use millrace_model::config::subscription::DestinationRef;
+use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{Catalog, Name, Refusal, Revision};
@@ -19,6 +20,8 @@ impl Plain for LinkConfig {
         self.remote.inherit(before.map(|it| &it.remote));
         // A program that predates the setting must not reset it.
         self.drop_oldest = self.drop_oldest.or(before.and_then(|it| it.drop_oldest));
+        let stored = before.and_then(|it| it.filter.as_ref());
+        self.filter = FilterConfig::following(self.filter.as_ref(), stored);
         self
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{FormerSubscription, SharedMap, Subscription, TopicRoute};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
+use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{Change, Expect};
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
@@ -31,6 +32,10 @@ impl Changing<'_> {
         {
             notification.keep_token_of(before);
         }
+        let stored = before
+            .as_ref()
+            .and_then(|it| it.settings.config.filter.as_ref());
+        config.filter = FilterConfig::following(config.filter.as_ref(), stored);
         check(
             expect,
             before.as_ref().map(|before| before.settings.version),
@@ -70,8 +75,9 @@ impl Changing<'_> {
         let subscription = Arc::new(Subscription {
             id,
             name: name.clone(),
-            filter_format: (before.as_ref())
-                .and_then(|it| it.filter_format_after(&settings.config)),
+            has_filter_of_format_3: before.as_ref().is_some_and(|it| {
+                it.has_filter_of_format_3 && it.settings.config.filter == settings.config.filter
+            }),
             settings,
             deployments,
         });

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use millrace_model::catalog::Subscription;
 use millrace_model::config::link::Direction;
 use millrace_model::config::subscription::Destination;
-use millrace_model::filter::Scope;
+use millrace_model::filter::{Absence, FilterConfig};
 use millrace_model::log::command::Expect;
 use millrace_model::{Feature, FormatVersion, base::row};
 
@@ -17,26 +17,23 @@ use crate::keys;
 impl Changing<'_> {
     /// Adapts the resources that were stored at format `from` to the catalog's new format.
     pub(super) fn upgrade_from(&mut self, from: FormatVersion) {
-        if self.catalog.has(Feature::FilterFormats) && !from.has(Feature::FilterFormats) {
-            self.record_filter_formats(from);
+        if self.catalog.has(Feature::AbsenceSetting) && !from.has(Feature::AbsenceSetting) {
+            self.upgrade_subscriptions(from);
         }
         if self.catalog.has(Feature::DroppingLinks) && !from.has(Feature::AccountableLinks) {
-            self.keep_links_dropping();
+            self.upgrade_links();
         }
     }
 
-    /// The filters keep their meaning, so the subscriptions keep their versions.
-    fn record_filter_formats(&mut self, from: FormatVersion) {
-        let recorded = |subscription: &Subscription| {
-            let filter = subscription.settings.config.filter.as_ref()?;
-            (filter.scope == Some(Scope::Message)).then(|| Subscription {
-                filter_format: Some(from),
-                ..subscription.clone()
-            })
-        };
+    /// Their routing does not change, so they keep their versions.
+    fn upgrade_subscriptions(&mut self, from: FormatVersion) {
         let before = Arc::clone(self.catalog);
         for (topic, route) in &before.topics {
-            for own in route.subscriptions.values().filter_map(|it| recorded(it)) {
+            for own in route
+                .subscriptions
+                .values()
+                .filter_map(|it| upgraded(it, from))
+            {
                 let key = keys::subscription(route.topic.id, own.id);
                 self.tables.put(&key, row::encode_json(&own));
                 self.change_route(topic, |subscriptions| {
@@ -46,7 +43,7 @@ impl Changing<'_> {
         }
         // Explanations judge past events by the filters of that time.
         for (number, former) in &before.former {
-            let Some(subscription) = recorded(&former.subscription) else {
+            let Some(subscription) = upgraded(&former.subscription, from) else {
                 continue;
             };
             let mut former = Arc::unwrap_or_clone(Arc::clone(former));
@@ -59,8 +56,8 @@ impl Changing<'_> {
         }
     }
 
-    /// Before format 3, a pulled message counted as a new event.
-    fn keep_links_dropping(&mut self) {
+    /// Before format 3, a pulled message counted as a new event, and filters were lenient.
+    fn upgrade_links(&mut self) {
         let before = Arc::clone(self.catalog);
         for link in before.links.values() {
             let mut config = link.settings.config.clone();
@@ -68,9 +65,28 @@ impl Changing<'_> {
                 && matches!(config.local, Destination::Queue(_))
             {
                 config.drop_oldest = Some(true);
-                let put = self.put_named(link.name.clone(), config, Expect::Any);
-                put.expect("a stored link refers only to resources that exist");
             }
+            if let Some(filter) = config.filter.as_mut().filter(|it| it.depends_on_absence()) {
+                filter.absence = Some(Absence::Lenient);
+            }
+            let put = self.put_named(link.name.clone(), config, Expect::Any);
+            put.expect("a stored link refers only to resources that exist");
         }
     }
+}
+
+/// The subscription with what format `from` implied for its filter, if that matters.
+fn upgraded(subscription: &Subscription, from: FormatVersion) -> Option<Subscription> {
+    let filter = subscription.settings.config.filter.as_ref();
+    let filter = filter.filter(|it| it.depends_on_absence())?;
+    let mut upgraded = subscription.clone();
+    if from.has(Feature::StrictAbsence) {
+        upgraded.has_filter_of_format_3 = true;
+    } else {
+        upgraded.settings.config.filter = Some(FilterConfig {
+            absence: Some(Absence::Lenient),
+            ..filter.clone()
+        });
+    }
+    Some(upgraded)
 }

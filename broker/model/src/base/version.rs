@@ -148,9 +148,8 @@ pub enum Feature {
     Timers,
     /// In a filter on message attributes, `exists: false` matches only events that have one.
     StrictAbsence,
-    /// A subscription records the format under which its filter was stored, and so keeps its
-    /// meaning.
-    FilterFormats,
+    /// A filter can choose what `exists: false` means, and keeps its meaning from earlier formats.
+    AbsenceSetting,
     /// An inbound link can let a full `drop_oldest` queue drop messages.
     DroppingLinks,
 }
@@ -161,7 +160,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::FilterFormats | Self::DroppingLinks => FormatVersion(5),
+            Self::AbsenceSetting | Self::DroppingLinks => FormatVersion(5),
             // This list is final since release 0.3.0.
             Self::SafeRepairs
             | Self::StrictAbsence

@@ -41,7 +41,7 @@ use crate::config::plugin::PluginVersion;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
 use crate::document::JsonDocument;
-use crate::filter::Absence;
+use crate::filter::{Absence, FilterConfig};
 use crate::observe::alarm::{self};
 use crate::rollout::deployment::{Deployment, OldState};
 use crate::time::Timestamp;
@@ -156,41 +156,32 @@ pub struct Subscription {
     pub settings: Versioned<SubscriptionConfig>,
     /// The recent changes of its plugin, oldest first. The last one is the current plugin.
     pub deployments: Vec<Deployment>,
-    /// The cluster's format before [`Feature::FilterFormats`], if the subscription had a filter on
-    /// message attributes then. See [`Subscription::filter_format_after`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub filter_format: Option<FormatVersion>,
+    /// Whether the filter has been the same since format 3, and depends on its `absence`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_filter_of_format_3: bool,
 }
 
 impl Subscription {
     /// What `exists: false` means in its filter, in a cluster of this `format`.
     #[must_use]
     pub fn absence(&self, format: FormatVersion) -> Absence {
-        if self
-            .filter_format
-            .unwrap_or(format)
-            .has(Feature::StrictAbsence)
-        {
-            Absence::Strict
-        } else {
-            Absence::Lenient
+        let filter = self.settings.config.filter.as_ref();
+        match filter.and_then(|it| it.absence) {
+            Some(absence) => absence,
+            None if format.has(Feature::StrictAbsence) => Absence::Strict,
+            None => Absence::Lenient,
         }
     }
 
-    /// Whether its filter may have been stored under [`Absence::Lenient`], and lost that meaning at
-    /// format 3, which did not record when a filter was stored.
+    /// Whether its filter may have been set under [`Absence::Lenient`], and lost that meaning at
+    /// format 3, which did not record when a filter was set.
     #[must_use]
     pub fn may_have_become_strict(&self, format: FormatVersion) -> bool {
-        let stored_at = self.filter_format.unwrap_or(format);
-        stored_at.has(Feature::StrictAbsence) && !stored_at.has(Feature::FilterFormats)
-    }
-
-    /// Its `filter_format` after a change to `config`. An earlier meaning lasts as long as the
-    /// filter. A mere doubt about the meaning ends with any change.
-    #[must_use]
-    pub fn filter_format_after(&self, config: &SubscriptionConfig) -> Option<FormatVersion> {
-        let is_same = self.settings.config.filter == config.filter;
-        (self.filter_format).filter(|it| is_same && !it.has(Feature::StrictAbsence))
+        if format.has(Feature::AbsenceSetting) {
+            return self.has_filter_of_format_3;
+        }
+        let filter = self.settings.config.filter.as_ref();
+        format.has(Feature::StrictAbsence) && filter.is_some_and(FilterConfig::depends_on_absence)
     }
 
     /// Whether it is asynchronous: it reads the retained events of its topic.

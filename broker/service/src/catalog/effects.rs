@@ -10,6 +10,7 @@ use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::link::{Direction, LinkConfig};
 use millrace_model::config::queue::Overflow;
 use millrace_model::config::subscription::{Destination, DestinationRef};
+use millrace_model::filter::FilterConfig;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::{Catalog, Name, QueueConfig, SubscriptionConfig, TopicConfig};
 
@@ -135,7 +136,8 @@ impl CatalogApi<'_> {
             return Ok(());
         };
         let diverts = after.dead_letter.is_some() && before.dead_letter != after.dead_letter;
-        let rewrites = (&before.filter, &before.plugins) != (&after.filter, &after.plugins);
+        let filter = FilterConfig::following(after.filter.as_ref(), before.filter.as_ref());
+        let rewrites = (&before.filter, &before.plugins) != (&filter, &after.plugins);
         let (action, resource) = match (after.direction, &after.local) {
             (Direction::Inbound, Destination::Queue(queue)) if diverts => {
                 (Action::Receive, Resource::Queue(queue.as_str()))

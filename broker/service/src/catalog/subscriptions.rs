@@ -12,6 +12,7 @@ use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::catalog::deployable::check_guard;
 use crate::catalog::pipeline::{self, Proposed};
@@ -108,6 +109,8 @@ impl CatalogApi<'_> {
         let found = self.check_subscription(principal, &names, &config, precondition);
         let found = found.await?;
         if let Some(present) = &found.0 {
+            let stored = present.settings.config.filter.as_ref();
+            config.filter = FilterConfig::following(config.filter.as_ref(), stored);
             skip_finished_migration(present, &mut config);
             self.check_timers_fit((names.0.as_str(), names.1.as_str()), &config)
                 .await?;
@@ -147,13 +150,21 @@ impl CatalogApi<'_> {
             .await?;
         // A subscription may keep a stored filter that exceeds the limit for new ones.
         let stored = route.subscriptions.get(name);
-        if stored.is_none_or(|stored| stored.settings.config.filter != config.filter) {
+        let filter = stored.and_then(|it| it.settings.config.filter.as_ref());
+        if FilterConfig::following(config.filter.as_ref(), filter).as_ref() != filter {
             let problem = config.filter.as_ref().and_then(FilterConfig::path_problem);
             ServiceError::check(problem.into_iter().collect())?;
         }
         let expect = precondition.expect(version(&catalog, topic, name))?;
         check_effective(stored.map(|it| &it.settings.config), config)?;
         pipeline::check_format(&catalog, config)?;
+        if config
+            .filter
+            .as_ref()
+            .is_some_and(|it| it.absence.is_some())
+        {
+            check_feature(&catalog, Feature::AbsenceSetting, "`absence`")?;
+        }
         let canary = config
             .canary
             .iter()

@@ -199,7 +199,7 @@ impl World {
             name: name(subscription),
             settings: versioned(revision, config),
             deployments: Vec::new(),
-            filter_format: None,
+            has_filter_of_format_3: false,
         };
         let route = self.catalog.topics.remove(&name(topic));
         let mut route = route.map_or_else(|| new_route(topic, number), |route| (*route).clone());

@@ -92,6 +92,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("LinkRemote.kind LinkRemote.queue LinkRemote.topic", Own("they cannot be changed")),
     ("LinkRemote.credentials LinkRemote.credentials_expire_at LinkRemote.region", Own("they say who the link is at the other end")),
     ("LinkConfig.paused LinkConfig.on_demand LinkConfig.max_per_second LinkConfig.on_failure LinkConfig.deduplication_seconds delete_link", Own("they change when events pass, and not where to")),
+    ("FilterConfig.absence", Own("it is part of a filter, and needs what any change of one does")),
     ("LinkConfig.drop_oldest", Own("the link needs `queue:send`, and any send drops messages of such a queue")),
     ("get_link list_links", Own("texts that can quote an event need `peek`, see below")),
     ("link_to_queue link_to_topic LinkBatch.events LinkBatch.head LinkBatchHead.after LinkBatchHead.cluster LinkBatchHead.sequences LinkBatchHead.stream LinkBatchHead.time", Own("they are a send, within its limits")),

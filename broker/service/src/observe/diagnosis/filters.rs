@@ -1,10 +1,8 @@
 //! The finding for filters whose meaning an upgrade may have changed.
 
-use millrace_model::FormatVersion;
-use millrace_model::catalog::Subscription;
-use millrace_model::filter::{Filter, Scope as FilterScope};
 use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
+use millrace_model::{Catalog, Feature, Name};
 
 use super::attention::{Examined, Scope};
 use super::findings::{Fix, finding};
@@ -19,36 +17,41 @@ const TEXT: &str = "The filter's `exists: false` does not match events without a
 
 impl Observe<'_> {
     pub(super) fn examine_filters(self, scope: Scope<'_>) -> Examined {
-        let format = scope.catalog.version;
         let mut suspects = scope.catalog.topics.iter().flat_map(|(topic, route)| {
             let all = route.subscriptions.values().map(move |it| (topic, it));
             all.filter(|(topic, it)| {
                 let resource = Resource::Subscription(topic.as_str(), it.name.as_str());
-                is_suspect(it, format) && self.auth().may_get(scope.principal, resource)
+                it.may_have_become_strict(scope.catalog.version)
+                    && self.auth().may_get(scope.principal, resource)
             })
         });
-        let affected = suspects.by_ref().filter(|(_, it)| depends_on_absence(it));
-        let found = affected.take(NAMED_MAX).map(|(topic, it)| {
-            let end = match it.filter_format {
-                Some(_) => " Any change of the subscription, such as a label, ends this note.",
-                None => "",
-            };
-            let fix = format!("To match such events, give the filter the scope `attributes`.{end}");
+        let found = suspects.by_ref().take(NAMED_MAX).map(|(topic, it)| {
             let (cause, text) = (Cause::FilterMayHaveChanged, TEXT.to_owned());
+            let fix = self.absence_advice(scope.catalog, topic, &it.name);
             let found = finding(cause, Severity::Info, text, Evidence::default()).with(fix);
             found.about(Object::Subscription, &format!("{topic}/{}", it.name))
         });
         (found.collect(), suspects.count())
     }
+
+    fn absence_advice(self, catalog: &Catalog, topic: &Name, name: &Name) -> String {
+        let (kind, on) = match catalog.subscription_owner(topic.as_str(), name.as_str()) {
+            Some(link) => ("link", self.arguments(link.name.as_str())),
+            None => ("subscription", self.arguments(&format!("{topic} {name}"))),
+        };
+        format!(
+            "To match such events, {} `millrace {kind} update --absence lenient {on}`. With \
+             `strict`, the filter stays as it is, and this note ends too.",
+            run_phrase(catalog, Feature::AbsenceSetting)
+        )
+    }
 }
 
-fn is_suspect(subscription: &Subscription, format: FormatVersion) -> bool {
-    let filter = subscription.settings.config.filter.as_ref();
-    filter.is_some_and(|it| it.scope == Some(FilterScope::Message))
-        && subscription.may_have_become_strict(format)
-}
-
-fn depends_on_absence(subscription: &Subscription) -> bool {
-    let filter = subscription.settings.config.filter.as_ref();
-    filter.is_some_and(|it| Filter::compile(it).is_ok_and(|it| it.depends_on_absence()))
+/// The words before a command that needs a format feature.
+pub(super) fn run_phrase(catalog: &Catalog, feature: Feature) -> &'static str {
+    if catalog.has(feature) {
+        "run"
+    } else {
+        "finish the upgrade and run"
+    }
 }

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use millrace_model::Name;
 use millrace_model::catalog::{Link, Queue};
 use millrace_model::config::link::{Direction, LinkCounters, LinkState};
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::{Figures, LinkFigures, Object};
+use millrace_model::{Feature, Name};
 
 use super::attention::{EXAMINED_MAX, Examined, Scope, WAIT_MAX};
+use super::filters::run_phrase;
 use super::findings::{Fix, counted, finding};
 use crate::auth::access::Resource;
 use crate::{Observe, Principal};
@@ -120,8 +121,9 @@ impl Observe<'_> {
         let on = self.arguments(name);
         let fix = if error.code == "queue_full" && self.could_drop_oldest(link) {
             format!(
-                "The link waits for space. To drop the oldest messages instead, run \
-                 `millrace link update --drop-oldest=true {on}`."
+                "The link waits for space. To drop the oldest messages instead, {} \
+                 `millrace link update --drop-oldest=true {on}`.",
+                run_phrase(&self.context.log().catalog(), Feature::DroppingLinks)
             )
         } else {
             format!("Run `millrace link show {on}`. The link retries by itself.")
