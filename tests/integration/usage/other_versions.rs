@@ -39,7 +39,7 @@ impl Proxy {
             let answer = answer.map_err(std::io::Error::other)?;
             let (path, mut status) = (target.split('?').next().unwrap(), answer.status);
             let body = edited(answer.body.clone(), |json| {
-                response(path, &mut status, json)
+                response(path, &mut status, json);
             });
             let mut head = format!("HTTP/1.1 {status} x\r\ncontent-length: {}\r\n", body.len());
             for name in ["date", "etag"] {

@@ -241,6 +241,16 @@ impl LinkConfig {
                 "must differ from the link's local queue",
             ),
         ];
+        conflicts
+            .into_iter()
+            .filter(|it| it.0)
+            .map(|(_, pointer, detail)| Problem::new(pointer, "conflicting_settings", detail))
+            .chain(self.range_problems())
+            .chain(self.remote.problems(is_inbound))
+            .collect()
+    }
+
+    fn range_problems(&self) -> Vec<Problem> {
         let ranges = out_of_range([
             (
                 "/max_per_second",
@@ -255,12 +265,6 @@ impl LinkConfig {
                 limit::DEDUPLICATION_SECONDS_MAX,
             ),
         ]);
-        conflicts
-            .into_iter()
-            .filter(|it| it.0)
-            .map(|(_, pointer, detail)| Problem::new(pointer, "conflicting_settings", detail))
-            .chain(ranges)
-            .chain(self.remote.problems(is_inbound))
-            .collect()
+        ranges.into_iter().collect()
     }
 }

@@ -282,7 +282,7 @@ fn an_operator_replays_the_events_of_a_link_but_skips_none() {
     let publish = || {
         operator
             .post("/v1/topics/t/messages", &json!(1))
-            .expect(200)
+            .expect(200);
     };
     let cursor = || operator.read("/v1/topics/t/subscriptions/link.out/cursor");
     pause(false);
