@@ -138,19 +138,28 @@ impl FilterArgs {
         };
         let mut filter = filter_with(present, "match", policy.clone()).with("scope", self.scope);
         // `absence` belongs to the stored filter, and a changed one starts anew.
-        let is_changed = present.as_object() != Some(&filter.0);
-        if is_changed
-            && filter.0.remove("absence").is_some_and(|it| it == "lenient")
-            && self.absence.is_none()
-            && filter.0.get("scope").is_some_and(|it| it == "message")
-        {
-            crate::failure::note(
-                "the changed filter does not match events without message attributes; \
-                 add --absence lenient to keep that",
-            );
+        if present.as_object() != Some(&filter.0) {
+            filter.0.remove("absence");
         }
-        Ok(Some(Value::Object(filter.with("absence", self.absence).0)))
+        let filter = Value::Object(filter.with("absence", self.absence).0);
+        if becomes_strict(present, &filter) {
+            crate::failure::note(&format!(
+                "{BECOMES_STRICT}; add --absence lenient to keep that"
+            ));
+        }
+        Ok(Some(filter))
     }
+}
+
+pub(crate) const BECOMES_STRICT: &str =
+    "the changed filter stops matching events without message attributes";
+
+/// Whether the filter `wanted` would replace a lenient one with a strict one, without saying so.
+pub(crate) fn becomes_strict(present: &Value, wanted: &Value) -> bool {
+    present["absence"] == "lenient"
+        && wanted["absence"].is_null()
+        && wanted["scope"] == "message"
+        && wanted["match"] != present["match"]
 }
 
 /// A filter with this field. The rest of `present` stays, unless that is a filter of another form.

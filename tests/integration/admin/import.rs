@@ -374,3 +374,29 @@ fn a_target_at_the_first_format_asks_for_its_upgrade() {
     let errors = command(source.url(), &target).run().exits(1).stderr;
     assert!(errors.contains("upgrade_first"), "{errors}");
 }
+
+#[test]
+fn the_defaults_of_format_2_that_the_target_lacks_are_named() {
+    for (format, is_named) in [("2", true), ("3", false)] {
+        let flags = ["--format-version-max", format];
+        let (source, target) = (Broker::start_with_flags(&flags), Broker::start());
+        let client = source.client();
+        let latest = json!({"max_entries": 3, "overflow": "drop_oldest"});
+        client.put("/v1/queues/q", &latest).expect(201);
+        client.put("/v1/topics/t", &json!({})).expect(201);
+        let filter = json!({"scope": "message", "match": {"test": [{"exists": false}]}});
+        let config = json!({"to": {"queue": "q"}, "filter": filter});
+        client
+            .put("/v1/topics/t/subscriptions/s", &config)
+            .expect(201);
+        let link = json!({
+            "direction": "inbound", "local": {"queue": "q"}, "paused": true,
+            "remote": {"urls": [target.url()], "queue": "feed"},
+        });
+        client.put("/v1/links/l", &link).expect(201);
+        let report = import(&source, &target, 0);
+        for option in ["--absence lenient", "--drop-oldest"] {
+            assert_eq!(report.contains(option), is_named, "{report}");
+        }
+    }
+}

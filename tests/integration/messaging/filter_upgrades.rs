@@ -72,7 +72,16 @@ fn a_filter_from_format_2_keeps_its_meaning_until_it_is_changed() {
     assert!(!delivers(&client));
     broker.cli("subscription update t s --absence lenient").ok();
     assert!(delivers(&client));
-    client.put(PATH, &all_but("test")).expect(200);
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let config = json!({"subscriptions": {"t/s": all_but("test")}});
+    std::fs::write(&file, config.to_string()).unwrap();
+    let applied = broker.cli("config apply").arg(file.path()).run();
+    let applied = applied.exits(0).text();
+    assert!(
+        applied.contains("t/s: the changed filter stops"),
+        "{applied}"
+    );
     assert!(!delivers(&client));
 }
 

@@ -10,6 +10,7 @@ use super::document::Document;
 use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
 use crate::client::{Client, Endpoint};
 use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
+use crate::subscription::{BECOMES_STRICT, becomes_strict};
 use crate::{failure, output, stages};
 
 /// A difference between the file and the broker.
@@ -140,6 +141,12 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
             match own.get(name) {
                 None => changes.push(change(name, Verb::Create(config.clone()))),
                 Some(present) if !has(present, stored) => {
+                    if becomes_strict(&present["filter"], &config["filter"]) {
+                        let name = output::one_line(name);
+                        failure::note(&format!(
+                            "{kind} {name}: {BECOMES_STRICT}; set its absence to keep that"
+                        ));
+                    }
                     changes.push(change(name, Verb::Change(config.clone())));
                 }
                 Some(present) if names_all(stored, present) => {}

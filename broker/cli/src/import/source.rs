@@ -187,7 +187,7 @@ impl Source {
             }
             gaps.extend(self.state_gap(&subscription).await?);
         }
-        gaps.extend(self.filter_gaps(shown).await?);
+        gaps.extend(self.default_gaps(shown).await?);
         for name in shown["users"].keys() {
             let keys = Endpoint::of(["v1", "users", name, "keys"]);
             let keys: Option<Listed<IgnoredAny>> = self.look(&keys).await?;
@@ -200,8 +200,8 @@ impl Source {
         Ok(gaps)
     }
 
-    /// The filters that are lenient in a source before format 3, and would be strict in the target.
-    async fn filter_gaps(&mut self, shown: &Things) -> Result<Vec<Gap>> {
+    /// The behaviour that a source before format 3 has by default, and the target does not.
+    async fn default_gaps(&mut self, shown: &Things) -> Result<Vec<Gap>> {
         let detail = "its `exists: false` also matches events without message attributes: \
                       update it in the target with `--absence lenient`";
         let mut gaps = Vec::new();
@@ -213,6 +213,13 @@ impl Source {
             });
             gaps.extend(affected.map(|(name, _)| Gap::new(kind, name, detail)));
         }
+        let dropping = shown.get("links").into_iter().flatten().filter(|(_, it)| {
+            let queue = it["local"]["queue"].as_str();
+            let queue = queue.and_then(|name| shown["queues"].get(name));
+            queue.is_some_and(|it| it["overflow"] == "drop_oldest")
+        });
+        let detail = "it lets its full queue drop: update it in the target with `--drop-oldest`";
+        gaps.extend(dropping.map(|(name, _)| Gap::new("links", name, detail)));
         if !gaps.is_empty() {
             let cluster: Value = self.look(&Endpoint::of(["v1", "cluster"])).await?;
             gaps.retain(|_| cluster["format_version"].as_u64().is_some_and(|it| it < 3));
