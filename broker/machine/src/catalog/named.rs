@@ -51,13 +51,17 @@ impl Changing<'_> {
             check_limit(&name, C::all_mut(Arc::make_mut(self.catalog)))?;
         }
         let thing = Arc::new(Named {
-            name: name.clone(),
+            name,
             settings: self.versioned(settings, config),
         });
-        let key = keys::named(C::TAG, &name);
-        self.tables.put(&key, row::encode_json(&*thing));
-        C::all_mut(Arc::make_mut(self.catalog)).insert(name, Arc::clone(&thing));
+        self.store_named(Arc::clone(&thing));
         Ok(C::outcome(thing, before.is_none()))
+    }
+
+    pub(super) fn store_named<C: Plain>(&mut self, resource: Arc<Named<C>>) {
+        let key = keys::named(C::TAG, &resource.name);
+        self.tables.put(&key, row::encode_json(&*resource));
+        C::all_mut(Arc::make_mut(self.catalog)).insert(resource.name.clone(), resource);
     }
 
     pub(super) fn delete_named<C: Plain>(&mut self, name: &Name, expect: Expect) -> Changed {

@@ -1,14 +1,14 @@
 //! Keeps the behaviour of existing resources when a new format changes a default.
 //!
 //! This runs in the log entry that raises the version, so its effect is part of the new format.
+//! The resources keep their versions: their behaviour is the same, and clients hold their ETags.
 
 use std::sync::Arc;
 
-use millrace_model::catalog::Subscription;
+use millrace_model::catalog::{Link, Subscription};
 use millrace_model::config::link::Direction;
 use millrace_model::config::subscription::Destination;
 use millrace_model::filter::{Absence, FilterConfig};
-use millrace_model::log::command::Expect;
 use millrace_model::{Feature, FormatVersion, base::row};
 
 use super::Changing;
@@ -25,7 +25,6 @@ impl Changing<'_> {
         }
     }
 
-    /// Their routing does not change, so they keep their versions.
     fn upgrade_subscriptions(&mut self, from: FormatVersion) {
         let before = Arc::clone(self.catalog);
         for (topic, route) in &before.topics {
@@ -60,7 +59,8 @@ impl Changing<'_> {
     fn upgrade_links(&mut self) {
         let before = Arc::clone(self.catalog);
         for link in before.links.values() {
-            let mut config = link.settings.config.clone();
+            let mut link = Link::clone(link);
+            let config = &mut link.settings.config;
             if config.direction == Direction::Inbound
                 && matches!(config.local, Destination::Queue(_))
             {
@@ -69,8 +69,7 @@ impl Changing<'_> {
             if let Some(filter) = config.filter.as_mut().filter(|it| it.depends_on_absence()) {
                 filter.absence = Some(Absence::Lenient);
             }
-            let put = self.put_named(link.name.clone(), config, Expect::Any);
-            put.expect("a stored link refers only to resources that exist");
+            self.store_named(Arc::new(link));
         }
     }
 }

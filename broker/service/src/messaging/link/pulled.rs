@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
-use millrace_model::config::link::{Cause, PREFIX};
+use millrace_model::config::link::{Cause, LinkConfig, PREFIX};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::log::command::{EventDeduplication, PullKind, PullOrigin};
@@ -67,7 +67,7 @@ impl Messaging<'_> {
         messages: Vec<Pulled<'_>>,
     ) -> Result<BatchResult, ServiceError> {
         let config = &link.settings.config;
-        let kind = match config.drop_oldest {
+        let kind = match current(&self.context.full_catalog(), link).drop_oldest {
             Some(true) => PullKind::Dropping,
             _ => PullKind::Waiting,
         };
@@ -184,7 +184,7 @@ impl Messaging<'_> {
         self.check_storage_in(name.account().unwrap_or_default())?;
         let queues = match local {
             Destination::Queue(name) => {
-                let may_drop = link.settings.config.drops_oldest(catalog.version);
+                let may_drop = current(&catalog, link).drops_oldest(catalog.version);
                 let can_refuse = |it: &&Arc<Queue>| it.is_limited() || it.is_bounded() && !may_drop;
                 Vec::from_iter(catalog.queues.get(name).filter(can_refuse))
             }
@@ -260,6 +260,13 @@ impl Messaging<'_> {
         }
         wanted
     }
+}
+
+/// The configuration that `catalog` has for a running link. A new format can add a setting without
+/// a new version, and so without restarting the link.
+fn current<'c>(catalog: &'c Catalog, link: &'c Link) -> &'c LinkConfig {
+    let stored = catalog.links.get(&link.name);
+    &stored.map_or(link, Arc::as_ref).settings.config
 }
 
 /// The queue that the dead letters of a link go back to: its buffer, or its local queue.
