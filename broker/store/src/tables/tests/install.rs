@@ -100,39 +100,37 @@ fn none_begins_while_another_waits_for_the_flusher_to_be_installed() {
     assert_installed(dir.path(), store, tables, 9);
 }
 
-/// Installs a snapshot at entry `applied` in place of a row that was not flushed.
-fn install(tables: &mut GroupTables, applied: u64) {
-    tables.put(b"a", vec![1]);
-    tables.commit(tables.applied());
-    tables.request_sync();
-    let handle = tables.handle();
-    let mut one = loop {
-        match handle.stage() {
-            Ok(staged) => break staged,
-            Err(_) => std::thread::yield_now(),
+/// Begins a snapshot at the earliest moment that the tables allow, and drops it.
+fn begin_and_drop(handle: &TableHandle) {
+    loop {
+        if let Ok(mut other) = handle.stage() {
+            return other.add_rows(vec![row(b"b")]).unwrap();
         }
-    };
-    one.add_payloads(&[(place(applied), 1, [1; 10])]).unwrap();
-    one.add_rows(vec![row(b"fresh")]).unwrap();
-    one.finish(applied).unwrap();
-    tables.install(one).unwrap();
-    assert_eq!(all(tables), [row(b"fresh")]);
+    }
 }
 
-/// Begins and drops snapshots without a pause while others are installed.
 #[test]
 fn those_that_begin_at_any_moment_of_an_installation_take_nothing_from_it() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let (store, mut tables) = open(dir.path(), lazy());
     let handle = tables.handle();
-    std::thread::scope(|scope| {
-        let installs = scope.spawn(|| (1..=20).for_each(|applied| install(&mut tables, applied)));
-        while !installs.is_finished() {
-            if let Ok(mut other) = handle.stage() {
-                other.add_rows(vec![row(b"b")]).unwrap();
-            }
-        }
-    });
+    for applied in 1..=20 {
+        // A row that is not flushed, for the snapshot to replace.
+        tables.put(b"a", vec![1]);
+        tables.commit(tables.applied());
+        tables.request_sync();
+        // Before the rival starts: nothing makes the two take turns.
+        let mut one = handle.stage().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| begin_and_drop(&handle));
+            one.add_payloads(&[(place(applied), 1, [1; 10])]).unwrap();
+            one.add_rows(vec![row(b"fresh")]).unwrap();
+            one.finish(applied).unwrap();
+            tables.install(one).unwrap();
+            assert_eq!(all(&tables), [row(b"fresh")]);
+        });
+        assert_eq!(all(&tables), [row(b"fresh")]);
+    }
     assert_installed(dir.path(), store, tables, 20);
 }
 
