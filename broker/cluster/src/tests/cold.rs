@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::Path;
 use std::pin::pin;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use millrace_model::log::query::States;
@@ -127,12 +127,25 @@ async fn read_on_new_node(place: Place) -> Read {
 
 async fn read_event(node: &Cluster, places: &[PayloadRef]) -> Read {
     let mut read = pin!(node.node.payloads(GroupId::DATA, places));
+    // A free blocking thread could finish the read within the first poll, so this pool has none.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).max_blocking_threads(1);
+    let pool = builder.enable_time().build().unwrap();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    pool.spawn_blocking(move || released.recv());
     let slept = sleeps();
-    let (how, events) = match futures::poll!(&mut read) {
-        Poll::Ready(events) if sleeps() == slept => (Read::AtOnce, events),
-        Poll::Ready(events) => (Read::Blocked, events),
+    let first = {
+        let _entered = pool.enter();
+        read.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    };
+    let has_slept = sleeps() != slept;
+    drop(release);
+    let (how, events) = match first {
+        Poll::Ready(events) if has_slept => (Read::Blocked, events),
+        Poll::Ready(events) => (Read::AtOnce, events),
         Poll::Pending => (Read::Yielded, read.await),
     };
+    pool.shutdown_background();
     assert_eq!(events.unwrap(), [Bytes::from("an event")]);
     how
 }
