@@ -121,7 +121,9 @@ impl Round {
         let goes = |place| segment_of(runs, place).is_some_and(|segment| worth.contains(&segment));
         self.found.retain(|place, _| goes(*place));
         let moved = self.copy().and_then(|()| self.switch(worth, present));
-        if moved.is_err() && !self.cell.lock().closed {
+        // Also at a stop. Once the segments are unpinned and gone, the next open would take the
+        // copies for payloads that were moved.
+        if moved.is_err() && self.wrote.get() {
             self.forget()?;
         }
         moved
@@ -255,7 +257,7 @@ impl Round {
     fn forget(&self) -> Result<(), Fault> {
         let found = self.found.keys().copied().map(Ok);
         orphans::remove(&self.store, &self.home()?, found, true)?;
-        Ok(())
+        self.persist()
     }
 
     fn home(&self) -> Result<crate::tables::home::Home, Fault> {

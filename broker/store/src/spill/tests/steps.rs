@@ -175,6 +175,27 @@ fn a_move_that_fails_leaves_nothing_and_the_next_one_succeeds() {
 }
 
 #[test]
+fn a_move_that_a_stop_interrupts_leaves_nothing_although_its_segments_go() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let mut node = sparse(dir.path());
+    let ids = BTreeSet::from_iter(node.log.kept_for_payloads().iter().map(|(id, _)| *id));
+    let worth = Vec::from_iter(ids.iter().copied());
+    let mut round = Round::begin(&node.tables.handle(), node.log.group(GROUP), ids).unwrap();
+    round.collect(references, 1_000).unwrap().unwrap();
+    round.copy().unwrap();
+    node.thin(|_| false);
+    let log = Arc::clone(&node.log);
+    let stopping = std::thread::spawn(move || drop(node));
+    eventually("the tables are closed", || round.copy().is_err());
+    assert!(round.move_out(&worth, &BTreeSet::new()).is_err());
+    drop(round);
+    stopping.join().unwrap();
+    eventually("segments are given back", || log.segments().len() <= 3);
+    drop(log);
+    Node::open(dir.path()).check();
+}
+
+#[test]
 fn bytes_that_rot_outside_the_log_are_a_fault_and_never_served() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let mut node = sparse(dir.path());
