@@ -175,7 +175,7 @@ fn a_diagnosis_names_the_reason_and_what_helps() {
     );
     assert_eq!(full["evidence"]["ratio"], 1.0);
     for _ in 0..5 {
-        let messages = receive(&client, "small", 1);
+        let messages = receive(&client, "small", 2);
         settle(&client, "small", "nack", &messages, json!({})).expect(200);
     }
     let codes: Vec<_> = diagnose("small")

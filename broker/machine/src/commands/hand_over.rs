@@ -168,13 +168,14 @@ impl Machine<dyn Tables> {
 
 impl Queue {
     fn moved(&self, sequence: u64, entry: Entry) -> Moved {
-        let marks = entry.marks();
+        let (marks, is_delayed) = (entry.marks(), self.is_delayed(sequence));
         Moved {
             sequence,
             enqueued_at: entry.enqueued_at,
             receive_count: entry.receive_count,
             first_received_at: entry.first_received_at,
-            due: entry.due.filter(|_| self.is_delayed(sequence)),
+            due: entry.due.filter(|_| is_delayed),
+            ready_at: self.ready_again_at(&entry).filter(|_| !is_delayed),
             lease: entry.lease.map(|term| (term.nonce, term.visible_at)),
             dead_letter: entry.letter,
             is_late: entry.is_late,

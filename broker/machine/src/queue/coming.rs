@@ -342,6 +342,10 @@ impl Queue {
             // It may have ended while it was on its way.
             self.row.delayed_from = self.row.delayed_from.min(due);
         }
+        if let Some(coming) = &mut self.coming {
+            coming.discount(&entry);
+        }
+        entry.due = entry.due.or(moved.ready_at);
         tables.insert(&keys::entry(self.id, sequence), entry.encode());
         self.list_expiry(tables, sequence, &entry);
         tables.retain(payload, 1);
@@ -351,9 +355,6 @@ impl Queue {
         }
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
-        if let Some(coming) = &mut self.coming {
-            coming.discount(&entry);
-        }
         match entry.lane {
             Some(lane) => self.list_in_lane(tables, lane, sequence, entry),
             None => {
@@ -371,13 +372,13 @@ impl Queue {
         sequence: u64,
         entry: Entry,
     ) -> Result<(), Fault> {
-        let is_leased = entry.lease.is_some();
-        let rests = entry.due.is_some() && entry.receive_count > 0 && self.rules.is_fifo();
+        let (is_leased, is_delayed) = (entry.lease.is_some(), self.is_delayed(sequence));
+        let rests = is_delayed && entry.receive_count > 0 && self.rules.is_fifo();
         if is_leased || rests {
             self.hold(tables, lane, sequence);
             // Later ones may have joined here.
             self.review_lane(tables, lane)?;
-        } else if entry.due.is_none() {
+        } else if !is_delayed {
             self.wait_in_lane(tables, lane, sequence)?;
         }
         if is_leased {
@@ -388,13 +389,13 @@ impl Queue {
 
     /// Lists an entry that came by its state.
     fn list_moved(&mut self, sequence: u64, entry: Entry) {
-        let is_ready = entry.lease.is_none() && entry.due.is_none();
+        let is_ready = entry.lease.is_none() && !self.is_delayed(sequence);
         if entry.lease.is_some() {
             self.leases.insert(sequence, entry);
         } else if sequence >= self.window.covered() {
             self.window.appended(sequence, &entry, is_ready);
         } else if is_ready {
-            self.returned.insert(sequence);
+            self.list_returned(sequence);
         }
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// Invariants:
 /// - `lease` is set exactly while the entry is leased; `due` is set while it is delayed, and may
-///   stay set after the delay ended (the list of delays decides).
+///   be set while it is ready (the list of delays decides).
 /// - Never both: an entry is ready, delayed or leased.
 /// - `first_received_at` is set exactly when `receive_count` is not 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub(crate) struct Entry {
     pub(crate) receive_count: u32,
     /// When it was received first.
     pub(crate) first_received_at: Option<Timestamp>,
-    /// When its last delay ends or ended.
+    /// When its last delay ends or ended. From format 5, a retry without a delay sets it too.
     pub(crate) due: Option<Timestamp>,
     /// Its lease.
     pub(crate) lease: Option<Term>,

@@ -102,7 +102,7 @@ impl Queue {
                 self.give_back(tables, (sequence, entry.lane))?;
             } else if sequence < self.window.covered() {
                 // An entry past the window is read when the window gets there.
-                self.returned.insert(sequence);
+                self.list_returned(sequence);
             }
             work += 1;
         }
@@ -315,7 +315,7 @@ impl Queue {
             Some(_) if delayed.is_some() => self.end_rest(tables, sequence, entry)?,
             Some(lane) => self.leave_lane(tables, lane, sequence)?,
             None => {
-                self.returned.remove(&sequence);
+                self.unlist_returned(sequence);
                 self.window.remove(sequence);
             }
         }

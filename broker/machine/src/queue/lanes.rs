@@ -16,6 +16,7 @@ mod after;
 mod audit;
 mod dormant;
 mod key_limit;
+mod longest;
 mod receive;
 mod upcoming;
 
@@ -161,6 +162,7 @@ impl Queue {
     ) -> Result<(), Fault> {
         tables.insert(&keys::waiting(self.id, lane, sequence), Vec::new());
         self.lanes.upcoming.get_mut().note_insert(lane, sequence);
+        self.failing.note_ready(Some(lane), sequence);
         if self.row.timers.review.is_some() && self.is_full(lane) {
             // It may still be open, with a row that would skip this entry.
             self.review_lane(tables, lane)?;
@@ -240,7 +242,7 @@ impl Queue {
     }
 
     /// The first entries of a lane that can be received, of those from `from` on.
-    fn waiting(
+    pub(super) fn waiting(
         &self,
         tables: &dyn Tables,
         lane: Lane,
@@ -275,6 +277,7 @@ impl Queue {
     fn stop_waiting(&mut self, tables: &mut dyn Tables, lane: Lane, sequence: u64) {
         tables.remove(&keys::waiting(self.id, lane, sequence));
         self.lanes.upcoming.get_mut().note_remove(lane, sequence);
+        self.failing.note_gone(Some(lane), sequence);
     }
 
     /// Gives a lane its turn behind all others, unless it has one. Its first entry that can be

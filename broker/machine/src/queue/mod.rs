@@ -1,6 +1,7 @@
 //! One queue: its entries, and what is kept of them in memory.
 
 mod acked;
+mod age;
 mod append;
 mod audit;
 mod close;
@@ -9,6 +10,7 @@ mod delays;
 mod ends;
 mod entry;
 mod expire;
+mod failing;
 mod figures;
 mod lanes;
 mod lapsed;
@@ -51,6 +53,7 @@ use crate::scan::{damaged, each_row};
 use acked::Acked;
 use delays::Delays;
 use ends::{End, Ends};
+use failing::Failing;
 use lanes::{Lanes, Turns};
 use leases::Leases;
 use row::QueueRow;
@@ -82,8 +85,8 @@ pub(crate) struct Purged {
 ///   others).
 /// - A ready entry below the window's cover is in the window or in `returned`, and in one of them
 ///   only.
-/// - Receives take the ready entry of the smallest sequence, whichever list holds it: what is in
-///   memory never decides what is taken.
+/// - Receives take the ready entry of the smallest sequence, whichever list holds it, unless it is
+///   [`failing`]. What is in memory never decides what is taken.
 /// - In a queue with lanes the window and `returned` are empty: ready entries wait in lanes.
 /// - Entries are in the order in which they came. One that was carried here from another group was
 ///   accepted earlier than it came, so `enqueued_at` may fall from one sequence to the next by that
@@ -96,6 +99,7 @@ pub(crate) struct Queue {
     row: QueueRow,
     window: Window,
     returned: BTreeSet<u64>,
+    failing: Failing,
     leases: Leases,
     delays: Delays,
     lanes: Lanes,
@@ -108,8 +112,10 @@ pub(crate) struct Queue {
     coming: Option<Box<Coming>>,
     /// Delayed entries that joined behind those that are to come.
     delayed_behind: u64,
-    /// The ready entry that comes next, and when it was accepted.
-    next: Option<(u64, Timestamp)>,
+    /// Since when the longest-waiting entry has been ready, as of the last batch.
+    waiting_since: Option<Timestamp>,
+    /// An entry that has been ready since its acceptance, with that time. It saves reads.
+    untouched: Option<(u64, Timestamp)>,
     /// Whether a command of this batch may have changed the queue.
     pub(crate) touched: bool,
     /// The time under which the queue is listed in the index of due work.
@@ -130,6 +136,7 @@ impl Queue {
             window: Window::new(row.fresh),
             row,
             returned: BTreeSet::new(),
+            failing: Failing::default(),
             leases: Leases::default(),
             delays: Delays::default(),
             lanes: Lanes::default(),
@@ -138,7 +145,8 @@ impl Queue {
             expiring: Ends::default(),
             coming: None,
             delayed_behind: 0,
-            next: None,
+            waiting_since: None,
+            untouched: None,
             touched: false,
             listed: None,
         }
@@ -178,7 +186,7 @@ impl Queue {
         self.open_coming(tables)?;
         self.open_received(tables)?;
         self.open_lanes(tables)?;
-        self.open_next(tables)
+        self.note_waiting(tables)
     }
 
     fn open_delays(&mut self, tables: &dyn Tables) -> Result<(), Fault> {
@@ -278,6 +286,9 @@ impl Queue {
     pub(crate) fn configure(&mut self, rules: Rules) {
         if self.rules.partition != rules.partition {
             self.delayed_keys = None;
+        }
+        if !rules.reorders_failing() {
+            self.failing = Failing::default();
         }
         self.rules = rules;
     }
@@ -394,6 +405,7 @@ impl Queue {
         };
         self.window = Window::new(self.row.tail);
         self.returned = BTreeSet::new();
+        self.failing = Failing::default();
         self.leases = Leases::default();
         self.delays = Delays::default();
         self.lanes = Lanes::default();

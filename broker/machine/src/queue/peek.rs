@@ -23,11 +23,8 @@ impl Queue {
         tables: &dyn Tables,
         at: Timestamp,
     ) -> Result<QueueCounters, Fault> {
-        let oldest = self.ready_from(tables, 0, 1)?;
-        let age = match oldest.first() {
-            Some(sequence) => Some(at.since(self.read(tables, *sequence)?.enqueued_at) / 1_000),
-            None => None,
-        };
+        let since = self.first_waiting_since(tables)?;
+        let age = since.map(|since| at.since(since) / 1_000);
         let state = self.figures().state;
         Ok(QueueCounters {
             ready: state.ready,
@@ -77,7 +74,7 @@ impl Queue {
 
     fn shown(&self, sequence: u64, state: EntryState, entry: Entry) -> Peeked {
         let visible_at = match state {
-            EntryState::Ready => None,
+            EntryState::Ready => self.ready_again_at(&entry),
             EntryState::Delayed => entry.due,
             EntryState::Leased => entry.lease.map(|term| term.visible_at),
         };

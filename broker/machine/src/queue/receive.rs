@@ -83,9 +83,12 @@ impl Queue {
             return Ok((handful.leases, handful.dead));
         }
         // Fresh entries are never skipped: they are taken in order.
-        let from = after.map_or(0, |after| after.saturating_add(1).min(self.row.fresh));
+        let from = after.map(|after| after.saturating_add(1).min(self.row.fresh));
         while handful.room() > 0
-            && let Some((sequence, entry)) = self.next_ready(tables, from)?
+            && let Some((sequence, entry)) = match from {
+                Some(from) => self.next_ready(tables, from)?,
+                None => self.next_to_receive(tables, None, 0)?,
+            }
             && self.can_take(&mut handful, &entry)
         {
             self.take(sequence);
@@ -158,6 +161,7 @@ impl Queue {
         term: Term,
     ) {
         entry.due = None;
+        self.untouched.take_if(|(known, _)| *known == sequence);
         self.unlist_expiry(tables, sequence, &entry);
         entry.lease = Some(term);
         tables.put(&keys::entry(self.id, sequence), entry.encode());
@@ -211,7 +215,7 @@ impl Queue {
     }
 
     /// The ready entry of the smallest sequence, leaving out returned entries before `from`.
-    fn next_ready(
+    pub(super) fn next_ready(
         &mut self,
         tables: &dyn Tables,
         from: u64,
@@ -231,7 +235,7 @@ impl Queue {
         }
     }
 
-    /// Takes the ready entry of the smallest sequence out of the lists of the ready ones.
+    /// Takes the entry that comes next out of the lists of the ready ones.
     pub(super) fn take(&mut self, sequence: u64) {
         if self
             .window
@@ -240,7 +244,7 @@ impl Queue {
         {
             self.window.pop();
         } else {
-            let returned = self.returned.remove(&sequence);
+            let returned = self.unlist_returned(sequence);
             assert!(returned, "a ready entry is in the window or returned");
         }
         self.row.fresh = self.row.fresh.max(sequence + 1);
@@ -281,9 +285,7 @@ impl Queue {
     ) -> Result<(), Fault> {
         match lane {
             Some(lane) => self.wait_in_lane(tables, lane, sequence)?,
-            None => {
-                self.returned.insert(sequence);
-            }
+            None => self.list_returned(sequence),
         }
         Ok(())
     }

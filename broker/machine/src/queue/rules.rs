@@ -5,11 +5,17 @@ use millrace_model::config::queue::Overflow;
 use millrace_model::messaging::partition::Partition;
 use millrace_model::messaging::transaction::Transactions;
 use millrace_model::{
-    Fault, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, base::row,
+    Fault, Feature, FormatVersion, Name, QueueConfig, QueueId, QueueKind, Tables, base::row,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::recovery;
+
+/// The receive whose nack starts the default backoff. Most dead-letter limits are reached before.
+const BACKOFF_FROM_RECEIVE: u32 = 5;
+const BACKOFF_FIRST_MS: u64 = 1_000;
+/// Short, so that messages come back soon after an outage of what their handler needs.
+const BACKOFF_MAX_MS: u64 = 60_000;
 
 /// The configuration row of a queue: JSON, so that configuration stays extensible.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +72,7 @@ pub(crate) struct Rules {
     /// How long an entry without a time of its own can be received.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) retry_ms: Vec<u64>,
+    pub(crate) is_pushed: bool,
     /// The configured limit on leases; 0 while the queue is paused.
     pub(crate) leased_max: Option<u32>,
     /// The limit on the leases of each key of a fair queue.
@@ -89,6 +96,19 @@ impl Rules {
     /// Whether entries with one key come one after the other.
     pub(crate) fn is_fifo(&self) -> bool {
         self.kind == QueueKind::Fifo
+    }
+
+    /// Whether entries that keep failing let others pass. A pusher rotates them itself.
+    pub(crate) fn reorders_failing(&self) -> bool {
+        self.format.has(Feature::FailingMessages) && !self.is_fifo() && !self.is_pushed
+    }
+
+    /// The delay after a nack that names none, unless the queue has delays of its own.
+    pub(crate) fn backoff_ms(&self, receive_count: u32) -> Option<u64> {
+        let doublings = receive_count.checked_sub(BACKOFF_FROM_RECEIVE)?;
+        let ms = BACKOFF_FIRST_MS.saturating_mul(2_u64.saturating_pow(doublings));
+        let applies = self.retry_ms.is_empty() && self.format.has(Feature::FailingMessages);
+        applies.then_some(ms.min(BACKOFF_MAX_MS))
     }
 
     /// How long an entry rests after so many receives without an ack.
@@ -133,6 +153,7 @@ impl Rules {
             ttl_ms: config.ttl_seconds.map(ms),
             is_temporary: config.idle_seconds.is_some(),
             retry_ms: config.retry_seconds.iter().copied().map(ms).collect(),
+            is_pushed: config.push.is_some(),
             leased_max: config.paused.then_some(0).or(config.max_leased),
             key_leased_max: config.max_leased_per_key,
             dead_letter: dead_letter.map(|(config, queue)| DeadLetterRule {

@@ -70,7 +70,10 @@ impl Queue {
     ) -> Result<SettleResult, Fault> {
         let mut result = SettleResult::default();
         let settled = &mut result.settled;
+        // Without a limit, the last failure of a push is a nack instead of a rejection.
         let receives_max = self.rules.dead_letter.map(|rule| rule.receives_max);
+        let receives_max =
+            receives_max.filter(|_| !self.rules.format.has(Feature::FailingMessages));
         let mut acks = false;
         for (ordinal, &Settlement { receipt, verb }) in (0..).zip(&settle.items) {
             let verb = verb.resolve(receipt.receive_count, self.rules.transactions, receives_max);
@@ -121,6 +124,7 @@ impl Queue {
             SettleVerb::Extend { .. } => return self.end_lease(tables, at, sequence, Retry::NOW),
             SettleVerb::Nack { delay_ms } => {
                 let reason = reason.filter(|_| self.rules.format.has(Feature::FlowControl));
+                let delay_ms = delay_ms.or(self.rules.backoff_ms(item.receipt.receive_count));
                 return self.end_lease(tables, at, sequence, Retry { delay_ms, reason });
             }
             SettleVerb::Reject if self.rules.dead_letter.is_some() => {
@@ -251,7 +255,8 @@ impl Queue {
             return Ok(None);
         }
         let delay_ms = silent.map(|_| PARKED_MS).or(delay_ms);
-        entry.lease = None;
+        // A lease can end long before this command, such as while its entry moves.
+        let ended_at = entry.lease.take().map_or(at, |it| it.visible_at.min(at));
         self.list_expiry(tables, sequence, &entry);
         let rest_ms = delay_ms.unwrap_or_else(|| self.rules.rest_ms(entry.receive_count));
         // In a FIFO queue later entries of the lane go on waiting for one that rests.
@@ -260,7 +265,11 @@ impl Queue {
             self.release(tables, lane, sequence)?;
         }
         match rest_ms {
-            0 => self.give_back(tables, (sequence, entry.lane))?,
+            0 => {
+                let is_kept = self.rules.format.has(Feature::FailingMessages);
+                entry.due = is_kept.then_some(ended_at);
+                self.give_back(tables, (sequence, entry.lane))?;
+            }
             _ => self.delay(tables, sequence, &mut entry, at.plus_ms(rest_ms)),
         }
         tables.put(&keys::entry(self.id, sequence), entry.encode());

@@ -22,6 +22,7 @@ pub(crate) struct Fresh {
     pub(crate) sequence: u64,
     pub(crate) payload: PayloadRef,
     pub(crate) enqueued_at: Timestamp,
+    pub(crate) due: Option<Timestamp>,
     pub(crate) letter: Option<Box<DeadLetterOrigin>>,
     pub(crate) is_late: bool,
     pub(crate) expires_at: Option<Timestamp>,
@@ -76,6 +77,7 @@ impl Window {
             sequence,
             payload: entry.payload,
             enqueued_at: entry.enqueued_at,
+            due: entry.due,
             letter: entry.letter.clone(),
             is_late: entry.is_late,
             expires_at: entry.expires_at,
@@ -130,6 +132,7 @@ impl Window {
 impl From<Fresh> for Entry {
     fn from(fresh: Fresh) -> Self {
         Self {
+            due: fresh.due,
             is_late: fresh.is_late,
             expires_at: fresh.expires_at,
             stamp: fresh.stamp,

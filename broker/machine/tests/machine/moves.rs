@@ -286,7 +286,7 @@ impl Run {
             max_per_key: None,
         };
         let (asked, nonce) = (receive(max), self.nonce);
-        let absent = (QueueId(queue), &self.left_for_last(queue)[..]);
+        let mut absent = self.left_for_last(queue);
         let Some(outcome) = self.run(queue, Proposal::bare(Command::Receive(asked))) else {
             return;
         };
@@ -299,6 +299,12 @@ impl Run {
         } else {
             leases.len() as u32
         };
+        // A failing entry does not wait for later ones that have not come.
+        if !self.is_whole(queue) && queue != QUEUES {
+            let highest = leases.iter().map(|it| it.receipt.sequence).max();
+            absent.extend(self.naive.behind(QueueId(queue), highest));
+        }
+        let absent = (QueueId(queue), &absent[..]);
         let asked = Receive {
             max: most,
             nonce,

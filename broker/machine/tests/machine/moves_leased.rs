@@ -77,6 +77,7 @@ fn ready(enqueued_at: &[Timestamp]) -> Part {
         receive_count: 1,
         first_received_at: Some(*enqueued_at),
         due: None,
+        ready_at: None,
         lease: None,
         dead_letter: None,
         is_late: false,

@@ -22,8 +22,8 @@ use proptest::prelude::*;
 
 use crate::naive::{Naive, carried};
 use crate::steps::{
-    Arriving, Config, Do, Limits, QUEUES, Step, deduplication, event_options, kind, name,
-    queue_config, step, transaction,
+    Arriving, Config, Do, Limits, QUEUES, Step, deduplication, event_options, failing_step, kind,
+    name, queue_config, step, transaction,
 };
 use crate::world::Group;
 
@@ -449,22 +449,33 @@ fn elsewhere() -> Elsewhere {
     }
 }
 
+fn compare(format: FormatVersion, steps: Vec<Step>) {
+    let mut run = Run::new(format);
+    for step in steps {
+        run.step(step);
+    }
+    // The same batches give the same rows, with no opening in between.
+    let mut again = Machine::open(GroupId::DATA, MemoryTables::default()).unwrap();
+    for (index, body) in &run.group.log {
+        again.apply(*index, body).unwrap();
+    }
+    assert_eq!(again.tables(), run.group.machine.tables());
+    assert_eq!(again.digest().unwrap(), run.group.machine.digest().unwrap());
+}
+
 proptest! {
     #[test]
     fn the_machine_does_what_the_naive_model_does(
         format in FormatVersion::MIN.0..=FormatVersion::MAX.0,
         steps in vec(step(), 1..80),
     ) {
-        let mut run = Run::new(FormatVersion(format));
-        for step in steps {
-            run.step(step);
-        }
-        // The same batches give the same rows, with no opening in between.
-        let mut again = Machine::open(GroupId::DATA, MemoryTables::default()).unwrap();
-        for (index, body) in &run.group.log {
-            again.apply(*index, body).unwrap();
-        }
-        prop_assert_eq!(again.tables(), run.group.machine.tables());
-        prop_assert_eq!(again.digest().unwrap(), run.group.machine.digest().unwrap());
+        compare(FormatVersion(format), steps);
+    }
+
+    #[test]
+    fn messages_that_keep_failing_are_received_as_in_the_model(
+        steps in (1..=QUEUES).prop_flat_map(|queue| vec(failing_step(queue), 1..80)),
+    ) {
+        compare(FormatVersion::MAX, steps);
     }
 }

@@ -276,8 +276,9 @@ fn peeked(group: &Group, entry: &Peeked) -> String {
     };
     let mut line = format!("{} {state} {:?}", entry.sequence, group.text(entry.payload));
     write!(line, " received {} times", entry.receive_count).unwrap();
-    if let Some(Timestamp(until)) = entry.visible_at {
-        write!(line, " until {until}").unwrap();
+    if let Some(Timestamp(at)) = entry.visible_at {
+        let word = entry.hidden_until().map_or("since", |_| "until");
+        write!(line, " {word} {at}").unwrap();
     }
     line.extend(entry.dead_letter.as_deref().map(letter));
     line

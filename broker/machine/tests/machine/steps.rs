@@ -213,6 +213,26 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+/// A step in which the entries of one queue are likely to be received many times.
+pub(crate) fn failing_step(queue: u32) -> impl Strategy<Value = Step> {
+    let lease = prop_oneof![3 => Just(Some(0)), 2 => (1..2_000_u64).prop_map(Some)];
+    let nack = (0..1_000_usize, Just(SettleVerb::Nack { delay_ms: None }));
+    let command = prop_oneof![
+        3 => vec(options(), 1..3).prop_map(move |events| Do::Send(queue, events, None)),
+        14 => (1..5_u32, lease).prop_map(move |(max, lease)| Do::Receive(queue, max, lease, None)),
+        6 => vec(nack, 1..6).prop_map(move |items| Do::Settle(queue, items)),
+        3 => settlements().prop_map(move |items| Do::Settle(queue, items)),
+        1 => limits().prop_map(move |limits| Do::Limit(queue, limits)),
+        3 => Just(Do::Tick),
+        2 => command(),
+    ];
+    prop_oneof![
+        4 => (0..1_500_u64).prop_map(Step::Wait),
+        10 => vec(command, 1..4).prop_map(Step::Batch),
+        1 => Just(Step::Reopen),
+    ]
+}
+
 /// What is asked for an event. Its key is never that of a request.
 pub(crate) fn event_options((delay_ms, key): Options) -> EventOptions {
     let once = key.map(|(key, request)| EventDeduplication {

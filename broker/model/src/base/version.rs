@@ -152,6 +152,9 @@ pub enum Feature {
     AbsenceSetting,
     /// An inbound link can let a full `drop_oldest` queue drop messages.
     DroppingLinks,
+    /// An entry that keeps failing backs off and lets others pass. An entry records since when it
+    /// is ready. A push that runs out of attempts makes a dead letter for its receives.
+    FailingMessages,
 }
 
 impl Feature {
@@ -160,7 +163,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::AbsenceSetting | Self::DroppingLinks => FormatVersion(5),
+            Self::AbsenceSetting | Self::DroppingLinks | Self::FailingMessages => FormatVersion(5),
             // This list is final since release 0.3.0.
             Self::SafeRepairs
             | Self::StrictAbsence

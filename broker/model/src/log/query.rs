@@ -343,7 +343,7 @@ pub struct Peeked {
     pub receive_count: u32,
     /// When it was received first.
     pub first_received_at: Option<Timestamp>,
-    /// When its lease or delay ends.
+    /// When its lease or delay ends. For a ready entry, from format 5: when the last one ended.
     pub visible_at: Option<Timestamp>,
     /// Its origin, if it is a dead letter.
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
@@ -352,6 +352,20 @@ pub struct Peeked {
     /// Its stamp. It is not sent between nodes, so only a read at the leader has it.
     #[serde(skip)]
     pub stamp: Stamp,
+}
+
+impl Peeked {
+    /// Since when a ready entry has been ready.
+    #[must_use]
+    pub fn ready_at(&self) -> Timestamp {
+        self.visible_at.unwrap_or(self.enqueued_at)
+    }
+
+    /// When it can be received, unless it is ready.
+    #[must_use]
+    pub fn hidden_until(&self) -> Option<Timestamp> {
+        self.visible_at.filter(|_| self.state != EntryState::Ready)
+    }
 }
 
 /// The state of a queue entry.

@@ -189,8 +189,8 @@ impl CatalogApi<'_> {
         Ok(counted.map(|()| sum))
     }
 
-    /// Counts one partition. Its group knows how old the oldest one was at the last batch,
-    /// which may be long ago: the age is told by the clock of this node.
+    /// Counts one partition. Its group gives the age as of the last batch, which may be long ago,
+    /// so the first ready entry is also measured by the clock of this node.
     pub(crate) async fn count_partition(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let query = Query::Counters(queue.id);
         let counted = self.context.read::<QueueCounters>(queue.group, query);
@@ -210,8 +210,8 @@ impl CatalogApi<'_> {
         };
         let entries = self.context.read::<Vec<Peeked>>(queue.group, query);
         if let Ok([oldest, ..]) = entries.await?.as_deref() {
-            let age = self.context.clock().now().since(oldest.enqueued_at) / 1_000;
-            counted.oldest_ready_age_seconds = Some(age);
+            let age = self.context.clock().now().since(oldest.ready_at()) / 1_000;
+            counted.oldest_ready_age_seconds = counted.oldest_ready_age_seconds.max(Some(age));
         }
         Ok(Ok(counted))
     }

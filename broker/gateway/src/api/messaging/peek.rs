@@ -107,7 +107,7 @@ pub fn peeked_message<'a>(
         enqueued_at: rfc3339::text(entry.enqueued_at),
         receive_count: entry.receive_count,
         first_received_at: entry.first_received_at.map(rfc3339::text),
-        visible_at: entry.visible_at.map(rfc3339::text),
+        visible_at: entry.hidden_until().map(rfc3339::text),
         dead_letter: entry.dead_letter.as_deref().map(LetterView::from),
         dead_letter_source: entry.dead_letter.as_ref().map(|it| it.name.as_str()),
         event: page::stored(event)?,

@@ -19,9 +19,28 @@ const TURNS_AHEAD_MAX: usize = 64;
 /// The turns that a receive has read ahead. They stay valid, because it closes only the lane that
 /// it has served, and new turns come last.
 #[derive(Default)]
-struct Ahead {
+pub(super) struct Ahead {
     turns: std::vec::IntoIter<Row>,
     count: usize,
+}
+
+/// What one lane may give to a receive.
+#[derive(Clone, Copy)]
+struct Turn {
+    lane: Lane,
+    /// No entry of the lane waits in front of this one.
+    from: u64,
+    most: usize,
+    term: Term,
+}
+
+/// The result of a turn.
+enum Given {
+    Nothing,
+    /// `next` is the first entry that the lane can give afterwards.
+    Some {
+        next: Option<u64>,
+    },
 }
 
 impl Queue {
@@ -33,7 +52,7 @@ impl Queue {
         (term, receive): (Term, &Receive),
     ) -> Result<(), Fault> {
         let mut ahead = Ahead::default();
-        let (reach, share) = (self.reach(), self.share_of_turn(handful, receive));
+        let share = self.share_of_turn(handful, receive);
         while !self.are_lanes_blocked()
             && handful.room() > 0
             && let Some((lane, open)) = self.giving_lane(tables, term.nonce, &mut ahead)?
@@ -44,40 +63,99 @@ impl Queue {
                 handful.skipped += 1;
                 continue;
             }
-            let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
             let most = handful.room().min(share).min(self.places_left(lane));
-            let was_locked = self.lanes.locks.contains_key(&lane);
-            // One more than needed shows whether the lane goes on, without a second scan.
-            let waiting = self.waiting(tables, lane, open.from, most + 1)?;
-            for &sequence in waiting.iter().take(most) {
-                let entry = self.read(tables, sequence)?;
-                // The first entry may go in any case: its lane may have been opened at format 1.
-                let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
-                if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
-                    break;
-                }
-                self.stop_waiting(tables, lane, sequence);
-                self.lease_or_expire(tables, handful, (sequence, entry), term);
-                last = Some(sequence);
-            }
-            let Some(last) = last else { break };
-            self.close_lane(tables, lane, open.turn);
-            let next = waiting.iter().copied().find(|it| *it > last);
-            // An emptied lane needs no further scan, now or at its release.
-            let is_emptied = !was_locked && next.is_none();
-            let from = if is_emptied { u64::MAX } else { last + 1 };
-            if let Some(waiting_from) = self.lanes.waiting_from(lane) {
-                *waiting_from = from;
-            }
-            let first = match self.rules.is_fifo() {
-                true => self.first_waiting(tables, lane, from)?,
-                false => next.filter(|_| !self.is_full(lane)),
+            let turn = Turn {
+                lane,
+                from: open.from,
+                most,
+                term,
             };
-            if let Some(first) = first {
-                self.open_lane(tables, lane, first)?;
+            let Given::Some { next } = self.give_first(tables, handful, turn)? else {
+                break;
+            };
+            self.close_lane(tables, lane, open.turn);
+            if let Some(next) = next {
+                self.open_lane(tables, lane, next)?;
             }
         }
         Ok(())
+    }
+
+    /// Leases the first entries of a lane, by their sequences as long as none is failing.
+    fn give_first(
+        &mut self,
+        tables: &mut dyn Tables,
+        handful: &mut Handful,
+        turn: Turn,
+    ) -> Result<Given, Fault> {
+        let Turn { lane, most, .. } = turn;
+        if self.failing.has(lane) {
+            return self.give_around_failing(tables, handful, turn, 0);
+        }
+        let (mut last, is_exclusive) = (None, self.is_exclusive(lane));
+        let (reach, was_locked) = (self.reach(), self.lanes.locks.contains_key(&lane));
+        // One more than needed shows whether the lane goes on, without a second scan.
+        let waiting = self.waiting(tables, lane, turn.from, most + 1)?;
+        for (given, &sequence) in waiting.iter().take(most).enumerate() {
+            let entry = self.read(tables, sequence)?;
+            if self.is_failing(&entry) {
+                return self.give_around_failing(tables, handful, turn, given);
+            }
+            // The first entry may go in any case: its lane may have been opened at format 1.
+            let must_wait = is_exclusive && last.is_some() && entry.receive_count == 0;
+            if must_wait || sequence >= reach || !self.can_take(handful, &entry) {
+                break;
+            }
+            self.stop_waiting(tables, lane, sequence);
+            self.lease_or_expire(tables, handful, (sequence, entry), turn.term);
+            last = Some(sequence);
+        }
+        let Some(last) = last else {
+            return Ok(Given::Nothing);
+        };
+        let next = waiting.iter().copied().find(|it| *it > last);
+        // An emptied lane needs no further scan, now or at its release.
+        let is_emptied = !was_locked && next.is_none();
+        let from = if is_emptied { u64::MAX } else { last + 1 };
+        if let Some(waiting_from) = self.lanes.waiting_from(lane) {
+            *waiting_from = from;
+        }
+        let next = match self.rules.is_fifo() {
+            true => self.first_waiting(tables, lane, from)?,
+            false => next.filter(|_| !self.is_full(lane)),
+        };
+        Ok(Given::Some { next })
+    }
+
+    /// Completes a turn in which `given` entries were taken, in a lane with failing entries.
+    fn give_around_failing(
+        &mut self,
+        tables: &mut dyn Tables,
+        handful: &mut Handful,
+        Turn {
+            lane,
+            from,
+            most,
+            term,
+        }: Turn,
+        mut given: usize,
+    ) -> Result<Given, Fault> {
+        while given < most
+            && let Some((sequence, entry)) = self.next_to_receive(tables, Some(lane), from)?
+            && self.can_take(handful, &entry)
+        {
+            self.stop_waiting(tables, lane, sequence);
+            self.lease_or_expire(tables, handful, (sequence, entry), term);
+            given += 1;
+        }
+        if given == 0 {
+            return Ok(Given::Nothing);
+        }
+        if let Some(waiting_from) = self.lanes.waiting_from(lane) {
+            *waiting_from = from;
+        }
+        let next = self.first_waiting(tables, lane, from)?;
+        Ok(Given::Some { next })
     }
 
     /// The most entries that a lane gives in one turn. A FIFO lane that has leased any is locked,
@@ -118,7 +196,7 @@ impl Queue {
     }
 
     /// The lane whose turn it is.
-    fn next_lane(
+    pub(super) fn next_lane(
         &self,
         tables: &dyn Tables,
         ahead: &mut Ahead,

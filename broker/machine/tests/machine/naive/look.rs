@@ -10,7 +10,7 @@ use millrace_model::observe::metric::{QueueFigures, QueueState};
 use millrace_model::{Answer, Outcome, Query, QueueId, SubscriptionId, Timestamp};
 
 use super::Naive;
-use super::queue::{Entry, Queue, State};
+use super::queue::{Queue, State};
 
 impl Naive {
     /// Everything that is due, the queue whose work is due first being first. How much work that
@@ -94,9 +94,15 @@ impl Naive {
 
     /// Every queue as a peek shows it.
     pub(crate) fn peek(&self) -> BTreeMap<QueueId, Vec<Peeked>> {
-        let shown = |queue: &Queue| queue.entries.iter().map(Entry::peek).collect();
+        let shown = |queue: &Queue| queue.entries.iter().map(|it| it.peek(queue)).collect();
         let queues = self.queues.iter();
         queues.map(|(id, queue)| (*id, shown(queue))).collect()
+    }
+
+    /// The sequences of a queue's entries that are higher than `sequence`.
+    pub(crate) fn behind(&self, id: QueueId, sequence: Option<u64>) -> Vec<u64> {
+        let all = self.queues[&id].entries.iter().map(|it| it.sequence);
+        all.filter(|it| Some(*it) > sequence).collect()
     }
 
     pub(crate) fn receivable(&self, id: QueueId) -> u64 {
@@ -108,17 +114,13 @@ impl Naive {
         let count = |wanted: fn(&State) -> bool| {
             entries.iter().filter(|entry| wanted(&entry.state)).count() as u64
         };
-        let mut ready = entries
-            .iter()
-            .filter(|entry| matches!(entry.state, State::Ready));
+        let since = self.queues[&id].first_waiting_since();
         QueueCounters {
             ready: count(|state| matches!(state, State::Ready)),
             leased: count(|state| matches!(state, State::Leased { .. })),
             delayed: count(|state| matches!(state, State::Delayed(_))),
             rewindable: self.queues[&id].acked.len() as u64,
-            oldest_ready_age_seconds: ready
-                .next()
-                .map(|entry| self.at.since(entry.enqueued_at) / 1_000),
+            oldest_ready_age_seconds: since.map(|it| self.at.since(it) / 1_000),
             bytes: entries
                 .iter()
                 .map(|entry| u64::from(entry.payload.len))
@@ -134,13 +136,9 @@ impl Naive {
         self.check_redrives(machine, id);
     }
 
-    /// What the machine should know of a queue. In one with lanes the first entry stands for the next.
+    /// What the machine should know of a queue.
     pub(crate) fn figures(&self, id: QueueId) -> QueueFigures {
         let (queue, counters) = (&self.queues[&id], self.counters(id));
-        let has_lanes = queue.config.kind.has_lanes();
-        let mut next = queue.entries.iter();
-        let next = next.find(|entry| has_lanes || matches!(entry.state, State::Ready));
-        let next = next.filter(|_| counters.ready > 0);
         let fill = |has: u64, most: Option<u64>| most.map_or(0, |most| has * 1_000_000 / most);
         let entries = fill(counters.entries(), queue.config.max_entries);
         let state = QueueState {
@@ -150,7 +148,7 @@ impl Naive {
             rewindable: counters.rewindable,
             bytes: counters.bytes,
             fill: entries.max(fill(counters.bytes, queue.config.max_bytes)),
-            oldest: next.map_or(0, |entry| entry.enqueued_at.0 / 1_000),
+            oldest: queue.waiting_since().map_or(0, |it| it.0 / 1_000),
         };
         QueueFigures {
             state,

@@ -9,6 +9,7 @@ mod queue;
 mod redrives;
 mod settle;
 mod topics;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
@@ -127,6 +128,7 @@ impl Naive {
                     config: config.clone(),
                     dead_letter: None,
                     next: 1,
+                    taken: 0,
                     oldest: Timestamp(0),
                     latest: Timestamp(0),
                     entries: vec![],

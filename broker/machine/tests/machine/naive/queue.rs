@@ -32,6 +32,8 @@ pub(super) struct Entry {
     pub(super) first_received_at: Option<Timestamp>,
     pub(super) letter: Option<DeadLetterOrigin>,
     pub(super) state: State,
+    /// The end of its last delay, or of its last lease if that was a failure.
+    pub(super) due: Option<Timestamp>,
     /// It was accepted long before others that are in front of it.
     pub(super) late: bool,
     pub(super) lane: Option<Lane>,
@@ -50,6 +52,8 @@ pub(super) struct Queue {
     pub(super) config: QueueConfig,
     pub(super) dead_letter: Option<QueueId>,
     pub(super) next: u64,
+    /// The highest sequence that a receive or a redrive has taken in its turn.
+    pub(super) taken: u64,
     /// Not later than the oldest entry; decides only when a tick looks.
     pub(super) oldest: Timestamp,
     pub(super) latest: Timestamp,
@@ -210,6 +214,7 @@ impl Queue {
             } else {
                 State::Ready
             },
+            due: (delay_ms > 0).then(|| at.plus_ms(delay_ms)),
             late: false,
             lane,
             expires_at: marks.expires_at.or(ttl_ends),
@@ -316,7 +321,15 @@ impl Queue {
 
     /// An entry has another state.
     pub(super) fn set(&mut self, sequence: u64, state: State) {
+        if matches!(state, State::Taken) {
+            self.taken = self.taken.max(sequence);
+        }
         let entry = self.entry(sequence);
+        match state {
+            State::Delayed(due) => entry.due = Some(due),
+            State::Leased { .. } => entry.due = None,
+            State::Ready | State::Taken => {}
+        }
         entry.state = state;
         let lane = entry.lane;
         self.review(lane);
@@ -346,7 +359,10 @@ impl Queue {
         let mut next = self.clone().next(most, nonce);
         let lane = next.first().map(|it| self.entry(*it).lane);
         next.retain(|it| Some(self.entry(*it).lane) == lane);
-        next
+        match lane {
+            Some(lane) => self.around_failing(lane, next.len()).unwrap_or(next),
+            None => next,
+        }
     }
 
     /// The next entries behind `after`, by sequence. Of a FIFO key only the first one may go.
@@ -431,9 +447,9 @@ impl Entry {
         }
     }
 
-    pub(super) fn peek(&self) -> Peeked {
+    pub(super) fn peek(&self, queue: &Queue) -> Peeked {
         let (state, visible_at) = match self.state {
-            State::Ready | State::Taken => (EntryState::Ready, None),
+            State::Ready | State::Taken => (EntryState::Ready, queue.ready_again_at(self)),
             State::Delayed(due) => (EntryState::Delayed, Some(due)),
             State::Leased { until, .. } => (EntryState::Leased, Some(until)),
         };

@@ -15,7 +15,7 @@ impl Entry {
     /// A receive leases the entry.
     fn lease(&mut self, receive: &Receive, until: Timestamp) -> Lease {
         let nonce = receive.nonce;
-        self.state = State::Leased { nonce, until };
+        (self.state, self.due) = (State::Leased { nonce, until }, None);
         Lease {
             receipt: Receipt {
                 queue: receive.queue,
@@ -89,6 +89,7 @@ impl Naive {
     ) -> Option<Lease> {
         let (at, queue) = (self.at, self.queues.get_mut(&receive.queue).unwrap());
         let entry = queue.entry(sequence).clone();
+        queue.taken = queue.taken.max(sequence);
         if queue.is_overdue(at, &entry) {
             match entry.expires_at {
                 Some(expires_at) if expires_at <= at => self.end_life(receive.queue, sequence),
@@ -174,7 +175,8 @@ impl Naive {
         let is_last_query = config
             .transactions
             .is_some_and(|it| count >= it.max_queries);
-        let is_last = config.dead_letter.iter().any(|it| count >= it.max_receives);
+        let is_last = config.dead_letter.iter().any(|it| count >= it.max_receives)
+            && !self.format.has(Feature::FailingMessages);
         let extend = config.transactions.map(|it| SettleVerb::Extend {
             visibility_ms: u64::from(it.first_query_seconds) * 1_000,
         });
@@ -241,6 +243,8 @@ impl Naive {
             SettleVerb::Extend { visibility_ms: 0 } => self.end_lease(id, sequence, Some(0), None),
             SettleVerb::Nack { delay_ms } => {
                 let reason = reason.filter(|_| queue.format.has(Feature::FlowControl));
+                let count = queue.entry(sequence).receive_count;
+                let delay_ms = delay_ms.or(queue.backoff_ms(count));
                 self.end_lease(id, sequence, delay_ms, reason);
             }
             SettleVerb::Extend { visibility_ms } => {
@@ -346,6 +350,13 @@ impl Naive {
             0 => State::Ready,
             delay_ms => State::Delayed(at.plus_ms(delay_ms)),
         };
+        if queue.format.has(Feature::FailingMessages) {
+            let entry = queue.entry(sequence);
+            entry.due = Some(match entry.state {
+                State::Leased { until, .. } => until.min(at),
+                _ => at,
+            });
+        }
         queue.set(sequence, state);
     }
 

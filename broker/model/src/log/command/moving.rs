@@ -158,6 +158,9 @@ pub struct Moved {
     pub is_late: bool,
     /// Its marks.
     pub marks: Marks,
+    /// When it became ready, if that was after a delay or a lease. Not encoded when unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready_at: Option<Timestamp>,
 }
 
 /// The stored result of one request.

@@ -88,8 +88,8 @@ pub enum SettleVerb {
     Ack,
     /// The lease ends, and the entry can be received again.
     Nack {
-        /// How long the entry stays delayed, in milliseconds. `None` takes what the queue says
-        /// ([`crate::QueueConfig::retry_seconds`]).
+        /// How long the entry stays delayed, in milliseconds. `None` takes the queue's
+        /// [`crate::QueueConfig::retry_seconds`] or, without them, the default backoff.
         delay_ms: Option<u64>,
     },
     /// The lease gets a new end time.

@@ -78,7 +78,7 @@ impl Figures for QueueFigures {
         Row::new("rewindable", State, Messages, Whole, |it| it.state.rewindable, "Acked messages that a rewind can restore").export("entries", "state", "rewindable"),
         Row::new("bytes", State, Bytes, Whole, |it| it.state.bytes, "Bytes of all messages that are not acked").export("bytes", "", ""),
         Row::new("fill_ratio", State, Ratio, Millionths, |it| it.state.fill, "Share of the queue's message or byte limit in use; 0 without a limit").export("fill_ratio", "", ""),
-        Row::new("oldest_seconds", State, Seconds, Since, |it| it.state.oldest, "Age of the message that a consumer would receive next; 0 when none is ready").export("oldest_seconds", "", ""),
+        Row::new("oldest_seconds", State, Seconds, Since, |it| it.state.oldest, "How long the oldest ready message has been ready; 0 when none is ready").export("oldest_seconds", "", ""),
 
         Row::new("in", Total, Messages, Whole, |it| it.totals.entered(), "Messages added, from all origins"),
         Row::new("sent", Total, Messages, Whole, |it| it.totals.sent, "Messages that were sent to the queue").export("in", "how", "sent"),
