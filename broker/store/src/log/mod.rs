@@ -19,8 +19,8 @@
 //! 6. After a failed write or sync nothing is written any more. A full disk is no such failure: see
 //!    [`Log::space`].
 //! 7. Opening cuts a torn tail (never acknowledged) of the last segment; anything else unreadable
-//!    refuses to open. A log shorter than the watermark file says refuses to open: it never starts
-//!    empty when it was not.
+//!    refuses to open, or fails [`Log::verify_more`] if the segment was not read. A log shorter
+//!    than the watermark file says refuses to open: it never starts empty when it was not.
 //! 8. Truncated entries never come back, even if the segment with the truncation's record is
 //!    recycled before theirs: checkpoints record the truncations of older segments.
 
@@ -36,6 +36,7 @@ mod metrics;
 mod node;
 mod op;
 mod options;
+mod outline;
 mod pacing;
 mod payload;
 mod pin;
@@ -48,16 +49,19 @@ mod replay;
 mod reservations;
 mod salvage;
 mod scan;
+mod sealed;
 mod segment;
 mod shared;
 #[cfg_attr(simulation, path = "signal_simulated.rs")]
 mod signal;
 #[cfg_attr(simulation, allow(dead_code, reason = "its thread does not run"))]
 mod spares;
+mod start;
 mod state;
 mod tail;
 #[cfg_attr(simulation, path = "threads_simulated.rs")]
 mod threads;
+mod verify;
 mod watermark;
 mod writer;
 

@@ -62,7 +62,7 @@ impl Log {
     pub const LOCK_FILE: &str = recovery::LOCK;
 
     /// Opens the log in `dir`, creating it (and the folder) when there is none. Blocks while it
-    /// verifies every live segment; starts the writer thread.
+    /// verifies segments ([`LogOptions::opening_read_bytes`]); starts the writer thread.
     ///
     /// # Errors
     /// `Damage`: a record is unreadable that was known to be durable. `Lost`: the log ends before

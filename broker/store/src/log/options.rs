@@ -40,6 +40,9 @@ pub struct LogOptions {
     pub queue_bytes: usize,
     /// How often allocating a segment is tried again while the disk is full, 1 s.
     pub full_retry: Duration,
+    /// The bytes of the newest segments that an opening reads and verifies; by default all. It
+    /// takes older ones from their outlines, and leaves them to [`Log::verify_more`](super::Log).
+    pub opening_read_bytes: Option<u64>,
     /// Sees the time of each fdatasync, for a histogram.
     pub on_sync: Option<SyncObserver>,
     /// For tests on a disk that others use too: its size is reported as its free space, and its
@@ -72,6 +75,11 @@ impl LogOptions {
             true => took.min(Duration::from_millis(1)),
             false => took,
         }
+    }
+
+    /// The bytes of sealed segments that an opening reads, beside an active one of this size.
+    pub(crate) fn sealed_bytes_read(&self, active_bytes: u32) -> Option<u64> {
+        Some(self.opening_read_bytes?.saturating_sub(active_bytes.into()))
     }
 
     /// Bytes of the first segment.
@@ -112,6 +120,7 @@ impl Default for LogOptions {
             cache_bytes: 32 << 20,
             queue_bytes: 64 << 20,
             full_retry: Duration::from_secs(1),
+            opening_read_bytes: None,
             on_sync: None,
             reports_ideal_disk: false,
             substitute: None,

@@ -42,7 +42,12 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    fn of(byte: u8) -> Option<Self> {
+    /// Whether a replay needs the body.
+    pub(crate) fn has_control_body(self) -> bool {
+        matches!(self, Self::Vote | Self::Checkpoint)
+    }
+
+    pub(crate) fn of(byte: u8) -> Option<Self> {
         const ALL: [Kind; 9] = [
             Kind::Entry,
             Kind::Vote,
@@ -68,6 +73,11 @@ impl Salt {
             crc32c::crc32c(&nonce.to_le_bytes()),
             &segment.to_le_bytes(),
         ))
+    }
+
+    /// A checksum that is valid for this use of the segment only.
+    pub(crate) fn sum(self, bytes: &[u8]) -> u32 {
+        crc32c::crc32c_append(self.0, bytes)
     }
 
     /// The offset is part of the salt: a record is valid in its own place only.

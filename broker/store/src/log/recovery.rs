@@ -8,14 +8,16 @@ use std::sync::Arc;
 use crate::disk::{self, File, OpenOptions};
 use crate::fault::{Damage, IoFault};
 use crate::log::checkpoint::Checkpoint;
+use crate::log::outline::{self, Outline, Recent};
 use crate::log::replay::{Replay, decode_checkpoint};
 use crate::log::scan::{Scan, look_behind, scan};
+use crate::log::sealed::Sealed;
 use crate::log::segment::{SegmentFile, Spare, live_name, parse_live_name, random, sync_dir};
 use crate::log::spares::{free_name, make};
+use crate::log::start::Start;
 use crate::log::state::{Live, State};
 use crate::log::tail::Tail;
 use crate::log::watermark::{Mark, Watermark};
-use crate::log::writer::Start;
 use crate::log::{LogError, LogOptions, SegmentId};
 
 /// Length of the zeros that overwrite a torn tail beyond its visible end, in bytes.
@@ -170,6 +172,7 @@ fn create(
         stream,
         tail,
         next_id: id.0 + 1,
+        outlines: Recent::default(),
     };
     Ok(Opened {
         state,
@@ -194,24 +197,19 @@ fn replay(
         .expect("the last segment has a checkpoint");
     let inventory = decode_checkpoint(&last, newest)?;
     let mut replay = Replay::default();
-    let mut segments = BTreeMap::new();
-    let mut buffer = Vec::new();
-    for id in inventory.live.iter().filter(|id| **id != last.id) {
-        let (file, scan) = files.sealed(*id, &last, mark, &mut buffer)?;
-        replay.segment(&file, &scan)?;
-        segments.insert(
-            *id,
-            Live {
-                file: Arc::new(file),
-                end: scan.end,
-            },
-        );
-    }
-    drop(buffer);
+    let ids = inventory.live.iter().filter(|id| **id != last.id);
+    let sealed = ids.map(|id| files.sealed(*id, &last, mark));
+    let sealed = sealed.collect::<Result<_, _>>()?;
+    let Sealed {
+        mut segments,
+        unverified,
+        outlines,
+    } = Sealed::replay(sealed, options.sealed_bytes_read(last.size), &mut replay)?;
     replay.segment(&last, last_scan)?;
     let (groups, stream) = replay.finish(&last)?;
     files.free_the_rest(&segments, &last, options)?;
-    let tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.ended);
+    let mut tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.ended);
+    tail.outline = Outline::of(last_scan);
     segments.insert(
         tail.file.id,
         Live {
@@ -220,7 +218,8 @@ fn replay(
         },
     );
     let known = mark.groups.iter().map(|(id, _)| *id).collect();
-    let state = State::new(groups, segments, files.free, options);
+    let mut state = State::new(groups, segments, files.free, options);
+    state.unverified = unverified;
     let start = Start {
         watermark,
         log: mark.log,
@@ -228,6 +227,7 @@ fn replay(
         stream,
         tail,
         next_id,
+        outlines,
     };
     Ok(Opened {
         state,
@@ -254,6 +254,11 @@ impl Files {
             } else if name.ends_with(".free") {
                 files.spare_number = files.spare_number.max(number_of(&name) + 1);
                 files.keep_free(path, options)?;
+            } else if path.extension().is_some_and(|it| it == outline::EXTENSION) {
+                // An older broker recycles segments without their outlines.
+                if !disk::exists(&path.with_extension("seg")) {
+                    outline::remove(&path);
+                }
             } else if name.ends_with(".new") {
                 // Left over from a crash while it was being made.
                 disk::remove_file(&path).map_err(IoFault::at("remove", &path))?;
@@ -302,14 +307,13 @@ impl Files {
         Ok(None)
     }
 
-    /// A segment before the last: whole, or damaged.
+    /// Opens a segment before the last.
     fn sealed(
         &self,
         id: SegmentId,
         last: &SegmentFile,
         mark: &Mark,
-        buffer: &mut Vec<u8>,
-    ) -> Result<(SegmentFile, Scan), LogError> {
+    ) -> Result<SegmentFile, LogError> {
         let folder = last
             .path
             .parent()
@@ -327,11 +331,7 @@ impl Files {
         let file = opened
             .ok_or_else(|| Damage::new(&path, 0, "the head of the segment cannot be read"))?;
         check_log(&file, mark)?;
-        let scan = scan(&file, buffer)?;
-        if !scan.ended {
-            return Err(Damage::new(&path, scan.end.into(), scan.reason).into());
-        }
-        Ok((file, scan))
+        Ok(file)
     }
 
     /// Frees the segment files that are not live: they were given back, or begun and never used.
@@ -346,6 +346,7 @@ impl Files {
             if segments.contains_key(&id) || id == last.id {
                 continue;
             }
+            outline::remove(&path);
             let free = path.with_file_name(format!("{}.free", live_name(id)));
             disk::rename(&path, &free).map_err(IoFault::at("recycle", &path))?;
             self.keep_free(free, options)?;

@@ -8,16 +8,17 @@ use std::sync::Arc;
 
 use crate::disk;
 use crate::fault::IoFault;
+use crate::log::outline::Recent;
 use crate::log::record::{ALIGN, Header, Kind};
 use crate::log::recovery::Opened;
 use crate::log::replay::Replay;
 use crate::log::scan::{Found, next};
 use crate::log::segment::{FIRST_RECORD, SegmentFile, live_name, parse_live_name, random};
 use crate::log::spares::make;
+use crate::log::start::Start;
 use crate::log::state::{Live, State};
 use crate::log::tail::Tail;
 use crate::log::watermark::{Mark, Watermark};
-use crate::log::writer::Start;
 use crate::log::{LogError, LogOptions, SegmentId};
 
 /// What is wrong with a log that was opened for salvage.
@@ -90,6 +91,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<(Opened, LogDamag
         stream,
         tail,
         next_id: id.0 + 1,
+        outlines: Recent::default(),
     };
     let opened = Opened {
         state: State::new(groups, segments, Vec::new(), options),

@@ -42,13 +42,7 @@ pub(crate) struct Behind {
 pub(crate) fn scan(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, IoFault> {
     buffer.resize(file.size as usize, 0);
     file.read_at(buffer, 0)?;
-    let mut scan = Scan {
-        records: Vec::new(),
-        end: FIRST_RECORD,
-        ended: false,
-        reason: "no end record",
-        synced: FIRST_RECORD,
-    };
+    let mut scan = Scan::empty();
     while !scan.ended {
         match next(file, buffer, scan.end) {
             Ok((found, end)) => scan.add(found, end),
@@ -62,7 +56,17 @@ pub(crate) fn scan(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, IoF
 }
 
 impl Scan {
-    fn add(&mut self, found: Found, end: u32) {
+    pub(crate) fn empty() -> Self {
+        Self {
+            records: Vec::new(),
+            end: FIRST_RECORD,
+            ended: false,
+            reason: "no end record",
+            synced: FIRST_RECORD,
+        }
+    }
+
+    pub(crate) fn add(&mut self, found: Found, end: u32) {
         self.ended = found.header.kind == Kind::End;
         self.synced = self.synced.max(found.header.synced);
         self.records.push(found);
@@ -82,7 +86,15 @@ pub(crate) fn next(
     buffer: &[u8],
     at: u32,
 ) -> Result<(Found, u32), &'static str> {
-    let rest = buffer.get(at as usize..).unwrap_or_default();
+    record_at(file, buffer.get(at as usize..).unwrap_or_default(), at)
+}
+
+/// The record that `rest` begins with, which was read from the offset `at`, and its end.
+pub(crate) fn record_at(
+    file: &SegmentFile,
+    rest: &[u8],
+    at: u32,
+) -> Result<(Found, u32), &'static str> {
     let header = Header::decode(rest, file.salt, at).ok_or("no valid record header")?;
     let record = rest
         .get(..header.record_bytes())
@@ -95,7 +107,7 @@ pub(crate) fn next(
     if !body_is_sound(&header, table, body) {
         return Err("the checksum of a record's body is wrong");
     }
-    let control = matches!(header.kind, Kind::Vote | Kind::Checkpoint);
+    let control = header.kind.has_control_body();
     let body = control.then(|| Bytes::copy_from_slice(body));
     let end = at + u32::try_from(record.len()).expect("it lies within the segment");
     Ok((

@@ -46,6 +46,8 @@ pub(crate) enum Work {
 pub(crate) struct State {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
     pub(crate) segments: BTreeMap<SegmentId, Live>,
+    /// The segments that the start did not read, and up to where each has been verified since.
+    pub(crate) unverified: BTreeMap<SegmentId, u32>,
     /// Who reads segments over a longer time.
     pub(crate) pins: Vec<Weak<PinnedSegments>>,
     /// Ready for use, zeroed or recycled.
@@ -94,6 +96,7 @@ impl State {
         Self {
             groups,
             segments,
+            unverified: BTreeMap::new(),
             pins: Vec::new(),
             free,
             reservations: BTreeMap::new(),

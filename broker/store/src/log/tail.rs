@@ -9,6 +9,7 @@ use millrace_model::GroupId;
 use crate::fault::IoFault;
 use crate::log::SegmentId;
 use crate::log::checkpoint::Checkpoint;
+use crate::log::outline::Outline;
 use crate::log::record::{ALIGN, Body, HEADER_BYTES, Header, Kind};
 use crate::log::segment::{FIRST_RECORD, PAGE_BYTES, SegmentFile, Spare};
 
@@ -35,6 +36,7 @@ pub(crate) struct Tail {
     /// Records that are to be written from `framed_from` on.
     framed: Vec<Framed>,
     framed_from: u32,
+    pub(crate) outline: Outline,
 }
 
 impl Tail {
@@ -47,6 +49,7 @@ impl Tail {
             ended,
             framed: Vec::new(),
             framed_from: next,
+            outline: Outline::default(),
         }
     }
 
@@ -109,6 +112,8 @@ impl Tail {
             self.fits(header.record_bytes()),
             "records end before their segment does"
         );
+        self.outline
+            .note(&header, offset, body.as_ref().map(|it| &it.bytes[..]));
         self.framed.push(Framed {
             header: header.encode(self.file.salt, offset),
             body,

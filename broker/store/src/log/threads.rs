@@ -5,7 +5,8 @@ use std::thread::JoinHandle;
 
 use crate::fault::IoFault;
 use crate::log::shared::Shared;
-use crate::log::writer::{Start, Writer};
+use crate::log::start::Start;
+use crate::log::writer::Writer;
 use crate::log::{LogError, spares};
 
 /// The threads of a log.

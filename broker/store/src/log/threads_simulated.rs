@@ -11,8 +11,9 @@ use tokio::sync::Notify;
 use crate::fault::IoFault;
 use crate::log::shared::Shared;
 use crate::log::signal::{Rest, Signal, Worker};
+use crate::log::start::Start;
 use crate::log::state::{State, Work};
-use crate::log::writer::{Start, Writer};
+use crate::log::writer::Writer;
 use crate::log::{LogError, spares};
 use crate::simulation;
 

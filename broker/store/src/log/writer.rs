@@ -1,7 +1,7 @@
 //! The log's writer thread: takes all waiting operations, writes them, syncs once, and runs their
 //! callbacks.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,32 +10,21 @@ use millrace_model::GroupId;
 use crate::clock::Instant;
 use crate::disk;
 use crate::fault::IoFault;
-use crate::log::checkpoint::Checkpoint;
 use crate::log::index::{Place, Slot};
 use crate::log::op::{Action, Effect, Op};
+use crate::log::outline;
 use crate::log::record::{Body, Header, Kind, record_bytes};
 use crate::log::segment::{Spare, live_name, sync_dir};
 use crate::log::shared::{Shared, call_all};
+use crate::log::start::Start;
 use crate::log::state::{Live, Work};
 use crate::log::tail::Tail;
-use crate::log::watermark::{Mark, Watermark};
+use crate::log::watermark::Mark;
 use crate::log::{LogError, LogId, SegmentId};
 
 /// Kept free at the end of a segment beside two checkpoints: the end record, a seal, and growth
 /// between two checks.
 const HEADROOM_BYTES: usize = 1024;
-
-/// The writer's position in the log.
-pub(crate) struct Start {
-    pub(crate) watermark: Watermark,
-    pub(crate) log: u64,
-    /// Groups that the watermark names.
-    pub(crate) known: BTreeSet<GroupId>,
-    pub(crate) stream: Checkpoint,
-    pub(crate) tail: Tail,
-    /// The next segment's number.
-    pub(crate) next_id: u64,
-}
 
 /// The one thread that writes.
 pub(crate) struct Writer {
@@ -365,6 +354,12 @@ impl Writer {
         self.flush()?;
         let free = self.obtain_free(bytes)?;
         self.at.tail.end()?;
+        if let Some(bytes) = self.shared.options.sealed_bytes_read(free.size) {
+            let outline = std::mem::take(&mut self.at.tail.outline);
+            self.at
+                .outlines
+                .push(outline.finish(&self.at.tail.file), bytes);
+        }
         self.begin(&free)
     }
 
@@ -437,6 +432,7 @@ impl Writer {
 
     fn give_back(&self, live: &Live) -> Result<(), LogError> {
         let path = &live.file.path;
+        outline::remove(path);
         let is_copy_on_write = disk::is_copy_on_write(path);
         let mut state = self.shared.lock();
         let (wanted, size) = (

@@ -5,6 +5,7 @@ mod basics;
 mod crash;
 mod faults;
 mod model;
+mod outlines;
 mod recycle;
 mod space;
 mod support;

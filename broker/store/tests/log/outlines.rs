@@ -1,0 +1,148 @@
+//! An opening that takes old segments from their outlines.
+
+use std::path::{Path, PathBuf};
+
+use millrace_model::GroupId;
+use millrace_store::log::{Log, LogError, LogOptions};
+
+use crate::support::{
+    self, G, all, append, body, entry, fill, flip, id, segment_files, truncate, vote,
+};
+
+const OTHER: GroupId = GroupId(7);
+
+/// Reads the active segment and one more.
+fn open(dir: &Path) -> Result<Log, LogError> {
+    let opening_read_bytes = Some(128 << 10);
+    Log::open(
+        dir,
+        LogOptions {
+            opening_read_bytes,
+            ..support::options()
+        },
+    )
+}
+
+/// Two groups with all kinds of records, over more than ten segments.
+fn write(log: &Log) {
+    let (group, other) = (log.group(G), log.group(OTHER));
+    for term in 1..=4 {
+        vote(&group, b"a vote");
+        for index in group.last().map_or(1, |it| it.index + 1)..=term * 20 {
+            let length = [0, 100, 9_000, 20_000][index as usize % 4];
+            append(&group, vec![entry(term, index, body(index, length))]);
+            let next = other.last().map_or(1, |it| it.index + 1);
+            fill(&other, next, next, 300);
+        }
+        truncate(&group, Some(term * 20 - 3));
+    }
+    group.purge(id(1, 10)).unwrap();
+}
+
+fn outlines(dir: &Path) -> Vec<PathBuf> {
+    let paths = segment_files(dir).into_iter();
+    let paths = paths.map(|it| it.with_extension("outline"));
+    paths.filter(|it| it.exists()).collect()
+}
+
+fn verify(log: &Log) -> Result<u64, LogError> {
+    let steps = std::iter::from_fn(|| log.verify_more().transpose());
+    steps.map(|it| it.map(u64::from)).sum()
+}
+
+/// All that a caller can see, with the payload of a purged entry.
+fn contents(log: &Log) -> impl PartialEq + std::fmt::Debug + use<> {
+    let groups = [G, OTHER].map(|id| {
+        let group = log.group(id);
+        (all(&group), group.read_vote(), group.purged(), group.last())
+    });
+    let sizes = Vec::from_iter(log.segments().iter().map(|it| (it.id, it.bytes)));
+    (
+        groups,
+        sizes[..sizes.len() - 1].to_vec(),
+        log.group(G).payload(3, 17_000, 50).unwrap(),
+    )
+}
+
+#[test]
+fn outlines_give_the_same_log_as_the_segments() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    write(&open(dir.path()).unwrap());
+    let (count, segments) = (outlines(dir.path()).len(), segment_files(dir.path()).len());
+    assert!(count > 8 && count == segments - 2, "{count} of {segments}");
+    let whole = support::open(dir.path());
+    assert_eq!(verify(&whole).unwrap(), 0, "it has read everything");
+    let expected = contents(&whole);
+    drop(whole);
+    let log = open(dir.path()).unwrap();
+    assert!(contents(&log) == expected);
+    let skipped: u64 = log
+        .segments()
+        .iter()
+        .take(count)
+        .map(|it| it.bytes - 64)
+        .sum();
+    assert_eq!(verify(&log).unwrap(), skipped);
+}
+
+#[test]
+fn missing_and_damaged_outlines_are_written_again() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    write(&support::open(dir.path()));
+    assert!(outlines(dir.path()).is_empty());
+    let expected = contents(&open(dir.path()).unwrap());
+    let files = outlines(dir.path());
+    let read = || Vec::from_iter(files.iter().map(|it| std::fs::read(it).unwrap()));
+    let intact = read();
+    flip(&files[0], 20);
+    std::fs::write(&files[1], &intact[1][..30]).unwrap();
+    std::fs::write(&files[2], &intact[3]).unwrap();
+    std::fs::remove_file(&files[4]).unwrap();
+    assert!(contents(&open(dir.path()).unwrap()) == expected);
+    assert_eq!(read(), intact);
+}
+
+#[test]
+fn a_segment_that_was_resumed_gets_a_whole_outline() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    for index in 1..=30 {
+        fill(&open(dir.path()).unwrap().group(G), index, index, 15_000);
+    }
+    let log = open(dir.path()).unwrap();
+    assert!(verify(&log).unwrap() > 200_000);
+    let expected = (1..=30).map(|index| entry(1, index, body(index, 15_000)));
+    assert!(all(&log.group(G)).into_iter().eq(expected));
+}
+
+#[test]
+fn damage_in_an_old_segment_is_found_later_and_then_refuses_the_opening() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    fill(&open(dir.path()).unwrap().group(G), 1, 30, 15_000);
+    flip(&segment_files(dir.path())[0], 20_000);
+    let log = open(dir.path()).unwrap();
+    assert!(matches!(
+        log.group(G).payload(2, 0, 10),
+        Err(LogError::Damage(_))
+    ));
+    let found = verify(&log).unwrap_err();
+    assert!(matches!(found, LogError::Damage(_)), "{found}");
+    drop(log);
+    assert_eq!(open(dir.path()).unwrap_err().to_string(), found.to_string());
+}
+
+#[test]
+fn an_outline_goes_with_its_segment() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let log = open(dir.path()).unwrap();
+    let group = log.group(G);
+    fill(&group, 1, 30, 15_000);
+    let files = outlines(dir.path());
+    group.purge(id(1, 30)).unwrap();
+    group.flushed(30, &support::live(&[]));
+    fill(&group, 31, 32, 10);
+    log.close().unwrap();
+    assert!(
+        files.len() > 3 && !files.iter().any(|it| it.exists()),
+        "{files:?}"
+    );
+}
