@@ -236,6 +236,18 @@ fn checked(data: &Path) -> (bool, String) {
 /// The node takes on so much in its absence that it gets a snapshot.
 fn install_snapshot(trial: &mut Trial, node: u64) {
     trial.cluster.node(node).kill();
+    write_until_snapshot(trial);
+    trial.cluster.node(node).restart();
+    let broker = trial.cluster.node(node);
+    eventually("the snapshot", KNOWN_WITHIN, || {
+        broker
+            .log()
+            .contains("installed a snapshot from the leader")
+    });
+}
+
+/// Writes until the leader's log no longer has what a stopped node lacks.
+pub(crate) fn write_until_snapshot(trial: &Trial) {
     let client = Client::new(&trial.cluster.url(trial.leader()));
     client.put("/v1/queues/bulk", &json!({})).expect(201);
     let mut sent = 0;
@@ -248,13 +260,6 @@ fn install_snapshot(trial: &mut Trial, node: u64) {
         }
         sent += BULK_EVENTS_AT_ONCE;
     }
-    trial.cluster.node(node).restart();
-    let broker = trial.cluster.node(node);
-    eventually("the snapshot", KNOWN_WITHIN, || {
-        broker
-            .log()
-            .contains("installed a snapshot from the leader")
-    });
 }
 
 /// Whether this node has made a snapshot of the data: it forgets the log before that.

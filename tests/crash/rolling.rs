@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use millrace_tests::{Certificates, Cluster};
 
+use crate::damage::write_until_snapshot;
 use crate::trial::Trial;
 use crate::{alone, long, promise, seed};
 
 /// The load may stand still for so long at one step.
 const STALL_MAX: Duration = Duration::from_secs(1);
+/// The same if a node stops while another has only just caught up: the time of a failover.
+const FAILOVER_MAX: Duration = Duration::from_secs(3);
 /// Between two steps.
 const BETWEEN: Duration = Duration::from_secs(1);
 /// What begins to encrypt takes two rounds.
@@ -44,6 +47,33 @@ fn rolling_restarts_that_begin_to_encrypt_lose_nothing_and_stall_nobody() {
     for node in trial.cluster.numbers() {
         let answer = hello_without_encryption(&trial.cluster.member(node));
         assert!(answer.contains("only encrypted connections"), "{answer}");
+    }
+    trial.end();
+}
+
+#[test]
+fn the_next_node_may_stop_as_soon_as_one_that_needs_a_snapshot_is_ready() {
+    let _alone = alone();
+    let mut trial = Trial::begin("restart on readiness", Cluster::start(3), seed());
+    let leader = trial.leader();
+    let followers = trial.others(&[leader]);
+    assert!(trial.cluster.node(followers[0]).stop().success());
+    write_until_snapshot(&trial);
+    trial.stalled();
+    let first = trial.cluster.node(followers[0]);
+    first.restart();
+    let log = first.log();
+    assert!(
+        log.contains("installed a snapshot from the leader"),
+        "{log}"
+    );
+    for node in [followers[1], leader] {
+        let broker = trial.cluster.node(node);
+        assert!(broker.stop().success(), "{}", broker.log());
+        broker.restart();
+        let stall = trial.stalled();
+        println!("the load stood still for {:.2?} at node {node}", stall.took);
+        promise::stalled_briefly(&trial.load, "a step", stall, FAILOVER_MAX);
     }
     trial.end();
 }

@@ -93,7 +93,11 @@ impl Cluster {
         Box::pin(Self::open(options))
     }
 
-    async fn open(options: ClusterOptions) -> Result<Self, Fault> {
+    async fn open(mut options: ClusterOptions) -> Result<Self, Fault> {
+        options
+            .log
+            .opening_read_bytes
+            .get_or_insert(node::verification::START_READ_BYTES);
         let (max, groups) = (options.format_version_max, options.data_groups);
         let mut identity = IdentityFile::open(&options.dir, options.node, max, groups)?;
         let (log, tables) = node::open(&options, identity.was_opened())?;
@@ -181,6 +185,7 @@ impl Cluster {
         tasks.spawn(Arc::clone(&self.controller).run(node.is_new()));
         tasks.spawn(version::run(Arc::clone(node), node.is_new()));
         tasks.spawn(removed::run(Arc::clone(node)));
+        tasks.spawn(Arc::clone(node).verify_log());
     }
 
     fn lock_tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
@@ -216,8 +221,7 @@ impl Cluster {
         if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
             self.lock_tasks().spawn(hold::run(Arc::clone(&self.node)));
         }
-        self.lock_tasks()
-            .spawn(Arc::clone(&self.node).watch_space());
+        self.lock_tasks().spawn(Arc::clone(&self.node).monitor());
         self.lock_tasks()
             .spawn(reservation::maintain(Arc::clone(&self.node)));
         Ok(())
@@ -301,7 +305,7 @@ impl Cluster {
         self.node.meta_route().bad_entry()
     }
 
-    /// Transfers each group that this node leads to an up-to-date voter, if there is one, within a
+    /// Transfers each group that this node leads to the best other voter, if there is one, within a
     /// few seconds. This avoids the wait for an election after a planned stop.
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async { drop(join_all(self.node.groups().map(hand_over)).await) })
@@ -380,6 +384,7 @@ async fn hand_over(group: Arc<Group>) {
 impl ClusterAdmin for Cluster {
     fn cluster_status(&self) -> BoxFuture<'_, Status> {
         Box::pin(async move {
+            self.node.thawed().await;
             let routes = self.node.routes();
             let groups = routes.iter().map(|group| change::status(&self.node, group));
             let groups = join_all(groups).await;

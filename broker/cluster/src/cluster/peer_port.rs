@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -18,6 +19,7 @@ use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::backup::Exports;
 use crate::group::Group;
@@ -30,6 +32,7 @@ use crate::peer::network::APPENDS_IN_FLIGHT_MAX;
 use crate::peer::snapshot::{Installed, SnapshotHead};
 use crate::placement::controller::Controller;
 use crate::placement::join;
+use crate::raft::codec;
 use crate::raft::incoming_snapshot::{self, IncomingSnapshot};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Entry, TypeConfig, Vote};
@@ -172,6 +175,15 @@ fn follows(vote: Vote) -> impl FnOnce(&Group) -> bool {
     move |group| group.fence().admits_leader(vote.leader_id().term)
 }
 
+fn note_append(group: &Group, request: &AppendEntriesRequest<TypeConfig>) {
+    // A new leader does not know what is committed before it has committed an entry of its own.
+    let committed = request.leader_commit.as_ref().map(codec::to_log);
+    let committed = committed.filter(|it| it.term == request.vote.leader_id().term);
+    let applied = group.view().applied.load(Ordering::Acquire);
+    let progress = &group.progress;
+    progress.note_append(committed.map(|it| it.index), applied, Instant::now());
+}
+
 fn invalid(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
@@ -229,6 +241,7 @@ impl PeerHandler {
         let (group, _, request) = message::open_append(body)?;
         self.check_sizes(group, &request)?;
         if let Some(group) = self.replica(id, requests, group, follows(request.vote)) {
+            note_append(&group, &request);
             let raft = group.raft().clone();
             requests.spawn(id, async move {
                 match raft.append_entries(request).await {
@@ -291,6 +304,7 @@ impl PeerHandler {
         };
         requests.spawn(id, async move {
             if verb == Verb::SnapshotBegin {
+                group.progress.note_snapshot();
                 return done(group.receiving().begin(&arriving, head.vote.term()).await);
             }
             match install(&arriving, &group, head).await {
@@ -322,6 +336,9 @@ impl PeerHandler {
             let (appends, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
             requests.serve(|answers| append_in_order(raft, receiver, answers));
             self.streams.insert(group, Appends { stream, appends });
+        }
+        if let Ok(replica) = self.port.node.group(GroupId(group)) {
+            note_append(&replica, &request);
         }
         // An ended stream drops the append; the sender has already received the reason.
         let _ = self.streams[&group].appends.send((id, request)).await;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::ports::ChangeError;
+use millrace_model::ports::{ChangeError, GroupStatus};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -12,11 +12,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::group::Group;
+use crate::peer::fitness::{LAG_MAX, Unfit};
 use crate::raft::leadership::Leader;
 use crate::raft::types::{Member, TypeConfig};
-
-/// The most entries that a learner may lag behind when it is promoted to voter.
-pub(crate) const LAG_MAX: u64 = 256;
 
 /// How long a transfer of the leadership may take.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(5);
@@ -85,8 +83,27 @@ pub(crate) async fn change(
     match change {
         GroupChange::Add(node, member) => add(group, node, member).await,
         GroupChange::Remove(node) => remove(group, node, false).await,
-        GroupChange::Transfer(node) => transfer(group, node, TRANSFER_MAX).await,
+        GroupChange::Transfer(node) => {
+            check_wish(group, node)?;
+            transfer(group, node, TRANSFER_MAX).await
+        }
     }
+}
+
+/// Refuses a requested transfer that would stop the group, or be undone at once. An operator may
+/// choose a node that has only just started, or that trails a little.
+fn check_wish(group: &Group, to: u64) -> Result<(), ChangeError> {
+    let is_full = |node| group.fitness.of_node(node, Instant::now()) == Some(Unfit::Full);
+    let has_purged = group.log().purged().is_some();
+    let unfit = if is_full(to) && !is_full(group_node(group)) {
+        Unfit::Full
+    } else if has_purged && group.status().awaiting_snapshot().any(|it| it == to) {
+        Unfit::Behind
+    } else {
+        return Ok(());
+    };
+    let reason = format!("node {to} {unfit}, and cannot lead group {}", group.id());
+    Err(ChangeError::Conflict(reason))
 }
 
 /// Returns the members and the voters. Fails while a membership change is in progress.
@@ -156,14 +173,18 @@ pub(crate) async fn finish(group: &Arc<Group>) -> Result<(), ChangeError> {
     propose(group, ChangeMembers::AddVoterIds(BTreeSet::new()), retain).await
 }
 
-/// Entries of the leader's log that `node` is not known to have.
-pub(crate) fn lag(group: &Group, node: u64) -> Option<u64> {
-    let status = group.status();
-    let at = |node| {
-        let mut members = status.members.iter();
-        members.find(|member| member.node == node)?.match_index
-    };
-    Some(at(group_node(group))?.saturating_sub(at(node)?))
+/// The status of a group in which Raft names this node as the leader, even if its disk hangs.
+fn led_status(group: &Group) -> GroupStatus {
+    let leader = Some(group_node(group));
+    GroupStatus {
+        leader,
+        ..group.status()
+    }
+}
+
+/// Whether a member responds, and lacks few entries.
+pub(crate) fn has_caught_up(group: &Group, node: u64) -> bool {
+    group.hears(node) && led_status(group).lag(node).is_some_and(|it| it <= LAG_MAX)
 }
 
 fn group_node(group: &Group) -> u64 {
@@ -192,8 +213,8 @@ pub(crate) async fn remove(
     let alive = wait_for_majority(group, &rest).await;
     if alive * 2 <= rest.len() {
         let reason = format!(
-            "without node {node} only {alive} of {} voters of group {} would be reachable, which \
-             is no majority; restore another node first",
+            "without node {node} only {alive} of {} voters of group {} would be reachable and have \
+             its data, which is no majority; restore another node first",
             rest.len(),
             group.id()
         );
@@ -213,14 +234,15 @@ pub(crate) async fn remove(
     Ok(propose(group, voter, retain).await?)
 }
 
-/// Counts the reachable `voters`. Waits briefly for a majority, so that a node that has just
-/// restarted can respond to its first heartbeat.
+/// Counts the `voters` that respond and need no snapshot. Waits briefly for a majority, so that a
+/// node that has just restarted can respond to its first heartbeat.
 async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
     const HEARD_MAX: Duration = Duration::from_secs(2);
     let deadline = Instant::now() + HEARD_MAX;
     loop {
-        let alive = voters.iter().filter(|voter| group.hears(**voter));
-        let alive = alive.count();
+        let status = led_status(group);
+        let has_copy = |voter: &&u64| group.hears(**voter) && status.lag(**voter).is_some();
+        let alive = voters.iter().filter(has_copy).count();
         if alive * 2 > voters.len() || Instant::now() >= deadline {
             return alive;
         }
@@ -228,29 +250,31 @@ async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
     }
 }
 
-/// The other reachable voter with the longest log.
-pub(crate) fn successor(group: &Group) -> Option<u64> {
-    let (_, voters) = settled(group).ok()?;
-    let others = group.status().members.into_iter().filter(|member| {
-        member.node != group_node(group)
-            && voters.contains(&member.node)
-            && group.hears(member.node)
-    });
-    let best = others.max_by_key(|member| member.match_index)?;
-    Some(best.node)
-}
-
-/// The other reachable voters that lag by at most [`LAG_MAX`] entries, and so can lead at once.
-pub(crate) fn up_to_date(group: &Group) -> Vec<u64> {
-    let Ok((_, voters)) = settled(group) else {
+/// The other voters, each with the reason why it should not lead. The best choice comes first.
+fn candidates(group: &Group) -> Vec<(Option<Unfit>, u64)> {
+    let Ok((_, mut voters)) = settled(group) else {
         return Vec::new();
     };
-    let own = group_node(group);
-    let others = voters.into_iter().filter(|voter| *voter != own);
-    let ready = others.filter(|voter| group.hears(*voter));
-    ready
-        .filter(|voter| lag(group, *voter).is_some_and(|lag| lag <= LAG_MAX))
-        .collect()
+    voters.remove(&group_node(group));
+    let status = led_status(group);
+    let judged = |node| (group.fitness.of_member(&status, node), node);
+    let mut all = Vec::from_iter(voters.into_iter().map(judged));
+    all.sort_by_key(|(unfit, node)| (*unfit, status.lag(*node).unwrap_or(u64::MAX)));
+    all
+}
+
+/// The best responding voter, fit or not, for a leader that cannot stay.
+pub(crate) fn successor(group: &Group) -> Option<u64> {
+    let (unfit, node) = candidates(group).into_iter().next()?;
+    (unfit != Some(Unfit::Silent)).then_some(node)
+}
+
+/// The other voters that are fit to lead, those with the longest logs first.
+pub(crate) fn fit(group: &Group) -> Vec<u64> {
+    let fit = candidates(group)
+        .into_iter()
+        .filter(|(unfit, _)| unfit.is_none());
+    fit.map(|(_, node)| node).collect()
 }
 
 /// Transfers the leadership to `to`.

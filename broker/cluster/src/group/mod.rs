@@ -5,7 +5,9 @@
 pub(crate) mod batcher;
 mod check;
 pub(crate) mod members;
+pub(crate) mod progress;
 pub(crate) mod purge;
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -13,20 +15,20 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_model::ports::{GroupStatus, MemberStatus};
 use millrace_model::{
     Answer, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Timestamp, Unavailable,
 };
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::{Config, LinearizerOption, RaftMetrics, ServerState, SnapshotPolicy};
+use openraft::{Config, LinearizerOption, SnapshotPolicy};
 use tokio::time::Instant;
 
 use crate::group::batcher::{Batcher, Receivers};
+use crate::group::progress::Progress;
 use crate::options::ClusterOptions;
+use crate::peer::fitness::Fitness;
 use crate::peer::network::Network;
 use crate::peer::peers::Peers;
 use crate::raft::apply::{ApplyLane, View};
@@ -38,7 +40,7 @@ use crate::raft::incoming_snapshot::SnapshotReceiver;
 use crate::raft::leadership::{Leader, Leadership};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::{Raft, StateMachine};
-use crate::raft::types::{Member, TypeConfig};
+use crate::raft::types::Member;
 use crate::waiting::backlog::Load;
 use crate::waiting::returns::Returns;
 
@@ -68,6 +70,8 @@ pub(crate) struct Group {
     receiving: SnapshotReceiver,
     confirmations: Confirmations,
     damage: OnceLock<Fault>,
+    pub(crate) progress: Progress,
+    pub(crate) fitness: Arc<Fitness>,
     /// The term and the time at which an operator chose this node as the leader.
     wished: Mutex<Option<(u64, Instant)>>,
     /// Each membership change that this node is proposing holds a clone.
@@ -92,6 +96,7 @@ impl Group {
         };
         let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
         let stores = (LogStore(log.clone()), StateMachine(applier.clone()));
+        let fitness = Arc::clone(&peers.fitness);
         let network = Network {
             group: id.0,
             peers,
@@ -128,6 +133,8 @@ impl Group {
             leadership,
             confirmations: Confirmations::default(),
             damage: OnceLock::new(),
+            progress: Progress::new(Instant::now()),
+            fitness,
             wished: Mutex::new(None),
             changes: Arc::default(),
         })
@@ -340,52 +347,6 @@ impl Group {
         wished.is_some_and(|(since, at)| since == term && at.elapsed() < WISHED_FOR)
     }
 
-    /// Whether a member has acknowledged a recent heartbeat. Always false on a follower.
-    pub(crate) fn hears(&self, node: u64) -> bool {
-        heard(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
-    }
-
-    /// The group's status as this node sees it. Only the leader knows the members' progress.
-    pub(crate) fn status(&self) -> GroupStatus {
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let membership = metrics.membership_config.membership();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let member = |node: u64| MemberStatus {
-            node,
-            state: if !voters.contains(&node) && self.is_observer(node) {
-                "observer"
-            } else if node == metrics.id {
-                state(metrics.state)
-            } else if metrics.current_leader == Some(node) {
-                "leader"
-            } else if voters.contains(&node) {
-                "follower"
-            } else {
-                "learner"
-            }
-            .to_owned(),
-            match_index: match &metrics.replication {
-                None => None,
-                Some(_) if node == metrics.id => metrics.last_log_index,
-                Some(replication) => replication
-                    .get(&node)
-                    .and_then(|matched| matched.as_ref())
-                    .map(|matched| matched.index),
-            },
-            reachable: heard(&metrics, node),
-        };
-        // `self.leader()` lags a moment behind the metrics. Do not report the leader of the
-        // previous term as the leader of this term.
-        let leader = self.leader().node(metrics.id);
-        GroupStatus {
-            id: self.id,
-            leader: leader.filter(|leader| metrics.current_leader == Some(*leader)),
-            term: metrics.current_term,
-            applied: self.view.applied.load(Ordering::Acquire),
-            members: membership.nodes().map(|(node, _)| member(*node)).collect(),
-        }
-    }
-
     /// Stops a replica that was removed, and releases everything that waits on it.
     pub(crate) async fn shut_down(&self) -> Result<(), Fault> {
         self.leadership.set(Leader::Unknown);
@@ -415,15 +376,6 @@ fn reaches(log: &GroupLog, fence: Fence) -> bool {
     fence.is_reached_by(log.last().map(codec::from_log).as_ref())
 }
 
-/// Whether a member has acknowledged a recent heartbeat; `None` unless this node leads.
-fn heard(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
-    /// A few heartbeats.
-    const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
-    let last = metrics.heartbeat.as_ref()?.get(&node);
-    let last = last.and_then(Option::as_ref);
-    Some(node == metrics.id || last.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN))
-}
-
 /// Confirms the leadership with a majority, and returns the read index.
 ///
 /// Openraft would use a leader lease from an earlier heartbeat to save the round trip. But a lease
@@ -441,16 +393,6 @@ async fn confirm(raft: &Raft) -> Result<u64, Unavailable> {
             }
             RaftError::Fatal(fatal) => Unavailable::NotReady(fatal.to_string()),
         })
-}
-
-fn state(state: ServerState) -> &'static str {
-    match state {
-        ServerState::Leader => "leader",
-        ServerState::Follower => "follower",
-        ServerState::Candidate => "candidate",
-        ServerState::Learner => "learner",
-        ServerState::Shutdown => "stopped",
-    }
 }
 
 /// The timers are slower than openraft's defaults, which flap under disk stalls (measured: 25 to

@@ -14,7 +14,7 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::group::Group;
-use crate::group::members::{self, GroupChangeError};
+use crate::group::members::{self, GroupChangeError, has_caught_up};
 use crate::node::Node;
 use crate::node::request;
 use crate::raft::types::Member;
@@ -101,10 +101,6 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
 fn promotion<'l>(group: &Group, learners: impl Iterator<Item = &'l u64>) -> Option<Step> {
     let next = learners.min_by_key(|it| !has_caught_up(group, **it))?;
     Some(Step::Promote(*next))
-}
-
-fn has_caught_up(group: &Group, learner: u64) -> bool {
-    group.hears(learner) && members::lag(group, learner).is_some_and(|it| it <= members::LAG_MAX)
 }
 
 /// This node with its address from `--cluster`, if the membership has another one.

@@ -126,7 +126,7 @@ impl OwnDisk {
     }
 }
 
-/// Starts a transfer to the voter with the longest log, and does not wait for the result.
+/// Starts a transfer to the best voter, and does not wait for the result.
 async fn start_transfer(group: &Arc<Group>) {
     let Some(to) = members::successor(group) else {
         return;

@@ -9,10 +9,12 @@ pub(crate) mod exchange;
 mod groups;
 mod lanes;
 pub(crate) mod leaders;
+mod monitor;
 mod readiness;
 pub(crate) mod request;
 mod space;
 mod storage;
+pub(crate) mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,6 +80,7 @@ pub(crate) struct Node {
     short_peers: ArcSwap<BTreeMap<u64, Remainder>>,
     /// The time after which a leaderless data group no longer blocks this node's readiness.
     start_ends: std::sync::Mutex<Option<Instant>>,
+    pulse: std::sync::Mutex<monitor::Pulse>,
 }
 
 /// The payloads that the rows of all groups refer to.
@@ -135,6 +138,7 @@ impl Node {
             short_peers: ArcSwap::default(),
             awaits_hold: AtomicBool::new(options.hold),
             start_ends: std::sync::Mutex::default(),
+            pulse: monitor::Pulse::new(Instant::now()).into(),
             is_new: peers.membership.own.cluster_now().is_none(),
             options,
             log,

@@ -3,22 +3,13 @@
 //! A follower stores whatever its leader sends. So the leader refuses events once no majority has
 //! space for them, or the followers would lose the reserve that receives and acks need.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-
-use futures::future::join_all;
 use millrace_model::admin::layout::Disk;
 use millrace_model::log::command::{Part, TopicStage};
-use millrace_model::{Command, Feature, GroupId, Proposal};
+use millrace_model::{Command, GroupId, Proposal};
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::Instant;
 
 use super::Node;
-use crate::routing::forward::{self, Remainder, Reply, Request};
-
-/// The interval between polls of the peers' disk space. A follower's last segment must outlast it.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+use crate::routing::forward::Remainder;
 
 impl Node {
     /// Whether the disk is so full that events are refused. Receives, acks and changes of leases
@@ -84,30 +75,5 @@ impl Node {
         let is_up = |node: &u64| *node == self.options.node || self.peers.reaches(*node);
         let able = voters.iter().filter(|it| is_up(it) && !lacks(it)).count();
         voters.iter().any(lacks) && able * 2 <= voters.len()
-    }
-
-    /// Polls the peers' disk space, and frees spare log segments if the tables need them.
-    pub(crate) async fn watch_space(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep_until(millrace_transport::next_tick(ASK_EVERY)).await;
-            if self.tables.is_short() {
-                self.log.release_spare();
-            }
-            let mut members = Vec::from_iter(self.membership().members.get().keys().copied());
-            members.retain(|it| *it != self.options.node && self.peers.reaches(*it));
-            if !self.catalog().has(Feature::MoveQueries) || !self.groups().any(|it| it.is_leader())
-            {
-                members.clear();
-            }
-            let (peers, deadline) = (self.peers(), Instant::now() + ASK_EVERY);
-            let asked = members.into_iter().map(|member| async move {
-                match forward::ask(peers, member, &Request::Space, Vec::new(), deadline).await {
-                    Ok((Reply::Space(remainder), _)) => Some((member, remainder?)),
-                    _ => None,
-                }
-            });
-            let short: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
-            self.short_peers.store(Arc::new(short));
-        }
     }
 }

@@ -68,7 +68,7 @@ pub(crate) fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
     leaders.collect()
 }
 
-/// Picks a group to hand over, and its new leader: the up-to-date voter that leads fewest groups.
+/// Picks a group to hand over, and its new leader: the fit voter that leads fewest groups.
 pub(crate) fn choose(node: &Node, leaders: &BTreeMap<GroupId, u64>) -> Option<(Arc<Group>, u64)> {
     if leaders.len() < node.data().len() {
         return None;
@@ -80,7 +80,7 @@ pub(crate) fn choose(node: &Node, leaders: &BTreeMap<GroupId, u64>) -> Option<(A
         groups.filter(|group| leaders.get(&group.id()) == Some(&own) && !group.is_wished());
     groups
         .filter_map(|group| {
-            let ready = members::up_to_date(&group);
+            let ready = members::fit(&group);
             let to = ready.into_iter().min_by_key(|node| (led(*node), *node))?;
             (led(to) + 2 <= led(own)).then_some((group, to))
         })

@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use millrace_model::ports::{ChangeError, MemberChange};
-use millrace_model::{ClusterAdmin as _, QueueConfig, ReplicatedLog as _, Unavailable};
+use millrace_model::{
+    ClusterAdmin as _, FormatVersion, QueueConfig, ReplicatedLog as _, Unavailable,
+};
 use openraft::EntryPayload;
 
 use super::client::{change_members, send_text};
@@ -145,6 +147,37 @@ async fn a_follower_is_not_ready_while_its_leader_has_no_majority() {
     rig.wait("readiness", || follower.status().reasons.is_empty())
         .await;
     drop(follower);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_its_leader_cannot_reach_is_not_ready() {
+    let (rig, gates) = Rig::gated(3).await;
+    let follower = rig.follower().await;
+    let reasons = || follower.status().reasons;
+    rig.wait("readiness", || reasons().is_empty()).await;
+    // The node's own connections to the others stay open.
+    gates[&follower.status().node].set_open(false);
+    rig.wait("the objection", || !reasons().is_empty()).await;
+    gates[&follower.status().node].set_open(true);
+    rig.wait("readiness", || reasons().is_empty()).await;
+    drop(follower);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_is_not_ready_before_it_has_its_format() {
+    let mut rig = Rig::new(3);
+    for node in 1..=3 {
+        rig.start(node).await;
+    }
+    let is_ready = |node: &Arc<Cluster>| {
+        let is_ready = node.status().reasons.is_empty();
+        assert!(!is_ready || node.catalog().version == FormatVersion::MAX);
+        is_ready
+    };
+    let ready = || rig.running.values().filter(|it| is_ready(it)).count();
+    rig.wait("readiness", || ready() == 3).await;
     rig.stop().await;
 }
 

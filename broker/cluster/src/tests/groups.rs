@@ -256,7 +256,7 @@ async fn leaders_that_were_asked_for_by_hand_are_left_alone() {
     let could_hand_over = || {
         node.data()
             .iter()
-            .all(|group| group.is_leader() && !members::up_to_date(group).is_empty())
+            .all(|group| group.is_leader() && !members::fit(group).is_empty())
     };
     // An election ends the operator's choice, which is then made again.
     let start = Instant::now();

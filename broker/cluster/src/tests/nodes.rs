@@ -162,6 +162,9 @@ async fn a_node_that_was_away_for_too_long_gets_a_snapshot_with_its_payloads() {
     }
     drop(node);
     let back = rig.start(away).await;
+    rig.wait("readiness", || back.status().reasons.is_empty())
+        .await;
+    assert!(back.status().groups[1].applied > missed, "ready too early");
     rig.settle().await;
     rig.assert_equal().await;
     let installed = &back.node.data_routes()[0].view.installed.count;

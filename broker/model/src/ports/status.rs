@@ -61,6 +61,23 @@ pub struct GroupStatus {
     pub members: Vec<MemberStatus>,
 }
 
+impl GroupStatus {
+    /// The entries of the leader's log that `node` lacks, if that is known.
+    #[must_use]
+    pub fn lag(&self, node: u64) -> Option<u64> {
+        let at = |node| self.members.iter().find(|it| it.node == node)?.match_index;
+        Some(at(self.leader?)?.saturating_sub(at(node)?))
+    }
+
+    /// The members that respond to the leader, but cannot continue from its log.
+    pub fn awaiting_snapshot(&self) -> impl Iterator<Item = u64> {
+        let is_from_leader = self.leader.is_some_and(|it| self.lag(it).is_some());
+        let members = self.members.iter().filter(move |_| is_from_leader);
+        let waiting = members.filter(|it| it.reachable == Some(true) && it.match_index.is_none());
+        waiting.map(|it| it.node)
+    }
+}
+
 /// The status of one member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
@@ -69,7 +86,8 @@ pub struct MemberStatus {
     /// `leader`, `follower`, `learner`, `candidate`, or `observer` for a node that follows group 0
     /// without a vote.
     pub state: String,
-    /// Index of the last entry known to be on it; only the group's leader knows it.
+    /// Index of the last entry known to be on it; only the group's leader knows it. `None` while
+    /// it awaits a snapshot.
     pub match_index: Option<u64>,
     /// Whether the leader hears from it, or, without a leader, whether this node does.
     pub reachable: Option<bool>,

@@ -40,7 +40,11 @@ fn last_transfer(state: &State, led: &BTreeMap<u64, usize>, level: usize) -> Opt
         let mut options: Vec<_> = groups
             .flat_map(|(id, it)| it.voters.iter().map(move |to| (count(*to), *to, id)))
             .collect();
-        options.retain(|(_, to, _)| state.health(*to) == NodeHealth::Up && !state.is_draining(*to));
+        options.retain(|(_, to, id)| {
+            !state.groups[id].unfit.contains_key(to)
+                && state.health(*to) == NodeHealth::Up
+                && !state.is_draining(*to)
+        });
         options.sort_unstable();
         for (count, to, id) in options {
             if count + 2 <= level {

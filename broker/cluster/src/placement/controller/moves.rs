@@ -1,6 +1,7 @@
 //! Starts moves of topics and queues, and adds them to the plan.
 
-use millrace_model::admin::layout::{ClusterPlan, Layout, PlacementStep, StepAction};
+use futures::future::join_all;
+use millrace_model::admin::layout::{ClusterPlan, Layout, PlacementStep, PlannedGroup, StepAction};
 use millrace_model::catalog::{Movable, MoveCause, MoveRequest};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::ports::ChangeError;
@@ -9,6 +10,7 @@ use millrace_model::{Command, Feature, GroupId, Outcome, Proposal, Unavailable, 
 use super::disks::Disks;
 use super::state::State;
 use super::{Controller, admission, obstacles, report, spread, unavailable};
+use crate::admin::change;
 
 /// Smaller moves need no survey of the disks: no move begins on a full one.
 const TRIVIAL_BYTES: u64 = 1 << 20;
@@ -56,7 +58,23 @@ impl Controller {
             .splice(dissolution..dissolution, next.map(|(step, _)| step));
         plan.warnings.extend(warnings);
         plan.moves = report::moves(&catalog);
+        join_all(plan.groups.iter_mut().map(|it| self.note_snapshots(it))).await;
         plan
+    }
+
+    /// A voter that awaits a snapshot is no copy of its group.
+    async fn note_snapshots(&self, group: &mut PlannedGroup) {
+        let route = &self.node.possible_routes()[group.group as usize];
+        if group.leader.is_none() || group.nodes.len() == 1 {
+            return;
+        }
+        let status = change::status(&self.node, route).await;
+        let waiting = status.awaiting_snapshot();
+        group
+            .joining
+            .extend(waiting.filter(|it| group.nodes.contains(it)));
+        group.joining.sort_unstable();
+        group.joining.dedup();
     }
 
     /// Moves topics and queues, or adds partitions.

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::state::{GroupState, State};
 use crate::node::Node;
+use crate::peer::fitness::Unfit;
 use crate::raft::types::Member;
 use crate::routing::forward::placement::{
     GroupSurvey, NodeSurvey, PlacementReply, PlacementRequest,
@@ -240,7 +241,7 @@ impl Observer {
         State {
             settings,
             nodes: self.nodes.iter().map(planned).collect(),
-            groups: ids.map(|id| (id, self.group(id, layout))).collect(),
+            groups: ids.map(|id| (id, self.group(node, id, layout))).collect(),
             vacated: left_within(QUIET_MS).collect(),
             relieved: left_within(RELIEF_MS).map(|(_, node)| node).collect(),
             is_forming: layout.forming.is_some(),
@@ -256,7 +257,7 @@ impl Observer {
         }
     }
 
-    fn group(&self, id: GroupId, layout: &Layout) -> GroupState {
+    fn group(&self, node: &Node, id: GroupId, layout: &Layout) -> GroupState {
         let assigned = layout.replicas.get(&id).cloned();
         let Some((leader, survey)) = self.groups.get(&id).cloned() else {
             let nodes = assigned.unwrap_or_else(|| self.nodes.keys().copied().collect());
@@ -267,8 +268,17 @@ impl Observer {
                 ..GroupState::default()
             };
         };
+        let (status, fitness) = (
+            node.possible_routes()[id.0 as usize].status(),
+            &node.peers().fitness,
+        );
+        let judged = |it: &u64| match fitness.of_node(*it, Instant::now()) {
+            Some(Unfit::Full) => Some((*it, Unfit::Full)),
+            _ => Some((*it, fitness.of_member(&status, *it)?)),
+        };
         GroupState {
             nodes: assigned.unwrap_or_else(|| survey.members.clone()),
+            unfit: survey.voters.iter().filter_map(judged).collect(),
             voters: survey.voters,
             members: survey.members,
             leader: Some(leader),

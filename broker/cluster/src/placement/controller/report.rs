@@ -142,6 +142,9 @@ fn node_problem(state: &State, node: u64) -> Option<String> {
             "cannot finish draining: a group has no leader, or no other node can take it".to_owned()
         }
         NodeHealth::Dead => format!("is dead: start it, or run `millrace cluster remove {node}`"),
+        NodeHealth::Silent if state.nodes.len() <= state.settings.replicas as usize => {
+            "does not respond: start it, since no other node can take its replicas".to_owned()
+        }
         NodeHealth::Silent => {
             format!("does not respond: its replicas are rebuilt elsewhere after {seconds} s")
         }

@@ -7,6 +7,8 @@ use millrace_model::admin::layout::{
     Balancing, Disk, NodeHealth, PlacementStep, PlannedNode, StepAction,
 };
 
+use crate::peer::fitness::Unfit;
+
 /// A disk is low with less free space than this, or than 15 % of a smaller disk.
 const RESERVE_BYTES_MAX: u64 = 16 << 30;
 /// Below these totals of all groups, bytes and traffic count for less than the number of replicas.
@@ -41,6 +43,8 @@ pub(super) struct GroupState {
     pub(super) members: BTreeSet<u64>,
     pub(super) leader: Option<u64>,
     pub(super) is_pinned: bool,
+    /// The voters that should not lead it.
+    pub(super) unfit: BTreeMap<u64, Unfit>,
     pub(super) bytes: u64,
     pub(super) bytes_per_second: u64,
 }
@@ -196,6 +200,10 @@ impl State {
         self.is_forming = false;
         self.is_emptied = true;
         self.relieved.clear();
+        for group in self.groups.values_mut() {
+            // The other reasons pass by themselves, or show in the node's health.
+            group.unfit.retain(|_, unfit| *unfit == Unfit::Full);
+        }
         for group in self.groups.values_mut().filter(|it| it.is_moving()) {
             for (number, node) in &mut self.nodes {
                 let free = &mut node.disk.free;

@@ -12,6 +12,7 @@ use millrace_model::admin::layout::{
 use super::policy::{MOVES_MAX, next_step};
 use super::report;
 use super::state::{GroupState, State};
+use crate::peer::fitness::Unfit;
 
 const GIB: u64 = 1 << 30;
 
@@ -353,4 +354,20 @@ fn a_new_group_whose_founders_are_dead_is_dissolved() {
     node(&mut state, 2).health = NodeHealth::Dead;
     let step = super::retirement::next_step(&state).unwrap();
     assert_eq!((step.action, step.group), (StepAction::DissolveGroup, 2));
+}
+
+#[test]
+fn an_unfit_node_gets_no_leadership() {
+    let mut state = cluster(3, 6, 0);
+    for group in state.groups.values_mut() {
+        group.unfit.insert(3, Unfit::Full);
+    }
+    converge(&mut state);
+    let led = |node| {
+        state
+            .data_groups()
+            .filter(|(_, it)| it.leader == Some(node))
+            .count()
+    };
+    assert_eq!([1, 2, 3].map(led), [3, 3, 0]);
 }

@@ -30,6 +30,9 @@ const CERTIFICATE_LEFT_MIN: u64 = 14 * DAY;
 /// Log entries that a replica may lack: a busy one lacks some at any time.
 const LAG_MAX: u64 = 10_000;
 
+/// The same for a node that is not ready. Its report may be some seconds old.
+const UNREADY_LAG_MAX: u64 = 64;
+
 /// The facts about one node.
 pub(super) struct NodeFacts<'s> {
     pub(super) node: u64,
@@ -135,9 +138,17 @@ impl NodeFacts<'_> {
         let lags = self.status.groups.iter().filter_map(|group| {
             let last = group.members.iter().filter_map(|it| it.match_index).max()?;
             let own = group.members.iter().find(|it| it.node == self.node)?;
-            Some((last - own.match_index.unwrap_or(0), group.id))
+            Some((
+                last - own.match_index.unwrap_or(0),
+                group.id,
+                own.match_index,
+            ))
         });
-        let (lag, group) = lags.max().filter(|(lag, _)| *lag > LAG_MAX)?;
+        // The node itself measures its lag in time, which also covers few but large entries.
+        let is_unready = self.stats.up == 1 && self.stats.ready == 0;
+        let most = if is_unready { UNREADY_LAG_MAX } else { LAG_MAX };
+        let lags = lags.filter(|(lag, _, at)| *lag > most || (is_unready && at.is_none()));
+        let (lag, group, _) = lags.max()?;
         let text = format!(
             "node {} is {lag} entries behind in group {group}",
             self.node
@@ -180,8 +191,8 @@ pub(super) fn own_disk(status: &Status) -> impl Iterator<Item = Finding> {
 
 pub(super) fn disk_full(node: u64) -> Finding {
     let text = format!("node {node} is rejecting events because its disk is full");
-    let fix = "Consume or purge queues, reduce topic retention, or add disk space. If another \
-               node has space, `millrace cluster transfer NODE` makes it the leader.";
+    let fix = "Consume or purge queues, reduce topic retention, or add disk space. Nodes that \
+               have space take over the groups that this one leads.";
     let evidence = Evidence {
         names: vec![node.to_string()],
         ..Evidence::default()
