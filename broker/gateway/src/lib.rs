@@ -34,3 +34,4 @@ pub use crate::server::acceptor::listen;
 pub use crate::server::adapter::{AdapterRequest, AdapterResponse, ProtocolAdapter, status};
 pub use crate::server::gateway::Gateway;
 pub use crate::server::serve::serve;
+pub use crate::server::starting::{Listener, Starting};

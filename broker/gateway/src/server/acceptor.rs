@@ -16,6 +16,8 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::server::starting::Listener;
+
 /// Length of the listen backlog. The kernel makes it shorter where `net.core.somaxconn` is less,
 /// which is 4096 by default.
 const BACKLOG: u32 = 65_535;
@@ -55,14 +57,21 @@ impl Acceptor {
     /// # Errors
     /// When the operating system refuses the thread.
     pub(crate) fn start(
-        listener: TcpListener,
+        Listener { socket, waiting }: Listener,
         connections_max: usize,
         serve: impl Fn(TcpStream, OwnedSemaphorePermit) + Send + 'static,
     ) -> io::Result<Self> {
-        let listener = listener.into_std()?;
+        let listener = socket.into_std()?;
         listener.set_nonblocking(false)?;
         let listener = Arc::new(listener);
         let room = Arc::new(Semaphore::new(connections_max));
+        for stream in waiting {
+            if let (Ok(stream), Ok(permit)) =
+                (stream.into_std(), Arc::clone(&room).try_acquire_owned())
+            {
+                serve(stream, permit);
+            }
+        }
         let (own, places, runtime) = (Arc::clone(&listener), Arc::clone(&room), Handle::current());
         let thread = thread::Builder::new()
             .name("accept".to_owned())

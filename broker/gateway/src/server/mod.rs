@@ -7,3 +7,4 @@ pub(crate) mod gateway;
 mod preface;
 pub mod request;
 pub(crate) mod serve;
+pub(crate) mod starting;

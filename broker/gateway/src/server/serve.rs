@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use millrace_model::BoxFuture;
 use rustix::net::sockopt::set_tcp_user_timeout;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::auth::certificate;
@@ -21,6 +21,7 @@ use crate::http::exchange::{Client, Exchange, Serving};
 use crate::server::acceptor::Acceptor;
 use crate::server::connection::{Connection, Stream};
 use crate::server::gateway::Gateway;
+use crate::server::starting::Listener;
 use crate::server::{preface, request};
 
 /// Serves clients on `listener` until `shutdown` is ready; then takes no more of them, answers long
@@ -31,7 +32,16 @@ use crate::server::{preface, request};
 /// # Errors
 /// When the operating system refuses the thread that takes clients in.
 pub fn serve(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
+    gateway: Gateway,
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, io::Result<()>> {
+    boxed(listener.into(), gateway, shutdown)
+}
+
+/// Not generic, so that it is compiled here.
+fn boxed(
+    listener: Listener,
     gateway: Gateway,
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, io::Result<()>> {
@@ -39,7 +49,7 @@ pub fn serve(
 }
 
 async fn run(
-    listener: TcpListener,
+    listener: Listener,
     gateway: Gateway,
     shutdown: BoxFuture<'static, ()>,
 ) -> io::Result<()> {

@@ -2,9 +2,11 @@
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
-use millrace_gateway::Gateway;
+use millrace_gateway::{Gateway, Listener, Starting};
+use millrace_trust::ServerTls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -13,7 +15,7 @@ use crate::config::{Config, ListenAddress};
 
 /// What clients connect to.
 pub(super) struct Listeners {
-    main: TcpListener,
+    main: Listener,
     /// For the APIs of other services, if they have an address of their own.
     others: Option<TcpListener>,
 }
@@ -27,7 +29,7 @@ impl Listeners {
         let others = config.other_apis_listen.as_ref();
         let others = others.map(|address| listen("other_apis_listen", address));
         Ok(Self {
-            main: listen("listen", &config.listen)?,
+            main: listen("listen", &config.listen)?.into(),
             others: others.transpose()?,
         })
     }
@@ -37,7 +39,7 @@ impl Listeners {
     /// # Errors
     /// When the operating system does not tell.
     pub(super) fn address(&self) -> io::Result<SocketAddr> {
-        self.main.local_addr()
+        self.main.socket.local_addr()
     }
 
     /// Whether only clients of this machine reach them.
@@ -51,13 +53,25 @@ impl Listeners {
         Ok(is_local(self.address()?) && others.is_none_or(is_local))
     }
 
+    /// Answers liveness probes until `start` has a result.
+    pub(super) async fn while_starting<T>(
+        self,
+        tls: Option<Arc<ServerTls>>,
+        start: impl Future<Output = T>,
+    ) -> (Self, T) {
+        let starting = Starting::begin(self.main, tls);
+        let result = start.await;
+        let (main, others) = (starting.end().await, self.others);
+        (Self { main, others }, result)
+    }
+
     /// Serves clients, in tasks that end once the sender of `stopped` is gone.
     pub(super) fn serve(
         self,
         gateway: &Gateway,
         stopped: &watch::Receiver<()>,
     ) -> Vec<JoinHandle<io::Result<()>>> {
-        let start = |listener, gateway| {
+        let start = |listener: Listener, gateway| {
             let mut stopped = stopped.clone();
             let stopping = Box::pin(async move {
                 let _ = stopped.changed().await;
@@ -72,7 +86,7 @@ impl Listeners {
         }
         vec![
             start(self.main, gateway.without_adapters()),
-            start(others, gateway.clone()),
+            start(others.into(), gateway.clone()),
         ]
     }
 }

@@ -62,8 +62,9 @@ pub(super) async fn run(
     options.credentials = tokens.clone().map(super::join::credentials);
     let providers = tokens::providers(&config)?;
     greeting::greet(&config, address)?;
-    let cluster = tokio::select! {
-        cluster = Cluster::start(options) => cluster,
+    let starting = listeners.while_starting(certificates.clients.clone(), Cluster::start(options));
+    let (listeners, cluster) = tokio::select! {
+        started = starting => started,
         _ = signals.next() => return Ok(()),
     };
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);

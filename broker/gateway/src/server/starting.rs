@@ -1,0 +1,197 @@
+//! Answers `GET /livez` while the node opens its data, so that no supervisor ends a slow start.
+//!
+//! Other clients wait for the server, as they would in the listen backlog. With TLS that is not
+//! possible, because only the handshake reveals a probe: a start that takes long refuses them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::header::CONTENT_TYPE;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use millrace_model::BoxFuture;
+use millrace_trust::ServerTls;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+use crate::problem::Failure;
+use crate::server::connection::Stream;
+
+const PROBE: &[u8] = b"GET /livez";
+
+/// How long clients with TLS wait in the backlog. Most starts take less.
+const TLS_DELAY: Duration = Duration::from_secs(3);
+
+/// The most connections that are accepted before the server runs.
+const CONNECTIONS_MAX: usize = 256;
+
+/// The longest that one exchange may take.
+const EXCHANGE_MAX: Duration = Duration::from_secs(2);
+
+/// A listening socket, and the clients that were accepted from it and wait for the server.
+#[derive(Debug)]
+pub struct Listener {
+    /// The socket.
+    pub socket: TcpListener,
+    pub(crate) waiting: Vec<TcpStream>,
+}
+
+impl From<TcpListener> for Listener {
+    fn from(socket: TcpListener) -> Self {
+        let waiting = Vec::new();
+        Self { socket, waiting }
+    }
+}
+
+/// A listener on which probes are answered.
+#[derive(Debug)]
+pub struct Starting {
+    stop: watch::Sender<()>,
+    task: JoinHandle<Listener>,
+}
+
+impl Starting {
+    /// Begins to answer probes, in a task of its own.
+    #[must_use]
+    pub fn begin(listener: Listener, tls: Option<Arc<ServerTls>>) -> Self {
+        let (stop, stopped) = watch::channel(());
+        let task = tokio::spawn(accept(listener, tls, stopped));
+        Self { stop, task }
+    }
+
+    /// Returns the listener, for [`crate::serve`].
+    #[must_use]
+    pub fn end(self) -> BoxFuture<'static, Listener> {
+        drop(self.stop);
+        Box::pin(async { self.task.await.expect("the task is never aborted") })
+    }
+}
+
+async fn accept(
+    mut listener: Listener,
+    tls: Option<Arc<ServerTls>>,
+    mut stopped: watch::Receiver<()>,
+) -> Listener {
+    if tls.is_some() && timeout(TLS_DELAY, stopped.changed()).await.is_ok() {
+        return listener;
+    }
+    let mut clients = JoinSet::new();
+    loop {
+        let has_capacity = clients.len() + listener.waiting.len() < CONNECTIONS_MAX;
+        tokio::select! {
+            biased;
+            _ = stopped.changed() => break,
+            Some(done) = clients.join_next() => listener.waiting.extend(done.ok().flatten()),
+            accepted = listener.socket.accept(), if has_capacity => match accepted {
+                Ok((stream, _)) => drop(clients.spawn(sort(stream, tls.clone(), stopped.clone()))),
+                // Probably a lack of file descriptors, which a retry at once would not cure.
+                Err(_) => sleep(Duration::from_millis(50)).await,
+            },
+        }
+    }
+    listener
+        .waiting
+        .extend(clients.join_all().await.into_iter().flatten());
+    listener
+}
+
+/// Answers a client, or returns its connection unread.
+async fn sort(
+    stream: TcpStream,
+    tls: Option<Arc<ServerTls>>,
+    mut stopped: watch::Receiver<()>,
+) -> Option<TcpStream> {
+    let mut first = [0; PROBE.len()];
+    if tls.is_none() {
+        let is_probe = tokio::select! {
+            peeked = stream.peek(&mut first) => peeked.is_ok(),
+            _ = stopped.changed() => false,
+        };
+        if !is_probe || first != PROBE {
+            return Some(stream);
+        }
+    }
+    let _ = timeout(EXCHANGE_MAX, exchange(stream, tls)).await;
+    None
+}
+
+async fn exchange(stream: TcpStream, tls: Option<Arc<ServerTls>>) -> Option<()> {
+    let (is_http2, stream) = match tls {
+        Some(tls) => {
+            let stream = tls.accept(stream).await.ok()?;
+            (stream.is_http2(), Stream::Secured(Box::new(stream)))
+        }
+        None => (false, Stream::Plain(stream)),
+    };
+    let (stream, service) = (TokioIo::new(stream), service_fn(respond));
+    if is_http2 {
+        let protocol = http2::Builder::new(TokioExecutor::new());
+        return protocol.serve_connection(stream, service).await.ok();
+    }
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .serve_connection(stream, service);
+    served.await.ok()
+}
+
+async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+    let (status, media_type, body) = if request.uri().path() == "/livez" {
+        (
+            StatusCode::OK,
+            "application/json",
+            br#"{"status":"ok"}"#.to_vec(),
+        )
+    } else {
+        let failure = Failure::new("not_ready", "the node is opening its data: retry shortly");
+        (failure.status(), "application/problem+json", failure.text())
+    };
+    let response = Response::builder()
+        .status(status)
+        .header(CONTENT_TYPE, media_type);
+    Ok(response.body(body.into()).expect("the head is valid"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_probe_is_answered_and_other_clients_wait_for_the_server() {
+        let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = socket.local_addr().expect("bound");
+        let starting = Starting::begin(socket.into(), None);
+        let connect = async |request: &str| {
+            let mut stream = TcpStream::connect(address).await.expect("connected");
+            stream.write_all(request.as_bytes()).await.expect("sent");
+            stream
+        };
+        let _others = (
+            connect("GET /v1/queues HTTP/1.1\r\n").await,
+            connect("").await,
+        );
+        let (mut probe, mut response) =
+            (connect("GET /livez HTTP/1.1\r\n\r\n").await, String::new());
+        probe
+            .read_to_string(&mut response)
+            .await
+            .expect("a response");
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        assert!(response.ends_with(r#"{"status":"ok"}"#), "{response}");
+        let waiting = starting.end().await.waiting;
+        assert_eq!(waiting.len(), 2);
+        let unread = waiting
+            .iter()
+            .filter_map(|it| it.try_read(&mut [0; 64]).ok());
+        assert_eq!(unread.sum::<usize>(), "GET /v1/queues HTTP/1.1\r\n".len());
+    }
+}
