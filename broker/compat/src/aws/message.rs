@@ -10,8 +10,8 @@ mod digest;
 use std::fmt::Write as _;
 
 use millrace_gateway::rfc3339;
-use millrace_model::event::message::{ATTRIBUTES, MESSAGE, escaped_len};
-use millrace_model::event::{Attribute as Extension, is_attribute_char};
+use millrace_model::event::message::{ATTRIBUTES, MESSAGE, TRACE, escaped_len};
+use millrace_model::event::{Attribute as Extension, is_attribute_char, is_extension};
 use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp, limit};
 use serde::Serialize;
 
@@ -64,6 +64,14 @@ pub(crate) fn invalid_id(ids: [&Option<String>; 2]) -> Option<(&'static str, &St
 pub(crate) fn put(format: FormatVersion, event: &mut Event, attributes: Attributes) {
     let mut rest = Vec::new();
     for (name, attribute) in attributes {
+        // The trace also stays among the message attributes, where filters see it as in SNS.
+        if TRACE.contains(&name.as_str())
+            && let Some(text) = &attribute.string_value
+            && is_extension(&name, text)
+        {
+            let value = Extension::Text(text.clone());
+            event.extensions.push((name.clone(), value));
+        }
         match attribute.extension(&name) {
             Some(value) => event.extensions.push((name, value)),
             None => rest.push((name, attribute)),
@@ -102,7 +110,7 @@ pub(crate) fn extension_json(value: &impl Serialize) -> String {
 
 /// The attributes of an event as a message.
 pub(crate) fn attributes(event: &Event) -> Attributes {
-    let attributes = event.message_attributes().into_iter();
+    let attributes = event.delivered_attributes().into_iter();
     let attributes = attributes.map(|it| (it.name.clone(), Attribute::of(it)));
     attributes.collect()
 }
@@ -164,6 +172,21 @@ mod tests {
             (None, None)
         );
         assert_eq!(super::attributes(&event), attributes.into());
+    }
+
+    #[test]
+    fn a_trace_crosses_in_both_directions() {
+        let parent = "00-0b83fe3cd4a1840fa18b7af478905105-5d6daac7ec69e954-01";
+        let trace = Attributes::from([("traceparent".to_owned(), Attribute::text(parent))]);
+        let message = sent("x", trace.clone());
+        assert_eq!(message.attribute("traceparent").as_deref(), Some(parent));
+        assert_eq!(super::attributes(&message), trace);
+
+        let mut native = sent("x", Attributes::new());
+        let extension = ("traceparent".to_owned(), Extension::Text(parent.to_owned()));
+        native.extensions.push(extension);
+        assert_eq!(super::attributes(&native), trace);
+        assert_eq!(native.message_attributes(), []);
     }
 
     #[test]

@@ -40,6 +40,9 @@ pub const SQS_ID: &str = "awsmessageid";
 /// The extension with the `DeadLetterQueueSourceArn` of such a message.
 pub const SQS_SOURCE: &str = "awsdeadlettersource";
 
+/// The W3C Trace Context, which has these names as extensions and as message attributes.
+pub const TRACE: [&str; 2] = ["traceparent", "tracestate"];
+
 /// Prefix of the message attributes that hold attributes of a CloudEvent.
 const CLOUD_EVENT: &str = "ce_";
 
@@ -188,6 +191,22 @@ impl Event {
         }
         if ![MESSAGE, NOTIFICATION].contains(&self.kind.as_str()) {
             attributes.extend(self.told());
+        }
+        attributes
+    }
+
+    /// The message attributes that a consumer gets, which include the trace. Filters do not see
+    /// it, because tracing a producer must not change where its events go.
+    #[must_use]
+    pub fn delivered_attributes(&self) -> Vec<MessageAttribute> {
+        let mut attributes = self.message_attributes();
+        if !attributes
+            .iter()
+            .any(|it| TRACE.contains(&it.name.as_str()))
+        {
+            let extensions = self.extensions.iter();
+            let trace = extensions.filter(|(name, _)| TRACE.contains(&name.as_str()));
+            attributes.extend(trace.map(of_extension));
         }
         attributes
     }

@@ -208,7 +208,7 @@ impl Notification {
 
     fn wrapped(&self, event: &Event, text: &str, accepted_at: Timestamp) -> Event {
         let is_signed = self.signing_cert_url.is_some();
-        let attributes = event.message_attributes().into_iter().map(|attribute| {
+        let attributes = event.delivered_attributes().into_iter().map(|attribute| {
             let typed = Typed {
                 r#type: attribute.kind,
                 value: attribute.value,
