@@ -7,6 +7,9 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
+/// The claims whose text is a list with spaces between its items (RFC 9068).
+const SCOPE_CLAIMS: [&str; 4] = ["scope", "scp", "/scope", "/scp"];
+
 /// Gives policies to whoever has a claim with one of some values.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,6 +50,10 @@ impl ClaimRule {
             _ => false,
         };
         match found {
+            // A rule may also name the whole text, as it had to in 0.3.0.
+            Some(Value::String(text)) if SCOPE_CLAIMS.contains(&self.claim.as_str()) => {
+                matches(text) || text.split_ascii_whitespace().any(matches)
+            }
             Some(Value::Array(values)) => values.iter().any(is_wanted),
             Some(value) => is_wanted(value),
             None => false,
@@ -89,7 +96,8 @@ mod tests {
             {"claim": "repository", "values": ["acme/*"], "policies": ["publisher"]},
             {"claim": "groups", "values": ["dev", "ops"], "policies": ["viewer", "publisher"]},
             {"claim": "/realm_access/roles", "values": ["admin"], "policies": ["administrator"]},
-            {"claim": "https://x/role", "values": ["a"], "policies": ["consumer"]}
+            {"claim": "https://x/role", "values": ["a"], "policies": ["consumer"]},
+            {"claim": "scope", "values": ["events:write", "a b"], "policies": ["publisher"]}
         ]))
         .unwrap();
         let given = |claims: Value| {
@@ -99,11 +107,15 @@ mod tests {
         };
         assert_eq!(given(json!({"repository": "acme/shop"})), "publisher");
         assert_eq!(given(json!({"groups": ["x", "ops"]})), "publisher viewer");
+        for scope in ["events:write", "events:read events:write", "a b"] {
+            assert_eq!(given(json!({ "scope": scope })), "publisher");
+        }
         let nested = json!({"realm_access": {"roles": ["admin"]}, "https://x/role": "a"});
         assert_eq!(given(nested), "administrator consumer");
         for nothing in [
             json!({}),
             json!({"repository": "acme"}),
+            json!({"scope": "events:read events:write-test", "groups": "x dev"}),
             json!({"repository": {"acme/x": true}, "groups": [["dev"], 1, null]}),
             json!({"realm_access": "admin", "roles": ["admin"]}),
         ] {
