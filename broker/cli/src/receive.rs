@@ -1,11 +1,11 @@
 //! `millrace receive`.
 
-use std::time::Duration;
+mod follow;
 
 use anyhow::Result;
 use clap::Args;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::client::{Client, Endpoint};
 use crate::output::{self, Output, Verbatim};
@@ -64,7 +64,7 @@ struct Message {
 pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     let (mut client, out) = args.client.open()?;
     if args.follow {
-        return follow(&mut client, out, &args).await;
+        return follow::run(&mut client, out, &args).await;
     }
     let body = Fields::default()
         .with("max", args.max)
@@ -115,89 +115,6 @@ async fn why_empty(client: &mut Client, name: &str) -> String {
     } else {
         format!("no event is ready in {name}; --wait 20 waits for one")
     }
-}
-
-/// Pause before a broker that went away is asked again.
-const TRY_AGAIN_AFTER: Duration = Duration::from_secs(1);
-
-/// Receives until the user stops it, also while the broker is away for some time.
-async fn follow(client: &mut Client, out: Output, args: &ReceiveArgs) -> Result<()> {
-    failure::note(&format!(
-        "--follow acknowledges each event that it prints, which deletes it from the queue. To \
-         view events without deleting them: `{}`",
-        client.hints.command("queue peek", &[&args.queue])
-    ));
-    let (mut has_worked, mut is_away) = (false, false);
-    let mut printed = Vec::new();
-    loop {
-        match print_next(client, out, args, &mut printed).await {
-            Ok(()) => (has_worked, is_away) = (true, false),
-            Err(error) if has_worked && failure::may_pass(&error) => {
-                if !is_away {
-                    failure::note(&format!("{error:#}. Retrying"));
-                }
-                is_away = true;
-                tokio::time::sleep(TRY_AGAIN_AFTER).await;
-            }
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-/// Acknowledges the events of `printed`, waits for the next ones, and prints those.
-async fn print_next(
-    client: &mut Client,
-    out: Output,
-    args: &ReceiveArgs,
-    printed: &mut Vec<String>,
-) -> Result<()> {
-    // Never sent twice: after a failure the receipts may be used up.
-    let receipts = std::mem::take(printed);
-    let endpoint = Endpoint::of(["v1", "queues", &args.queue]).then("receive");
-    let body = Fields::default()
-        .with("max", Some(args.max.unwrap_or(100)))
-        .with("max_per_key", args.max_per_key)
-        .with("wait_seconds", Some(20))
-        .with("visibility_seconds", args.visibility)
-        .with("ack", Some(&receipts).filter(|it| !it.is_empty()));
-    let response = match client.post_json(endpoint, &body).await {
-        // An older broker.
-        Err(error) if failure::is(&error, "unknown_field") && !receipts.is_empty() => {
-            return settle::check(
-                &settle::post(client, &args.queue, "ack", &receipts, Fields::default()).await?,
-            );
-        }
-        response => response?.verbatim()?,
-    };
-    let report = response.member("acked").zip(response.member("failed"));
-    let report =
-        report.map(|(acked, failed)| json!({ "acked": acked.view(), "failed": failed.view() }));
-    for json in &response.into_items("messages") {
-        let message: Message = decode(&json.view())?;
-        out.line(json, || line(&message))?;
-        printed.push(message.receipt);
-    }
-    let checked = report.as_ref().map_or(Ok(()), settle::check);
-    if checked.is_err() && !printed.is_empty() {
-        // The command ends, so no receive will carry these.
-        settle::post(client, &args.queue, "ack", printed, Fields::default()).await?;
-    }
-    checked
-}
-
-/// A message in a line for people.
-fn line(message: &Message) -> String {
-    let event = &message.event;
-    let text = |value: &Value| {
-        value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned)
-    };
-    let data = event.get("data").or_else(|| event.get("data_base64"));
-    let sequence = message.sequence.into();
-    let parts = [&sequence, &event["type"], &event["id"]];
-    let parts = parts.into_iter().chain(data).map(text);
-    parts.collect::<Vec<_>>().join("  ")
 }
 
 /// The id would leave no room for the data on a terminal of 80 columns.

@@ -2,6 +2,7 @@
 
 mod waiting;
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -195,4 +196,41 @@ fn a_stream_counts_its_messages_over_all_partitions() {
         assert_eq!(counter(&client, "q", "ready"), left);
         settle(&client, "q", "ack", &[message], json!({})).expect(200);
     }
+}
+
+#[test]
+fn a_command_keeps_its_leases_while_its_reader_is_blocked() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue_with(&client, "q", &json!({"visibility_seconds": 600}));
+    // More than a pipe holds.
+    for _ in 0..20 {
+        send(&client, "q", &json!("x".repeat(20_000)));
+    }
+    let follow = cli("receive q --follow --output json");
+    let mut command = follow.server(broker.url()).spawn();
+    let lease_end = || {
+        let page = client.get("/v1/queues/q/messages?limit=1").with(200).json();
+        let message = &page["items"][0];
+        (message["state"] == "leased").then(|| message["visible_at"].to_string())
+    };
+    let mut ends = BTreeSet::new();
+    eventually("an extend", Duration::from_secs(60), || {
+        ends.extend(lease_end());
+        ends.len() > 1
+    });
+    let lines = BufReader::new(command.stdout.take().expect("piped")).lines();
+    let mut messages = lines.map(|it| serde_json::from_str::<Value>(&it.unwrap()).unwrap());
+    for (sequence, message) in (1..=20).zip(&mut messages) {
+        assert_eq!(
+            [&message["sequence"], &message["receive_count"]],
+            [sequence, 1]
+        );
+    }
+    eventually("all are acked", Duration::from_secs(25), || {
+        counter(&client, "q", "leased") == 0
+    });
+    command.kill().expect("it ran");
+    command.wait().expect("it ends");
+    assert_eq!(messages.count(), 0);
 }
