@@ -211,8 +211,9 @@ impl Messaging<'_> {
                         .await?
                 }
             };
-            let mut visit = |kept, event| {
-                stop_if(matcher.matches(&event) && found.add(kept, &event).is_break())
+            let mut visit = |kept: KeptEvent, event| {
+                let is_in_time = matcher.times.contains(&kept.accepted_at);
+                stop_if(is_in_time && matcher.matches(&event) && found.add(kept, &event).is_break())
             };
             let progress = this.scan_topic(&topic, from, &mut visit).await?;
             Ok((
