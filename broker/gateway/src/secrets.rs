@@ -1,5 +1,6 @@
 //! Checks and encrypts the credentials of a push, link or incoming webhook before they are stored.
 
+use millrace_model::catalog::Topic;
 use millrace_model::config::link::Remote;
 use millrace_model::config::push::Headers;
 use millrace_model::config::push::Secret;
@@ -43,6 +44,7 @@ pub fn prepare_remote(service: &Service, remote: &mut Remote) -> Result<(), Serv
 /// The problems of the webhook, whose secrets cannot be checked once they are encrypted.
 pub fn prepare_webhook(
     service: &Service,
+    present: Option<&Topic>,
     webhook: &mut IncomingWebhook,
 ) -> Result<(), ServiceError> {
     let mut secrets = webhook.secrets.iter().flatten();
@@ -54,10 +56,45 @@ pub fn prepare_webhook(
     if !problems.is_empty() {
         return Err(ServiceError::Problems(problems));
     }
+    check_placeholders(service, present, webhook)?;
     if let Some(key) = service.auth().sealing_keys().first() {
         webhook.seal(key, seal);
     }
     Ok(())
+}
+
+/// Refuses a secret that anyone can guess. One that the topic has already stays valid.
+fn check_placeholders(
+    service: &Service,
+    present: Option<&Topic>,
+    webhook: &IncomingWebhook,
+) -> Result<(), ServiceError> {
+    let present = present.and_then(|it| it.settings.config.webhook.as_deref());
+    let stored = present.map_or_else(Vec::new, |it| webhook_keys(service, it));
+    let is_new_placeholder = |secret: &WebhookSecret| {
+        matches!(secret, WebhookSecret::Plain(text)
+            if is_placeholder(text) && !stored.iter().any(|it| it == text.as_bytes()))
+    };
+    let mut secrets = webhook.secrets.iter().flatten();
+    let Some(at) = secrets.position(is_new_placeholder) else {
+        return Ok(());
+    };
+    let detail = "this is a comment or a placeholder, which anyone could guess: give the secret \
+                  itself, since variables are not expanded";
+    let pointer = format!("{SECRETS}/{at}");
+    Err(ServiceError::problem(&pointer, "invalid_value", detail))
+}
+
+/// What templates, shells and `jq -r` leave where a value is missing.
+fn is_placeholder(text: &str) -> bool {
+    let text = text.trim_matches(['"', '\'']);
+    let is_variable = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let brackets = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">")];
+    let mut brackets = brackets.into_iter();
+    brackets.any(|(start, end)| text.starts_with(start) && text.ends_with(end))
+        || text.strip_prefix('$').is_some_and(is_variable)
+        || text.starts_with("# ")
+        || ["", "null", "undefined", "None"].contains(&text)
 }
 
 /// The keys of a webhook's secrets that this node can read.

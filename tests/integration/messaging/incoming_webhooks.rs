@@ -1,11 +1,11 @@
 //! Topics that accept signed webhooks. `tests/compat/senders` uses the senders' own libraries.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256, HMAC_SHA512, Key};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Answer, Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{TOKEN, file_of_tokens, get, guarded, refused, said, topic};
@@ -212,6 +212,12 @@ fn a_wrong_setting_is_refused_at_its_place() {
         (github(json!([])), "secrets"),
         (github(json!(["a", "b", "c"])), "secrets"),
         (github(json!(["a", ""])), "secrets/1"),
+        (github(json!(["a", "${GITHUB_SECRET}"])), "secrets/1"),
+        (github(json!(["$GITHUB_SECRET"])), "secrets/0"),
+        (github(json!(["{{ .secret }}"])), "secrets/0"),
+        (github(json!(["# the secret"])), "secrets/0"),
+        (github(json!(["null"])), "secrets/0"),
+        (github(json!(["<your-secret>"])), "secrets/0"),
         (github(json!([{"sealed": "AAAA", "key": ""}])), "secrets"),
         (json!({"scheme": "standard", "secrets": ["!"]}), "secrets/0"),
         (json!({"scheme": "github", "hmac": {"header": "h"}}), "hmac"),
@@ -223,4 +229,74 @@ fn a_wrong_setting_is_refused_at_its_place() {
         let problem = open(&broker.client(), &webhook).json();
         assert_eq!(problem["pointer"], format!("/webhook/{place}"), "{problem}");
     }
+}
+
+#[test]
+fn a_default_id_needs_the_secret_and_outlasts_its_rotation() {
+    let ids = ["first secret", "second secret"].map(|secret| {
+        let broker = Broker::start();
+        let client = broker.client();
+        let signer = [secret, "newer", "newer"];
+        let secrets = [
+            json!([secret]),
+            json!(["newer", secret]),
+            json!([secret, "newer"]),
+        ];
+        for (secrets, signer) in secrets.iter().zip(signer) {
+            let webhook = json!({"scheme": "hmac", "secrets": secrets, "hmac": {"header": "sig"}});
+            assert!(open(&client, &webhook).status < 300);
+            deliver(&client, "t", &[("sig", &hex(signer, "{}"))], "{}").expect(200);
+        }
+        let events = stored(&client);
+        assert_eq!(events.as_array().unwrap().len(), 1, "{events}");
+        events[0][0].clone()
+    });
+    assert_ne!(ids[0], ids[1]);
+}
+
+#[test]
+fn a_comment_in_the_file_is_no_secret() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let comment = "# GitHub webhook secret";
+    let create = broker.cli("topic create t --webhook github --webhook-secret-file /dev/stdin");
+    create
+        .input(format!("{comment}\n{SECRET}\n").as_bytes())
+        .ok();
+    from_github(&client, "t", comment, "1", "{}").refused(401, "invalid_signature");
+    from_github(&client, "t", SECRET, "1", "{}").expect(200);
+}
+
+#[test]
+fn a_topic_that_refuses_every_delivery_is_reported_until_it_accepts_one() {
+    let broker = Broker::start();
+    let client = broker.client();
+    open(&client, &json!({"scheme": "github", "secrets": [SECRET]})).expect(201);
+    for topic in ["t", "t", "missing"] {
+        from_github(&client, topic, "old", "1", "{}").refused(401, "invalid_signature");
+    }
+    from_github(&client, "t", SECRET, "", "{}").refused(400, "missing_field");
+    let metrics = client.get("/metrics").text();
+    let lines = metrics.lines();
+    let mut lines = Vec::from_iter(lines.filter(|it| it.starts_with("millrace_webhooks_refused")));
+    lines.sort_unstable();
+    let expected = [
+        r#"millrace_webhooks_refused_total{topic="t",code="invalid_signature"} 2"#,
+        r#"millrace_webhooks_refused_total{topic="t",code="missing_field"} 1"#,
+    ];
+    assert_eq!(lines, expected);
+    let is_reported = || {
+        get(&client, "diagnosis")
+            .to_string()
+            .contains("webhook_refused")
+    };
+    eventually(
+        "the topic is reported",
+        Duration::from_secs(60),
+        is_reported,
+    );
+    from_github(&client, "t", SECRET, "1", "{}").expect(200);
+    eventually("the report ends", Duration::from_secs(60), || {
+        !is_reported()
+    });
 }

@@ -37,6 +37,11 @@ fn used(client: &Client) {
     assert_eq!(receive(client, "q", 1).len(), 1);
     assert_eq!(counter(client, "q", "leased"), 1);
     client.get("/v1/queues/none").expect(404);
+    let hook = json!({"webhook": {"scheme": "github"}});
+    client.put("/v1/topics/hook", &hook).expect(201);
+    client
+        .post("/v1/topics/hook/webhook", &json!({}))
+        .expect(401);
     let batch = [("content-type", BATCH)];
     client
         .send("POST", "/v1/topics/t/messages", &batch, b"[17]")

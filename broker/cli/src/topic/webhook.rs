@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::choice::JsonArg;
-use crate::failure::Usage;
+use crate::failure::{self, Usage};
 use crate::resource::Fields;
 
 #[derive(Debug, Args)]
@@ -65,15 +65,45 @@ impl WebhookOptions {
     }
 }
 
-/// One secret for each line. A secret can have spaces inside.
+/// A shorter secret can be found by trying.
+const SECRET_BYTES_MIN: usize = 12;
+
+/// One secret for each line, without comments. A secret can have spaces inside.
 fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
     let wrong = |why: String| Usage::new(format!("--webhook-secret-file: {why}"));
     let text = millrace_trust::text::read(file).map_err(|error| wrong(error.to_string()))?;
     let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
-    let secrets: Vec<_> = lines.map(str::to_owned).collect();
+    let (marked, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with('#'));
+    // A random secret can start with `#` too.
+    let unspaced = marked.iter().filter(|it| it.len() > 1 && !it.contains(' '));
+    if secrets.is_empty() {
+        secrets.extend(unspaced.filter(|it| it.len() >= SECRET_BYTES_MIN));
+    } else if unspaced.count() > 0 {
+        failure::note("--webhook-secret-file: lines that start with `#` are comments");
+    }
     if secrets.is_empty() {
         let advice = "`--unset webhook` closes the webhook";
         return Err(wrong(format!("{} is empty; {advice}", file.display())));
     }
-    Ok(secrets)
+    for doubt in secrets.iter().copied().filter_map(doubt) {
+        failure::note(&format!("--webhook-secret-file: {doubt}"));
+    }
+    Ok(secrets.into_iter().map(str::to_owned).collect())
+}
+
+/// Why a line is probably not the secret that the user meant.
+fn doubt(line: &str) -> Option<&'static str> {
+    let is_name = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let assignment = line.trim_start_matches("export ").split_once('=');
+    if assignment.is_some_and(|(name, value)| is_name(name) && value.len() > 1) {
+        Some("a line looks like NAME=value, and the whole line is used as the secret")
+    } else if line.starts_with(['"', '\'']) && line.ends_with(['"', '\'']) {
+        Some("a line is in quotes, and the quotes are used as part of the secret")
+    } else if line.contains(" #") {
+        Some("a comment needs a line of its own, and the whole line is used as the secret")
+    } else if line.len() < SECRET_BYTES_MIN {
+        Some("a secret is short enough to be guessed; `openssl rand -hex 20` makes a safe one")
+    } else {
+        None
+    }
 }

@@ -155,6 +155,9 @@ pub enum Feature {
     /// An entry that keeps failing backs off and lets others pass. An entry records since when it
     /// is ready. A push that runs out of attempts makes a dead letter for its receives.
     FailingMessages,
+    /// A digest of what admission may redact is keyed: a webhook's default id, and the digest of a
+    /// request with an idempotency key.
+    KeyedDigests,
 }
 
 impl Feature {
@@ -163,7 +166,10 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::AbsenceSetting | Self::DroppingLinks | Self::FailingMessages => FormatVersion(5),
+            Self::AbsenceSetting
+            | Self::DroppingLinks
+            | Self::FailingMessages
+            | Self::KeyedDigests => FormatVersion(5),
             // This list is final since release 0.3.0.
             Self::SafeRepairs
             | Self::StrictAbsence

@@ -74,8 +74,8 @@ pub struct WebhookHmac {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp_header: Option<String>,
-    /// The header, or the JSON Pointer into the body, with the event's `id`. Default: a hash of the
-    /// signed text.
+    /// The header, or the JSON Pointer into the body, with the event's `id`. Default: a keyed hash
+    /// of the signed text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub id_from: Option<String>,

@@ -136,6 +136,10 @@ pub enum Cause {
     PublishesRefused,
     /// A topic refuses all deliveries to its webhook, because it has no usable secret.
     WebhookClosed,
+    /// A topic has refused all recent deliveries to its webhook.
+    WebhookRefused,
+    /// A subscription delivers to a topic whose admission does not run for its events.
+    AdmissionBypassed,
     /// A subscription has parked events.
     Parked,
     /// A plugin fails on events that are skipped or rejected.

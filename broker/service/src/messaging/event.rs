@@ -37,6 +37,8 @@ pub struct Refused {
 pub struct Options {
     /// A key under which the request is accepted once, digested with the request.
     pub deduplication: Option<DeduplicationKey>,
+    /// The half of the key's digest that is never stored, if the key is a client's.
+    pub key_secret: Option<[u8; 16]>,
     /// How long the key is remembered, in milliseconds; as long as the topic or queue says when
     /// absent.
     pub window_ms: Option<u64>,

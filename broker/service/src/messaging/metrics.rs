@@ -17,6 +17,7 @@ pub(crate) struct Metrics {
     pub(super) discarded: Counter,
     dropped: Counter,
     refused: Family<[(&'static str, String); 1], Counter>,
+    webhooks_refused: Family<[(&'static str, String); 2], Counter>,
     pub(super) warned: Counter,
     sent: Counter,
     pub(super) received: Counter,
@@ -80,28 +81,23 @@ impl Metrics {
                 "schedule_events_given_up",
                 "Scheduled events that could not be published",
             ),
-            refused: {
-                let refused = Family::default();
-                let about = "Events refused to publishers, by error code";
-                registry.register("millrace_events_refused", about, refused.clone());
-                refused
-            },
+            refused: family(
+                registry,
+                "millrace_events_refused",
+                "Events refused to publishers, by error code",
+            ),
+            webhooks_refused: family(
+                registry,
+                "millrace_webhooks_refused",
+                "Incoming webhook deliveries refused before their publish, by topic and error code",
+            ),
             streams: {
                 let streams = Gauge::default();
                 let about = "Open message streams";
                 registry.register("millrace_streams", about, streams.clone());
                 streams
             },
-            alarms_firing: {
-                let firing = Family::<_, Gauge>::default();
-                for (_, word) in Severity::ALL {
-                    drop(firing.get_or_create(&[("severity", word)]));
-                }
-                let about = "Objects for which alarms of the default account are firing, reported \
-                             by the catalog leader";
-                registry.register("millrace_alarms_firing", about, firing.clone());
-                firing
-            },
+            alarms_firing: alarms_firing(registry),
         }
     }
 
@@ -144,6 +140,12 @@ impl Metrics {
         refused.inc_by(events);
     }
 
+    /// Counts a refused delivery, and returns how many this topic has had with this code.
+    pub(crate) fn webhook_refused(&self, topic: &str, code: &str) -> u64 {
+        let labels = [("topic", topic.to_owned()), ("code", code.to_owned())];
+        self.webhooks_refused.get_or_create(&labels).inc() + 1
+    }
+
     /// Counts what came of a send.
     pub(crate) fn sent(&self, results: &[EventResult]) {
         let accepted = results.iter().filter(|event| event.result.is_ok());
@@ -159,4 +161,25 @@ impl Metrics {
         };
         counter.inc();
     }
+}
+
+fn family<const LABELS: usize>(
+    registry: &mut Registry,
+    name: &str,
+    about: &str,
+) -> Family<[(&'static str, String); LABELS], Counter> {
+    let family = Family::default();
+    registry.register(name, about, family.clone());
+    family
+}
+
+fn alarms_firing(registry: &mut Registry) -> Family<[(&'static str, &'static str); 1], Gauge> {
+    let firing = Family::<_, Gauge>::default();
+    for (_, word) in Severity::ALL {
+        drop(firing.get_or_create(&[("severity", word)]));
+    }
+    let about = "Objects for which alarms of the default account are firing, reported by the \
+                 catalog leader";
+    registry.register("millrace_alarms_firing", about, firing.clone());
+    firing
 }

@@ -2,6 +2,7 @@
 
 mod admit;
 mod commit;
+mod mask;
 mod redact;
 mod repeat;
 mod rules;
@@ -203,28 +204,41 @@ impl Messaging<'_> {
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
-        let key = how.0.deduplication;
+        let (given, origin) = how;
+        let options = self.with_masked_digest(topic, given);
+        let key = options.deduplication;
         let id = |event: &Result<Incoming, Refused>| match event {
             Ok(incoming) => Some(incoming.event.id.clone()),
             Err(refused) => refused.id.clone(),
         };
         let ids: Vec<_> = events.iter().filter(|_| key.is_some()).map(id).collect();
-        if let Some(key) = key
-            && (self.state.recent_keys.insert(key) || self.needs_early_lookup(topic))
-            && let Some(results) = Box::pin(self.earlier_publish(topic, key)).await?
-        {
-            return Published::new(Request::of_ids(ids), results);
-        }
-        match (
-            self.publish_anew(topic, events, how, explain, permit).await,
-            key,
-        ) {
-            (Err(error), Some(key)) if may_hide_repeat(&error) => {
-                let results = Box::pin(self.publish_before_refusal(topic, key)).await?;
-                Published::new(Request::of_ids(ids), results.ok_or(error)?)
+        let early =
+            key.filter(|key| self.state.recent_keys.insert(*key) || self.needs_early_lookup(topic));
+        let earlier = match early {
+            Some(key) => Box::pin(self.earlier_publish(topic, key)).await.transpose(),
+            None => None,
+        };
+        let earlier = if let Some(earlier) = earlier {
+            earlier
+        } else {
+            let published = self.publish_anew(topic, events, (options, origin), explain, permit);
+            match (published.await, key) {
+                (Err(error), _) if mask::is_key_reused(&error) => Err(error),
+                (Err(error), Some(key)) if may_hide_repeat(&error) => {
+                    let results = Box::pin(self.publish_before_refusal(topic, key)).await;
+                    results.and_then(|it| it.ok_or(error))
+                }
+                (published, _) => return published,
             }
-            (published, _) => published,
-        }
+        };
+        let results = match earlier {
+            Err(error) if mask::is_key_reused(&error) => {
+                let results = Box::pin(self.earlier_with_other_mask(topic, given)).await?;
+                results.ok_or(error)?
+            }
+            earlier => earlier?,
+        };
+        Published::new(Request::of_ids(ids), results)
     }
 
     async fn publish_anew(
@@ -274,6 +288,18 @@ impl Messaging<'_> {
             .refund(limited, ordered::unattempted(options, &results));
         self.state.metrics.published(&results);
         Published::new(request, results)
+    }
+
+    /// The response to an earlier request with this key and one event, if there was one.
+    pub(super) async fn earlier_single(
+        self,
+        topic: &Topic,
+        key: DeduplicationKey,
+        id: &str,
+    ) -> Result<Option<Published>, ServiceError> {
+        let request = || Request::of_ids(vec![Some(id.to_owned())]);
+        let results = self.earlier_publish(topic, key).await?;
+        results.map(|it| Published::new(request(), it)).transpose()
     }
 
     /// Counts the events that were tried and refused.

@@ -24,7 +24,8 @@ impl Messaging<'_> {
     }
 
     /// Publishes a verified delivery, unless the topic's window has one with its id. The bodies are
-    /// not compared, since senders update counters in a redelivery.
+    /// not compared, since senders update counters in a redelivery. `other_ids` are those that an
+    /// earlier attempt may have got, such as before a rotation of the secrets.
     ///
     /// # Errors
     /// As [`Self::publish`].
@@ -32,13 +33,37 @@ impl Messaging<'_> {
         self,
         topic: &Arc<Topic>,
         delivery: Incoming,
+        other_ids: &[String],
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
+        for id in other_ids {
+            let key = key_of("webhook", id.as_bytes());
+            if let Some(earlier) = Box::pin(self.earlier_single(topic, key, id)).await? {
+                return Ok(earlier);
+            }
+        }
         let options = Options {
             deduplication: Some(key_of("webhook", delivery.event.id.as_bytes())),
             ..Options::default()
         };
         self.publish(topic, vec![Ok(delivery)], options, false, permit)
             .await
+    }
+
+    /// Counts a delivery that was refused before it could be published, if the topic has a webhook.
+    pub fn note_webhook_refused(self, name: &str, code: &str) {
+        let catalog = self.context.log().catalog();
+        let topic = catalog.topics.get(name).map(|it| &it.topic);
+        let Some(topic) = topic.filter(|it| it.settings.config.webhook.is_some()) else {
+            return;
+        };
+        self.context.router().note_refused(topic.id, 1);
+        self.state.metrics.refused(code, 1);
+        let name = topic.name.full(self.context.account());
+        let count = self.state.metrics.webhook_refused(name.as_str(), code);
+        // Anyone can send deliveries, so the lines become rarer.
+        if count.is_power_of_two() {
+            tracing::warn!(topic = %name, code, count, "a webhook delivery was refused");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Diagnoses why a queue grows or is stuck: collects the facts for the rules in `findings`.
 //! `attention` ranks these findings, and those of all other resources, for a whole account.
 
+mod admission;
 mod alarms;
 mod attention;
 mod cluster;
@@ -14,6 +15,7 @@ mod subscriptions;
 mod tests;
 mod throughput;
 mod topics;
+mod webhooks;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,6 +49,9 @@ const CURSOR_WAIT: Duration = Duration::from_secs(2);
 
 /// Most queues that a finding names as the sources of dead letters.
 const SOURCES_MAX: usize = 20;
+
+/// How many of a queue's first messages are examined, since some may not be due yet.
+const FIRST_MESSAGES_MAX: u32 = 20;
 
 /// What leads to a queue.
 #[derive(Clone, Copy)]
@@ -249,23 +254,26 @@ impl Observe<'_> {
             )
     }
 
-    /// The receive count of the first message that is not acked.
+    /// The receive count of the first message that was received and not acked.
     async fn receives_of_first(self, queue: &Queue) -> u32 {
+        let config = &queue.settings.config;
+        let backs_off = config.retry_seconds.is_empty() && config.transactions.is_none();
         let query = Query::Peek {
             queue: queue.id,
             states: States {
-                // A message whose push failed is delayed until the next try.
-                delayed: queue.settings.config.push.is_some(),
+                // A failing message is delayed until its next try.
+                delayed: config.push.is_some() || backs_off,
                 ..States::ALL
             },
             after: None,
-            limit: 1,
+            limit: FIRST_MESSAGES_MAX,
         };
         let entries = self.context.read::<Vec<Peeked>>(queue.group, query);
         let Ok(Ok(entries)) = entries.await else {
             return 0;
         };
-        entries.first().map_or(0, |entry| entry.receive_count)
+        let mut receives = entries.iter().map(|it| it.receive_count);
+        receives.find(|it| *it > 0).unwrap_or_default()
     }
 
     /// The first of these queues that the caller may see.

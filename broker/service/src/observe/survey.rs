@@ -175,9 +175,19 @@ impl QueueRow {
 
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
 fn recent<F: Figures>(watch: &dyn Watch, thing: StatsKey, now: u64) -> Option<(F, F)> {
+    within(watch, thing, now, RECENT)
+}
+
+/// The same for any number of seconds, or as many as the history has.
+pub(super) fn within<F: Figures>(
+    watch: &dyn Watch,
+    thing: StatsKey,
+    now: u64,
+    seconds: u64,
+) -> Option<(F, F)> {
     let last = watch.now(thing).filter(|it| !is_blank(it))?;
     let range = Range {
-        from: now.saturating_sub(RECENT),
+        from: now.saturating_sub(seconds),
         until: now,
         step: 10,
     };

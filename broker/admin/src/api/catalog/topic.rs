@@ -61,7 +61,9 @@ impl Endpoint for Topic {
                 auth.authorize(call.principal, Action::Publish, topic)
                     .await?;
             }
-            prepare_webhook(call.service(), webhook)?;
+            let messaging = call.service().messaging();
+            let present = messaging.topic_for_webhook(name.as_str()).await?;
+            prepare_webhook(call.service(), present.as_deref(), webhook)?;
         }
         Ok(config)
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::Topic;
-use millrace_model::{Account, limit};
-use millrace_service::{Incoming, Who};
+use millrace_model::{Account, Event, limit};
+use millrace_service::{Incoming, Service, Who};
 
 use crate::api::messaging::publish::{of_topic, respond};
 use crate::auth::verify;
@@ -21,26 +21,53 @@ use signature::Signed;
 
 const TOO_LARGE: &str = "message_too_large";
 
+/// A delivery that is ready to be published.
+struct Verified {
+    service: Service,
+    topic: Arc<Topic>,
+    event: Event,
+    /// The ids that an earlier attempt of the same delivery may have got.
+    other_ids: Vec<String>,
+}
+
 /// Verifies a delivery, and publishes it.
 pub(crate) async fn accept(mut call: Call) -> Result<Response, Failure> {
-    let body = unverified_body(&mut call).await?;
-    let Some((topic, signed)) = verified(&call, &body).await? else {
+    let verified = read(&mut call).await.inspect_err(|failure| {
+        let messaging = call.service().messaging();
+        messaging.note_webhook_refused(call.param("topic"), failure.code());
+    })?;
+    let published = verified.service.messaging().publish_webhook(
+        &verified.topic,
+        Incoming::new(verified.event),
+        &verified.other_ids,
+        &mut call.permit,
+    );
+    respond(&published.await?, false, of_topic)
+}
+
+async fn read(call: &mut Call) -> Result<Verified, Failure> {
+    let body = unverified_body(call).await?;
+    let Some((topic, signed)) = verified(call, &body).await? else {
         verify::note_guess(&call.gateway, call.exchange.client()).await;
         let detail = "the signature is missing or wrong, or the topic accepts no webhooks";
         return Err(Failure::new("invalid_signature", detail));
     };
     signed.check_age(call.service().context().clock().now())?;
     verify::recognize(call.exchange.client(), Who::Nobody);
+
     let service = call
         .service()
         .for_webhook(&call.exchange.client().connection)?;
     call.permit = service.context().admit(service.context().account())?;
     call.unread.refill(body);
     let body = call.read_body(limit::EVENT_BYTES_MAX, TOO_LARGE).await?;
-    let delivery = Incoming::new(event::read(&call, &topic, &signed, &body)?);
-    let messaging = service.messaging();
-    let published = messaging.publish_webhook(&topic, delivery, &mut call.permit);
-    respond(&published.await?, false, of_topic)
+    let (event, other_ids) = event::read(call, &topic, &signed, &body)?;
+    Ok(Verified {
+        service,
+        topic,
+        event,
+        other_ids,
+    })
 }
 
 /// The exact bytes of the body. They are read for any topic, so that no response reveals which

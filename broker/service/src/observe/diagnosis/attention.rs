@@ -79,6 +79,7 @@ impl Observe<'_> {
         for (found, left) in <[Examined; 3]>::from(parts).into_iter().chain([
             self.examine_topics(scope),
             self.examine_webhooks(scope),
+            self.examine_admissions(scope),
             self.examine_filters(scope),
         ]) {
             findings.extend(found);

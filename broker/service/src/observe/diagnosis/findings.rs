@@ -240,7 +240,7 @@ impl Facts<'_> {
         if !self.has_letters || ready == 0 {
             return None;
         }
-        let from = match self.letters_of.join(", ") {
+        let from = match self.letters_of.join(" or ") {
             names if names.is_empty() => names,
             names => format!(" from {names}"),
         };

@@ -1,4 +1,4 @@
-//! The findings for topics that refuse most publishes, or all webhooks.
+//! The findings for topics that refuse most publishes.
 
 use std::cmp::Reverse;
 
@@ -28,6 +28,9 @@ impl Observe<'_> {
             .filter(|it| it.refused >= it.recent.max(REFUSED_MIN));
         let refusing =
             refusing.filter_map(|row| Some((row, scope.catalog.topics.get(row.name.as_ref()?)?)));
+        // The findings for webhooks say more.
+        let refusing = refusing
+            .filter(|(row, route)| row.recent > 0 || route.topic.settings.config.webhook.is_none());
         let mut refusing = Vec::from_iter(refusing.filter(|(_, route)| {
             self.auth()
                 .may_get(scope.principal, Resource::Topic(route.topic.name.as_str()))
@@ -55,35 +58,13 @@ impl Observe<'_> {
         (found.collect(), refusing.len().saturating_sub(EXAMINED_MAX))
     }
 
-    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> Examined {
-        let (auth, keys) = (self.auth(), self.auth().sealing_keys());
-        let topics = scope.catalog.topics.values().map(|it| &it.topic);
-        let mut closed = topics.filter(|topic| {
-            let webhook = topic.settings.config.webhook.as_ref();
-            webhook.is_some_and(|it| it.usable_secrets(&keys) == 0)
-                && auth.may_get(scope.principal, Resource::Topic(topic.name.as_str()))
-        });
-        let found = closed.by_ref().take(EXAMINED_MAX).map(|topic| {
-            let name = &topic.name;
-            let text = format!("topic {name} refuses all webhooks: it has no usable secret");
-            let fix = format!("Run `millrace topic update {name} --webhook-secret-file FILE`.");
-            let found = finding(
-                Cause::WebhookClosed,
-                Severity::Bad,
-                text,
-                Evidence::default(),
-            );
-            found.with(fix).about(Object::Topic, name.as_str())
-        });
-        (found.collect(), closed.count())
-    }
-
     /// The settings by which a topic can refuse events.
     fn refusing_settings(self, scope: Scope<'_>, route: &TopicRoute) -> Vec<String> {
         let (topic, config) = (route.topic.name.as_str(), &route.topic.settings.config);
         let own = [
             (config.admission.is_some(), "admission"),
             (config.schema.is_some(), "schema"),
+            (config.webhook.is_some(), "webhook"),
         ];
         let own = own
             .into_iter()

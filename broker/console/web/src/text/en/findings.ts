@@ -67,6 +67,14 @@ export const findings: Record<Cause, Words> = {
     why: `${some(it.messages ?? 0, 'event')} within ${age(it)}.${names(it) && ` Check ${names(it).replaceAll('`', '')}.`}`,
   }),
   webhook_closed: () => ({ title: 'Webhooks are refused', why: 'The topic has no usable secret.' }),
+  webhook_refused: (it) => ({
+    title: 'Webhooks are refused',
+    why: `${some(it.messages ?? 0, 'request')} within ${age(it)}, and none was accepted. Check the secret.`,
+  }),
+  admission_bypassed: (it) => ({
+    title: 'Events skip an admission',
+    why: `They keep what the admission of ${names(it)} would remove.`,
+  }),
   parked: (it) => ({
     title: `${some(it.messages ?? 0, 'event')} parked${it.cause ? `: ${it.cause}` : ''}`,
     why: 'Fix the cause, then redrive them.',

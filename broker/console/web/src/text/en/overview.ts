@@ -38,7 +38,7 @@ export const overview = {
   allAccounts: 'all accounts',
   whenNotified: (value: string) => `${value} at the last notification`,
   pausedWhy: 'The subscription is paused and parks every matching event.',
-  parkedWhy: 'A plugin failed on these events. Fix it, then redrive them.',
+  parkedWhy: 'These events were not delivered. See why in the list, then redrive them.',
 }
 
 export const example = {

@@ -57,6 +57,14 @@ export const findings: Record<Cause, Words> = {
     why: `最近拒绝了 ${count(it)} 个事件。${names(it) && `请检查 ${names(it).replaceAll('`', '')}。`}`,
   }),
   webhook_closed: () => ({ title: 'Webhook 被拒绝', why: '主题没有可用的密钥。' }),
+  webhook_refused: (it) => ({
+    title: 'Webhook 被拒绝',
+    why: `最近拒绝了 ${count(it)} 个请求，且没有接受任何请求。请检查密钥。`,
+  }),
+  admission_bypassed: (it) => ({
+    title: '事件绕过了准入',
+    why: `${names(it)} 的准入本应删除的内容仍保留在事件中。`,
+  }),
   parked: (it) => ({
     title: `搁置了 ${count(it)} 个事件${it.cause ? `：${it.cause}` : ''}`,
     why: '排除原因后再重新投递。',

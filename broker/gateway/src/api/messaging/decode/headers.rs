@@ -27,11 +27,12 @@ impl Instructions {
     /// 400 `invalid_header`.
     pub(super) fn read(call: &Call, place: &str, body: &Bytes) -> Result<Self, Failure> {
         let headers = &call.head.headers;
-        let key = idempotency_key(headers)?;
-        let digested = |key| deduplication(place, key, headers, body);
+        let digested = |key: &str| digest::of([place, "\n", key].concat().as_bytes()).0;
+        let key = idempotency_key(headers)?.map(digested);
         Ok(Self {
             options: Options {
-                deduplication: key.map(digested),
+                deduplication: key.map(|key| deduplication(&key, headers, body)),
+                key_secret: key.map(|key| std::array::from_fn(|at| key[16 + at])),
                 delay_ms: delay_ms(headers)?,
                 ..Options::default()
             },
@@ -57,8 +58,7 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Failure> {
 }
 
 /// Digests of the key, and of the request's `Content-Type`, `ce-` headers and body.
-fn deduplication(place: &str, key: &str, headers: &HeaderMap, body: &Bytes) -> DeduplicationKey {
-    let key = digest::of([place, "\n", key].concat().as_bytes()).0;
+fn deduplication(key: &[u8; 32], headers: &HeaderMap, body: &Bytes) -> DeduplicationKey {
     let mut request = digest::Digester::default();
     let mut parts: Vec<_> = headers
         .iter()

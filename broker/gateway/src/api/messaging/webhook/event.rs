@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
-use millrace_model::base::digest::Digester;
+use millrace_model::base::digest::{self, Digester};
 use millrace_model::catalog::Topic;
-use millrace_model::config::webhook::WebhookScheme;
+use millrace_model::config::webhook::{IncomingWebhook, WebhookScheme};
 use millrace_model::exact::lossless;
-use millrace_model::{Data, Event, limit};
+use millrace_model::{Data, Event, Feature, limit};
 use millrace_service::ServiceError;
 use percent_encoding::percent_decode;
 use serde_json::Value;
@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::signature::{Signed, header, standard_header};
 use crate::api::messaging::decode::plain;
 use crate::http::call::Call;
+use crate::secrets::webhook_keys;
 
 /// The `type` of a delivery that names none.
 const KIND: &str = "millrace.webhook";
@@ -27,7 +28,8 @@ struct Delivery<'d> {
     data: Value,
 }
 
-/// Makes the event of a delivery to a topic that has a webhook.
+/// Makes the event of a delivery to a topic that has a webhook. Also returns the other ids that an
+/// earlier attempt may have got.
 ///
 /// # Errors
 /// `missing_field`, `invalid_data`, or what is wrong with an attribute.
@@ -36,7 +38,7 @@ pub(super) fn read(
     topic: &Topic,
     signed: &Signed,
     body: &Bytes,
-) -> Result<Event, ServiceError> {
+) -> Result<(Event, Vec<String>), ServiceError> {
     let webhook = topic.settings.config.webhook.as_deref();
     let webhook = webhook.expect("the signature was verified with it");
     let (media_type, data) = match webhook.scheme {
@@ -55,6 +57,7 @@ pub(super) fn read(
     };
     event.source = format!("/topics/{}/webhook", topic.name);
     event.kind = KIND.to_owned();
+    let mut other_ids = Vec::new();
     match (webhook.scheme, &webhook.hmac) {
         (WebhookScheme::Github, _) => delivery.name_github(&mut event)?,
         (WebhookScheme::Stripe, _) => {
@@ -74,18 +77,37 @@ pub(super) fn read(
             // A sender's handshake or test may have neither.
             let found = |place: &Option<String>| delivery.attribute(place.as_deref()?);
             event.id = found(id).unwrap_or_else(|| {
-                let mut digest = Digester::default();
-                digest.row(signed.start.as_bytes(), body);
-                digest.finish().to_string()
+                other_ids = default_ids(call, webhook, signed, body);
+                other_ids.remove(0)
             });
             event.kind = found(kind).unwrap_or(event.kind);
         }
     }
     let problems = event.problems();
     match problems.is_empty() {
-        true => Ok(event),
+        true => Ok((event, other_ids)),
         false => Err(ServiceError::Problems(problems)),
     }
+}
+
+/// The id of a delivery that has none, followed by the other forms of that id. It is keyed with
+/// a secret of the webhook, or readers could test a guess of what a plugin has redacted.
+fn default_ids(
+    call: &Call,
+    webhook: &IncomingWebhook,
+    signed: &Signed,
+    body: &[u8],
+) -> Vec<String> {
+    let mut plain = Digester::default();
+    plain.row(signed.start.as_bytes(), body);
+    let plain = plain.finish();
+    let mut ids = Vec::new();
+    if call.service().context().format().has(Feature::KeyedDigests) {
+        let keys = webhook_keys(call.service(), webhook).into_iter();
+        ids.extend(keys.map(|key| digest::keyed(&digest::of(&key).0, &plain.0).to_string()));
+    }
+    ids.push(plain.to_string());
+    ids
 }
 
 /// The JSON of a GitHub delivery, which by default comes as the only field of a form.

@@ -1,0 +1,67 @@
+//! The findings for topics whose incoming webhook accepts nothing.
+
+use millrace_model::catalog::Topic;
+use millrace_model::observe::board::StatsKey;
+use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::metric::{Object, TopicFigures};
+
+use super::attention::{EXAMINED_MAX, Examined, Scope};
+use super::findings::{Fix, counted, finding};
+use crate::Observe;
+use crate::auth::access::Resource;
+use crate::observe::survey::{RECENT, within};
+
+/// Fewer refusals may be a stranger's probe.
+const REFUSED_MIN: u64 = 3;
+
+/// The periods in which refusals are counted, in seconds. Many senders deliver only a few times an
+/// hour, and a short period shows a busy one soon after its last success.
+const PERIODS: [u64; 3] = [3_600, 600, RECENT];
+
+impl Observe<'_> {
+    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> Examined {
+        let (auth, keys) = (self.auth(), self.auth().sealing_keys());
+        let mut found = scope.catalog.topics.values().filter_map(|route| {
+            let (topic, name) = (&route.topic, route.topic.name.as_str());
+            let webhook = topic.settings.config.webhook.as_ref()?;
+            auth.may_get(scope.principal, Resource::Topic(name))
+                .then_some(())?;
+            let found = match webhook.usable_secrets(&keys) {
+                0 => closed(name),
+                _ => self.refused_deliveries(topic, scope.now)?,
+            };
+            Some(found.about(Object::Topic, name))
+        });
+        (found.by_ref().take(EXAMINED_MAX).collect(), found.count())
+    }
+
+    fn refused_deliveries(self, topic: &Topic, now: u64) -> Option<Finding> {
+        let (watch, key) = (&*self.state.watch, StatsKey::Topic(topic.id));
+        let (seconds, refused) = PERIODS.into_iter().find_map(|seconds| {
+            let (first, last) = within::<TopicFigures>(watch, key, now, seconds)?;
+            let refused = last.arrivals.refused.saturating_sub(first.arrivals.refused);
+            let has_accepted = last.state.published > first.state.published;
+            (refused >= REFUSED_MIN && !has_accepted).then_some((seconds, refused))
+        })?;
+        let (name, minutes) = (&topic.name, seconds / 60);
+        let text = format!(
+            "topic {name} refused {refused} webhook deliveries within {minutes} min, and accepted \
+             none"
+        );
+        let evidence = Evidence {
+            seconds: Some(seconds),
+            ..counted(refused)
+        };
+        let fix = "The nodes' logs and `millrace_webhooks_refused_total` have the error code. For \
+                   `invalid_signature`, compare the secret and the scheme with the sender's.";
+        let found = finding(Cause::WebhookRefused, Severity::Warn, text, evidence);
+        Some(found.with(fix.to_owned()))
+    }
+}
+
+fn closed(name: &str) -> Finding {
+    let text = format!("topic {name} refuses all webhooks: it has no usable secret");
+    let fix = format!("Run `millrace topic update {name} --webhook-secret-file FILE`.");
+    let evidence = Evidence::default();
+    finding(Cause::WebhookClosed, Severity::Bad, text, evidence).with(fix)
+}
