@@ -45,7 +45,7 @@ Examples:
   millrace config apply broker.json --dry-run
 
 Resources that are not in the file are kept, unless --prune is given. Settings that the
-file omits are reset to their defaults, except a queue's `paused`, a link's `drop_oldest`,
+file omits are reset to their defaults, except `paused`, a link's `drop_oldest`,
 and the `absence` of an unchanged filter. A resource is listed as
 `confirm` if it matches the file but has settings that the file omits: it is written
 again, and changes only if those settings are not at their defaults. Upload your own plugins first.")]

@@ -7,12 +7,38 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::choice::Subscription;
-use crate::client::Client;
+use crate::client::{Client, Endpoint};
 use crate::client_args::Group;
 use crate::output::{self, Output};
 use crate::resource::Fields;
 use crate::response::decode;
 use crate::steps::Steps;
+
+/// The broker counts parked events up to this number.
+const COUNTED_MAX: u64 = 1_000;
+
+/// Says how many events stay parked after a resume or a rollback, and how to deliver them. The
+/// command has succeeded by then, so an error only omits the note.
+pub(crate) async fn note_remaining(client: &mut Client, on: &Subscription) {
+    if on.is_admission() {
+        return;
+    }
+    // Only the list has counters. A name sorts before all others that begin with it.
+    let list = Endpoint::of(["v1", "topics", &on.topic, "subscriptions"]);
+    let list = list.query("prefix", Some(&on.name)).query("limit", Some(1));
+    let page = client.get(list.query("usage", Some(true))).await;
+    let count = page.unwrap_or_default()["items"][0]["counters"]["parked"].as_u64();
+    let count = count.unwrap_or_default();
+    if count > 0 {
+        let operand = format!("{}/{}", on.topic, on.name);
+        crate::failure::note(&format!(
+            "{}{} still parked; `{}` delivers parked events",
+            if count < COUNTED_MAX { "" } else { "at least " },
+            output::count(count, "event"),
+            client.hints.command("parked redrive", &[&operand])
+        ));
+    }
+}
 
 /// Which parked events are meant.
 #[derive(Debug, Default, Args, Serialize)]

@@ -1,5 +1,6 @@
 //! The plugins of a version on the command line: `--plugin` and `--jq`, in the order given.
 
+pub(crate) mod bypass;
 pub(crate) mod shorthand;
 
 use clap::error::ErrorKind;
@@ -138,6 +139,11 @@ impl<const PLACE: usize> Stages<PLACE> {
 }
 
 impl AdmissionOptions {
+    /// Whether the options name stages.
+    pub(crate) fn is_given(&self) -> bool {
+        self.stages.is_some()
+    }
+
     /// A topic's new `admission`. A configuration that is not given stays as it is in `present`.
     pub(crate) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
         let current = Vec::from_iter(with_later(present).cloned());

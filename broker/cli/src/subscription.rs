@@ -1,6 +1,7 @@
 //! `millrace subscription …`
 
 mod cursor;
+mod pause;
 #[cfg(test)]
 mod tests;
 
@@ -9,13 +10,15 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::choice::{JsonArg, Pair, labels, topic};
+use crate::choice::{JsonArg, Pair, Subscription, labels, topic};
+use crate::client::Client;
 
 pub(crate) use crate::destination::Destination;
 use crate::destination::{self, destination};
 use crate::failure::{self, Usage};
+use crate::parked;
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
-use crate::stages::PluginOptions;
+use crate::stages::{PluginOptions, bypass};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -42,6 +45,10 @@ pub(crate) enum SubscriptionVerb {
         #[command(flatten)]
         list: ListArgs,
     },
+    /// Stop the deliveries of a subscription; its events are parked, or wait in the topic
+    Pause(Name),
+    /// Resume the deliveries of a paused subscription
+    Resume(Name),
     /// Show the position and lag of a subscription with --run from-events
     Cursor(Name),
     /// Replay retained events through a subscription with --run from-events
@@ -89,7 +96,7 @@ pub(crate) struct SubscriptionConfig {
     /// Deliver events as SNS notifications with this topic ARN
     #[arg(long, value_name = "ARN")]
     notification: Option<String>,
-    /// Pause deliveries until the subscription is updated with --paused false
+    /// Pause deliveries until `subscription resume`, or an update with --paused false
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     paused: Option<bool>,
     /// Label, such as team=billing; repeatable. Labels do not affect behavior
@@ -254,6 +261,20 @@ impl Resource for SubscriptionConfig {
             .with("notification", self.notification(&present["notification"])))
     }
 
+    async fn note(&self, client: &mut Client, topic: Option<&String>, name: &str) {
+        let on = Subscription::new(topic.cloned().unwrap_or_default(), name.to_owned());
+        if self.paused == Some(false) {
+            parked::note_remaining(client, &on).await;
+        }
+        let mut all = self
+            .to
+            .iter()
+            .chain(self.destination.iter().map(|it| &it.1));
+        if self.to_topic.is_some() || all.any(|it| matches!(it, Destination::Topic(_))) {
+            bypass::note(client, &format!("{}/{name}", on.topic)).await;
+        }
+    }
+
     async fn create(&self, subscriptions: &mut Collection, name: &str) -> Result<()> {
         let fields = self.fields(&Value::Null)?;
         let missing = "a destination is required: --to QUEUE, or --destination NAME=QUEUE for a \
@@ -307,6 +328,8 @@ impl Verbs for SubscriptionVerb {
                 list.run(&mut all.client, all.out, endpoint, columns, &empty)
                     .await
             }
+            Self::Pause(name) => pause::set(all, &name, true).await,
+            Self::Resume(name) => pause::set(all, &name, false).await,
             Self::Cursor(name) => cursor::show(&mut all.client, all.out, &name).await,
             Self::Replay(replay) => replay.run(&mut all.client, all.out).await,
         }

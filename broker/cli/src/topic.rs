@@ -9,11 +9,12 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::choice::{JsonArg, Pair, SecondsOrUnlimited, labels};
+use crate::client::Client;
 use crate::failure::Usage;
 use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 use crate::resource_policy::ResourcePolicyVerb;
 use crate::search::SearchArgs;
-use crate::stages::AdmissionOptions;
+use crate::stages::{AdmissionOptions, bypass};
 use webhook::WebhookOptions;
 
 #[derive(Debug, Subcommand)]
@@ -124,6 +125,12 @@ impl Resource for TopicConfig {
             .with("admission", admission)
             .with("webhook", self.webhook.setting(&present["webhook"])?)
             .with("labels", labels(&self.label)))
+    }
+
+    async fn note(&self, client: &mut Client, _: Option<&String>, name: &str) {
+        if self.admission.is_given() {
+            bypass::note(client, name).await;
+        }
     }
 }
 

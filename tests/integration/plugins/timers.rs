@@ -259,7 +259,7 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
     cli("reset t/s");
     wait_for_timers(&client, 0);
     let import = || broker.cli("plugin state import t/s").arg(&file);
-    assert!(import().run().failed().contains("--paused"));
+    assert!(import().run().failed().contains("subscription pause"));
     broker.cli("subscription update t s --paused").ok();
     import().ok();
     assert!(import().run().failed().contains("--reset"));
@@ -284,7 +284,7 @@ fn an_import_without_timers_does_not_overwrite_a_window() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, r#"{"key": "open/a", "value": "x"}"#).expect("written");
     let import = || broker.cli("plugin state import t/s").arg(file.path());
-    assert!(import().run().failed().contains("--paused"));
+    assert!(import().run().failed().contains("subscription pause"));
     publish(&client, &[("a", 1)]);
     wait_for_timers(&client, 1);
     // The error must not advise a pause yet: a paused subscription never empties its state.

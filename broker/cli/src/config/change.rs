@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use super::document::Document;
-use super::listing::{self, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
+use super::listing::{self, PAUSABLE, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
 use crate::client::{Client, Endpoint};
 use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
 use crate::subscription::{BECOMES_STRICT, becomes_strict};
@@ -162,17 +162,19 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
     changes
 }
 
-/// An operator pauses a queue in an incident. A restart with `--apply` must not resume it, so only
-/// a file that names `paused` changes that.
+/// An operator pauses something in an incident. A restart with `--apply` must not resume it, so
+/// only a file that names `paused` changes that.
 fn with_pause(kind: &str, wanted: &Value, present: Option<&Value>) -> Value {
+    let mut wanted = wanted.clone();
+    let is_paused = present.is_some_and(|it| it["paused"] == true || it["push"]["paused"] == true);
+    // A queue keeps its pause when the file adds or removes `push`.
     let place = if wanted["push"].is_object() {
         "/push"
     } else {
         ""
     };
-    let mut wanted = wanted.clone();
-    if kind == "queues"
-        && present.is_some_and(|it| it["paused"] == true)
+    if is_paused
+        && PAUSABLE.contains(&kind)
         && wanted.get("paused").is_none()
         && let Some(fields) = wanted.pointer_mut(place).and_then(Value::as_object_mut)
     {
@@ -192,6 +194,7 @@ fn names_all(wanted: &Value, present: &Value) -> bool {
     let mut fields = present.as_object().into_iter().flatten();
     fields.all(|(name, value)| match wanted.get(name) {
         Some(it) => names_all(it, value),
-        None => KEPT_IF_OMITTED.contains(&name.as_str()),
+        // `with_pause` has added a pause that is in force.
+        None => name == "paused" || KEPT_IF_OMITTED.contains(&name.as_str()),
     })
 }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use serde_json::Value;
 
 use super::document::{DEFAULT_ACCOUNT, Document};
-use super::listing::{self, ACCOUNTS, SUBSCRIPTIONS, Things};
+use super::listing::{self, ACCOUNTS, PAUSABLE, SUBSCRIPTIONS, Things};
 use crate::client::{Client, Endpoint};
 use crate::resource::ReadOnly;
 use crate::trial::{self, Trial};
@@ -51,7 +52,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
                 let previous = client.replace_account(Some(account.clone()));
                 omissions.remove_shipped(client, &prefix).await;
                 client.replace_account(previous);
-                accounts.insert(account.clone(), listing::settings(things, &read_only));
+                accounts.insert(account.clone(), exported(things, &read_only));
             }
             Err(error) if failure::is(&error, "forbidden") => {
                 notes.push(format!("account {account} is not exported: {error}"));
@@ -60,8 +61,24 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
         }
     }
     notes.extend(omissions.notes());
-    let own = listing::settings(own, &read_only);
+    let own = exported(own, &read_only);
     Ok((Document { own, accounts }, notes))
+}
+
+/// The settings without `"paused": false`, with which the file would end every later pause.
+fn exported(shown: Things, read_only: &ReadOnly) -> Things {
+    let mut things = listing::settings(shown, read_only);
+    let pausable = things
+        .iter_mut()
+        .filter(|(kind, _)| PAUSABLE.iter().any(|it| it == *kind));
+    for config in pausable.flat_map(|(_, all)| all.values_mut()) {
+        for place in ["", "/push"] {
+            if let Some(Value::Object(fields)) = config.pointer_mut(place) {
+                fields.retain(|name, value| name != "paused" || *value != false);
+            }
+        }
+    }
+    things
 }
 
 fn omitted_trial(trial: Trial) -> &'static str {

@@ -129,6 +129,9 @@ pub(crate) fn settings(mut things: Things, read_only: &ReadOnly) -> Things {
     things
 }
 
+/// The kinds that have `paused` or `push.paused`.
+pub(super) const PAUSABLE: [&str; 3] = ["queues", SUBSCRIPTIONS, "links"];
+
 /// Whether a response has this default although the stored configuration omits it.
 fn is_shown_default(field: &str, value: &Value) -> bool {
     match field {

@@ -199,7 +199,7 @@ impl DeployArgs {
         });
         self.candidate.add_to(&mut asked)?;
         let endpoint = self.candidate.on.endpoint("deployments");
-        let deployment = client.post(endpoint.clone(), &asked).await?;
+        let deployment = client.post(endpoint, &asked).await?;
         let Status { id, state, .. } = decode(&deployment)?;
         if !self.follow || state != "running" {
             return deployed(out, &deployment);
@@ -207,7 +207,7 @@ impl DeployArgs {
         if !out.is_json() {
             deployed(out, &deployment)?;
         }
-        progress::follow(client, out, endpoint.then(&id.to_string())).await
+        progress::follow(client, out, &self.candidate.on, id).await
     }
 }
 
@@ -225,7 +225,7 @@ impl ProgressArgs {
             return out.line(&json, || status.line());
         }
         // The newest deployment may be another one soon.
-        progress::follow(client, out, self.which.endpoint_of(&status.id.to_string())).await
+        progress::follow(client, out, &self.which.on, status.id).await
     }
 }
 
@@ -234,7 +234,11 @@ impl EndArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output, verb: &str) -> Result<()> {
         let asked = json!({"reason": self.reason});
         let endpoint = self.which.endpoint().then(verb);
-        deployed(out, &client.post(endpoint, &asked).await?)
+        deployed(out, &client.post(endpoint, &asked).await?)?;
+        if verb == "rollback" {
+            crate::parked::note_remaining(client, &self.which.on).await;
+        }
+        Ok(())
     }
 }
 

@@ -4,10 +4,12 @@ use anyhow::Result;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::{Client, Endpoint};
+use crate::choice::Subscription;
+use crate::client::Client;
 use crate::failure::Judged;
 use crate::job::{Progress, Wait, wait_for_job};
 use crate::output::Output;
+use crate::parked;
 use crate::response::{Versions, decode};
 
 #[derive(Deserialize)]
@@ -32,7 +34,13 @@ struct End {
 }
 
 /// Prints a line on every change of a deployment, until it ends.
-pub(super) async fn follow(client: &mut Client, out: Output, endpoint: Endpoint) -> Result<()> {
+pub(super) async fn follow(
+    client: &mut Client,
+    out: Output,
+    on: &Subscription,
+    id: u64,
+) -> Result<()> {
+    let endpoint = on.endpoint("deployments").then(&id.to_string());
     let mut known = Value::Null;
     let poll = async || {
         let json = client.get(endpoint.clone()).await?;
@@ -48,6 +56,7 @@ pub(super) async fn follow(client: &mut Client, out: Output, endpoint: Endpoint)
     if status.state != "rolled_back" {
         return Ok(());
     }
+    parked::note_remaining(client, on).await;
     let reason = status.ended.and_then(|end| end.reason);
     let reason = reason.as_deref().unwrap_or("no reason");
     Err(Judged::new(3, format!("the deployment was rolled back: {reason}")).into())

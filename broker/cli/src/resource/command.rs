@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand
 use serde_json::Value;
 
 use super::{Collection, Fields, Kind, ListArgs, missing};
+use crate::client::Client;
 use crate::failure::Usage;
 use crate::{ClientArgs, choice};
 
@@ -22,6 +23,9 @@ pub(crate) trait Resource: Args {
     fn replaced(&self) -> Vec<&str> {
         Vec::new()
     }
+
+    /// Prints notes after a `create` or an `update`. `topic` is set if the kind belongs to topics.
+    async fn note(&self, _client: &mut Client, _topic: Option<&String>, _name: &str) {}
 
     async fn create(&self, all: &mut Collection, name: &str) -> Result<()> {
         all.create(name, self.fields(&Value::Null)?).await
@@ -58,9 +62,9 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
         }
         let name = given.get_one::<String>(name(&R::KIND).get_id().as_str());
         let name = name.context("a name is required")?;
-        if R::KIND.is_per_topic
-            && let Some(topic) = given.get_one::<String>(TOPIC)
-        {
+        let topic = R::KIND.is_per_topic.then(|| given.get_one::<String>(TOPIC));
+        let topic = topic.flatten();
+        if let Some(topic) = topic {
             all.endpoint = all.of_topic(topic);
             if verb == "create" && given.get_flag(CREATE_MISSING) {
                 let fields = R::from_arg_matches(given)?.fields(&Value::Null)?;
@@ -68,14 +72,21 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
             }
         }
         match verb {
-            "create" => R::from_arg_matches(given)?.create(&mut all, name).await,
+            "create" => {
+                let config = R::from_arg_matches(given)?;
+                config.create(&mut all, name).await?;
+                config.note(&mut all.client, topic, name).await;
+                Ok(())
+            }
             "show" => all.show(name).await,
             "update" => {
                 let config = R::from_arg_matches(given)?;
                 let unset = R::KIND.unset.and_then(|_| given.get_many::<String>(UNSET));
                 let mut unset = Vec::from_iter(unset.into_iter().flatten().map(String::as_str));
                 unset.extend(config.replaced());
-                all.update(name, |it| config.fields(it), &unset).await
+                all.update(name, |it| config.fields(it), &unset).await?;
+                config.note(&mut all.client, topic, name).await;
+                Ok(())
             }
             _ => {
                 let flag = R::KIND.delete_flag.map(|(flag, _)| flag);

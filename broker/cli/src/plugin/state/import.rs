@@ -124,7 +124,7 @@ async fn check_timers_are_safe(
     if client.get(subscription).await?["paused"] != true {
         bail!(
             "timers could be set or fire before the import is complete: run `millrace \
-             subscription update TOPIC SUBSCRIPTION --paused` first"
+             subscription pause TOPIC SUBSCRIPTION` first"
         );
     }
     Ok(())

@@ -134,9 +134,7 @@ fn paused(waiting: u64, on: &str) -> Finding {
         text,
         counted(waiting),
     );
-    found.with(format!(
-        "Run `millrace subscription update --paused=false {on}`."
-    ))
+    found.with(format!("Run `millrace subscription resume {on}`."))
 }
 
 fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
