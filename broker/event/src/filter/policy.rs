@@ -24,6 +24,9 @@ use crate::filter::{Absence, Scope, invalid, report};
 use crate::limit;
 use crate::problem::{self, Problem};
 
+const NESTED: &str = "must be a list: attributes are not nested. To match attributes and data, \
+                      keep the attributes here, and select by the data with a jq stage";
+
 /// A compiled policy.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Policy(Expression);
@@ -277,7 +280,7 @@ impl<'a> Compiler<'a> {
         }
         if self.scope == Scope::Attributes && !is_attribute_name(name) {
             let detail = "invalid attribute name: only lower-case letters and digits are \
-                 allowed; to match properties of the data, set scope to \"data\"";
+                 allowed; to match properties of the data alone, set scope to \"data\"";
             return self.refuse(&pointer, detail);
         }
         self.path.push(name);
@@ -286,7 +289,7 @@ impl<'a> Compiler<'a> {
             Value::Object(_) if self.scope == Scope::Data => {
                 self.object(value, &pointer, depth + 1)
             }
-            Value::Object(_) => self.refuse(&pointer, "must be a list: attributes are not nested"),
+            Value::Object(_) => self.refuse(&pointer, NESTED),
             _ => self.refuse(&pointer, "must be a list of conditions, or an object: write [250] or [\"eu\"] to match one value"),
         };
         self.path.pop();
