@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A replica has caught up once it reaches a goal this quickly: about the time of a failover.
+/// A replica has caught up if it applies an announced commit index within this time.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(2);
 
 /// It then stays current until a goal takes this long, so that load does not make it flap.

@@ -17,7 +17,7 @@ use crate::routing::forward::{self, Remainder, Reply, Request};
 /// The interval between polls of the peers. A follower's last segment must outlast it.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a longer gap between two polls, the process was frozen and has lost its connections.
+/// A longer gap between polls means that the process was frozen and lost its connections.
 const FROZEN_AFTER: Duration = Duration::from_secs(4);
 
 /// How long it then takes to reconnect, and to learn of the leaders.

@@ -40,7 +40,7 @@ impl fmt::Display for Unfit {
     }
 }
 
-/// What this node has recently seen of each member, itself included.
+/// The recent health of each member, including this node.
 #[derive(Debug, Default)]
 pub(crate) struct Fitness(Mutex<BTreeMap<u64, Record>>);
 

@@ -142,7 +142,7 @@ impl Queue {
         Ok(first.zip(entry))
     }
 
-    /// Lists a ready entry of a queue without lanes that the window has passed.
+    /// Records a ready entry behind the read-ahead window, in a queue without lanes.
     pub(super) fn list_returned(&mut self, sequence: u64) {
         self.returned.insert(sequence);
         self.failing.note_ready(None, sequence);

@@ -1,4 +1,4 @@
-//! Verifies the segments that a start has not read, a piece at a time.
+//! Incrementally verifies the segments that were skipped at startup.
 
 use std::sync::Arc;
 

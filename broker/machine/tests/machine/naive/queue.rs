@@ -52,7 +52,7 @@ pub(super) struct Queue {
     pub(super) config: QueueConfig,
     pub(super) dead_letter: Option<QueueId>,
     pub(super) next: u64,
-    /// The highest sequence that a receive or a redrive has taken in its turn.
+    /// The highest sequence that has been received or redriven in queue order.
     pub(super) taken: u64,
     /// Not later than the oldest entry; decides only when a tick looks.
     pub(super) oldest: Timestamp,

@@ -49,7 +49,7 @@ impl Observe<'_> {
     }
 }
 
-/// The destinations whose admission has a transform that the events have not been through.
+/// The destination topics with an admission transform that these events skip.
 fn bypassed<'c>(
     catalog: &'c Catalog,
     source: &Topic,

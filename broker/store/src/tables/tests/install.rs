@@ -100,7 +100,7 @@ fn none_begins_while_another_waits_for_the_flusher_to_be_installed() {
     assert_installed(dir.path(), store, tables, 9);
 }
 
-/// Begins a snapshot at the earliest moment that the tables allow, and drops it.
+/// Starts a snapshot as soon as the tables allow it, then drops it.
 fn begin_and_drop(handle: &TableHandle) {
     loop {
         if let Ok(mut other) = handle.stage() {
