@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_lane::Tenant;
+use millrace_lane::{StepSize, Tenant};
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::pipeline::NO_PLUGIN;
 use millrace_model::jobs::cursor::Obstacle;
@@ -16,6 +16,7 @@ use millrace_model::rollout::score::Both;
 use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
 use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use super::comparison::{self, Spent};
 use super::scratch::{ScratchStates, check_size};
@@ -30,6 +31,9 @@ pub(super) const READ_BYTES: usize = 16 << 20;
 
 /// Events that are read before others have their turn.
 const READ_AT_ONCE: usize = 128;
+
+/// The smallest page: each has the fixed cost of a read, and of a search for the redo's forecast.
+const PAGE_ITEMS_MIN: u32 = 16;
 
 /// How long a backtest waits before it tries a page again, while the group of the topic has no
 /// leader, or plugins are busy.
@@ -55,6 +59,8 @@ struct Found {
     report: BacktestReport,
     spent: Spent,
     search: Arc<Mutex<Search>>,
+    /// Keeps pages short, since progress shows only after a page and the pause that follows it.
+    size: StepSize,
     /// The next event.
     next: u64,
     /// The time up to which timers fire after the last event, once it is known.
@@ -190,7 +196,7 @@ impl Rollout<'_> {
             return self.compare_last_timers(run, states, found).await;
         }
         let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
-        let most = left.min(limit::PAGE_ITEMS_MAX);
+        let most = left.min(found.size.items(limit::PAGE_ITEMS_MAX).max(PAGE_ITEMS_MIN));
         let wanted = EventsWanted::From(next);
         let mut page = self
             .messaging()
@@ -210,13 +216,15 @@ impl Rollout<'_> {
             let begun = self.begin_forecast(place, candidate, total, (next, most));
             forecast = Some(begun.await?);
         }
-        let mut parts = vec![page.items];
+        let (mut parts, mut busy) = (vec![page.items], Duration::ZERO);
         while let Some(mut part) = parts.pop() {
             if part.is_empty() {
                 continue;
             }
             let events = events(&part).await?;
+            let began = Instant::now();
             let mut compared = self.rehearse(run, &part, Arc::clone(&events), None).await?;
+            busy += began.elapsed();
             if let Some(states) = &run.scratch {
                 compared = found.add_timers(states, part[0].0.sequence, compared);
                 // The states have the writes of these events, so none of them may run again.
@@ -236,6 +244,7 @@ impl Rollout<'_> {
                 }
             }
         }
+        found.size.record((found.next - next) as usize, busy);
         // The search reads messages within the same budget.
         drop(page.charge);
         if let Some(forecast) = forecast {
