@@ -3,7 +3,9 @@
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, SUBSCRIPTION, at, deploy, get, publish_batch, wait_for_cursor};
+use super::{
+    PATIENCE, SUBSCRIPTION, at, deploy, get, publish_batch, publish_events, wait_for_cursor,
+};
 use crate::scene::{
     SHOP, counter, moody_text, queue, said, shipped, subscribe, topic, upload_version,
 };
@@ -34,17 +36,22 @@ fn metric(client: &Client, name: &str) -> u64 {
 
 #[test]
 fn a_throttled_cursor_advances_says_why_and_counts_each_event_once() {
-    const EVENTS: u64 = 6_000;
+    const EVENTS: u64 = 400;
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");
     upload_version(&client, "counter", "1", &shipped("event-counter")).expect(201);
-    // A minute of work at this limit.
-    for first in (0..EVENTS).step_by(500) {
-        publish_batch(&client, "order", first..first + 500);
+    // Parsing one event takes about a second's fuel, so that even a starved broker is throttled.
+    let data = json!({"kind": "order", "padding": vec![0; 2_000]});
+    for first in (0..EVENTS).step_by(100) {
+        let events = (first..first + 100).map(|id| {
+            json!({"specversion": "1.0", "id": id.to_string(), "source": "/s", "type": "order",
+                "datacontenttype": "application/json", "data": data})
+        });
+        publish_events(&client, &events.collect());
     }
-    let plugin = json!({"name": "counter", "version": "1", "config": {"by": "type"}});
+    let plugin = json!({"name": "counter", "version": "1", "config": {"by": "/kind"}});
     let mut config = json!({
         "run": "from_events", "start": {"sequence": 0}, "fuel_per_second": 1_000_000,
         "plugin": plugin, "to": {"queue": "q"},
