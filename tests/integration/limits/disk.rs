@@ -174,6 +174,27 @@ fn a_small_volume_takes_events_again_after_a_purge() {
 
 #[test]
 #[ignore = "needs root; run by tests/run disks"]
+fn small_messages_in_every_segment_do_not_keep_a_small_volume_full() {
+    let disk = TmpDisk::mount(480);
+    let broker = Broker::start_in(&disk.path().join("data"));
+    let client = broker.client();
+    queue(&client, "q");
+    queue(&client, "other");
+    assert!((0..10_000).any(|number| {
+        if number % 200 == 0 {
+            client.post("/v1/queues/other/messages", &json!(number));
+        }
+        send(&client).status == 507
+    }));
+    client.post("/v1/queues/q/purge", &json!({})).expect(200);
+    // Less than the three minutes after which a disk with space empties sparse segments.
+    eventually("a send", Duration::from_secs(120), || {
+        send(&client).status == 200
+    });
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
 fn a_timer_waits_for_a_full_disk_and_names_it() {
     let disk = TmpDisk::mount(400);
     let broker = Broker::start_in(&disk.path().join("data"));

@@ -87,7 +87,12 @@ impl Spiller {
         let kept = self.kept();
         self.estimates.look(&kept);
         let outside = self.groups.iter().map(|group| group.outside().bytes).sum();
-        let chosen = choose(&kept, &self.estimates, outside, &self.options);
+        let mut options = self.options;
+        // A full disk has no slack, and no time to see whether a segment empties by itself.
+        if self.log.space().full {
+            options.slack_bytes = 0;
+        }
+        let chosen = choose(&kept, &self.estimates, outside, &options);
         if chosen.is_empty() {
             return Ok(0);
         }
