@@ -7,9 +7,10 @@ use millrace_tests::{Client, eventually};
 use serde_json::json;
 
 use super::PATIENCE;
+use super::automatic::balanced;
 use crate::scene::{
-    assert_in_key_order, audit, consume, counter, get, numbered, numbers, post_all, queue_with,
-    ready, receive, subscribe, three_groups, topic,
+    assert_in_key_order, audit, consume, counter, get, move_to, numbered, numbers, post_all,
+    queue_with, ready, receive, subscribe, three_groups, topic,
 };
 
 fn set_partitions(client: &Client, count: u32) {
@@ -132,4 +133,33 @@ fn keys_and_ids_deduplicate_across_raises() {
         }
         assert!(is_raising(&client), "until the keys expire");
     }
+}
+
+#[test]
+fn queues_that_cannot_move_keep_nothing_else_from_transactions() {
+    let mut broker = balanced();
+    broker.stop_shuffling();
+    let client = broker.client();
+    for (name, group) in [("left", 1), ("right", 2)] {
+        let mut config = json!({"kind": "fifo", "deduplication_by_key": true});
+        queue_with(&client, name, &config);
+        move_to(&client, ("queue", name), group);
+        post_all(
+            &client,
+            &format!("queues/{name}"),
+            None,
+            (0..20).map(numbered),
+        );
+        config["partitions"] = 2.into();
+        client
+            .put(&format!("/v1/queues/{name}"), &config)
+            .expect(200);
+    }
+    topic(&client, "t");
+    move_to(&client, ("topic", "t"), 3);
+    queue_with(&client, "open", &json!({"transactions": {}}));
+    let body = json!({"messages": [{"to": {"topic": "t"}, "event": numbered(1)}]});
+    eventually("a prepare", PATIENCE, || {
+        client.post("/v1/queues/open/transactions", &body).status == 201
+    });
 }

@@ -13,7 +13,7 @@ use crate::transfer::reservation::with_overhead;
 const UNUSABLE_BYTES: u64 = 256 << 20;
 
 /// The disks that hold each group.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Disks {
     nodes: BTreeMap<u64, Disk>,
     groups: BTreeMap<GroupId, BTreeSet<u64>>,

@@ -291,7 +291,7 @@ impl Inventory {
 }
 
 /// A FIFO queue cannot move while it gains partitions, so tied resources move to its group.
-fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
+pub(super) fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
     let queue = catalog
         .queues
         .get(resource.name())

@@ -9,7 +9,7 @@ use millrace_model::{Command, Feature, GroupId, Outcome, Proposal, Unavailable, 
 
 use super::disks::Disks;
 use super::state::State;
-use super::{Controller, admission, obstacles, report, spread, unavailable};
+use super::{Controller, admission, inventory, obstacles, report, spread, unavailable};
 use crate::admin::change;
 
 /// Smaller moves need no survey of the disks: no move begins on a full one.
@@ -101,7 +101,18 @@ impl Controller {
             };
             let footprints = admission::measure(&self.node, &catalog, &request).await?;
             let disks = Disks::of_state(state).sparing_retention(&self.node);
-            match admission::decide(&catalog, &request, &footprints, disks) {
+            let mut decided = admission::decide(&catalog, &request, &footprints, disks.clone());
+            if is_stray && decided.is_err() {
+                // A queue that cannot move now must not keep the others apart.
+                let mut request = request;
+                request.resources.retain(|it| {
+                    let is_there = it.place(&catalog).is_ok_and(|(group, _)| group == *to);
+                    is_there || !inventory::is_stuck(&catalog, it)
+                });
+                let rest = admission::decide(&catalog, &request, &footprints, disks).ok();
+                decided = rest.filter(|(it, _)| !it.is_empty()).map_or(decided, Ok);
+            }
+            match decided {
                 Ok((resources, _)) if resources.is_empty() => return Ok(None),
                 Ok((mut resources, to)) if is_stray => {
                     resources.truncate(limit::MOVE_QUEUES_MAX);
