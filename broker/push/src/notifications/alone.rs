@@ -22,6 +22,8 @@ pub(super) struct Alone {
     lost: Option<(Instant, Timestamp)>,
     /// The notification about the lost majority.
     told: Option<Record>,
+    /// The notifiers that it went to. A node without its catalog knows none.
+    notified: Vec<Name>,
     /// The time of the last check for due heartbeats.
     looked_at: Option<Timestamp>,
 }
@@ -31,9 +33,7 @@ impl Alone {
     pub(super) fn alerts(&mut self, service: &Service) -> Vec<Alert> {
         let now = service.context().clock().now();
         if let Some(record) = self.emergency(service.observe().without_majority(), now) {
-            let record = Arc::new(record);
-            let notifiers = service.observe().emergency_notifiers().into_iter();
-            return notifiers.map(|it| (it, Arc::clone(&record))).collect();
+            return self.address(record, service.observe().emergency_notifiers());
         }
         let before = self.looked_at.replace(now).unwrap_or(now);
         let beats = service.observe().heartbeats(before, now).into_iter();
@@ -43,6 +43,17 @@ impl Alone {
             (notifier, Arc::new(record))
         });
         beats.collect()
+    }
+
+    /// The end of an emergency goes only to the notifiers that were sent its beginning.
+    fn address(&mut self, record: Record, mut notifiers: Vec<Name>) -> Vec<Alert> {
+        match record.news.kind {
+            NewsKind::Cleared => notifiers.retain(|it| self.notified.contains(it)),
+            _ => self.notified.clone_from(&notifiers),
+        }
+        let record = Arc::new(record);
+        let notifiers = notifiers.into_iter();
+        notifiers.map(|it| (it, Arc::clone(&record))).collect()
     }
 
     /// The notification that the majority is lost or back, if one is due. `lost` is the last entry
@@ -90,5 +101,18 @@ mod tests {
         let expected = [(40, "firing"), (45, "cleared")];
         let expected = expected.map(|(at, word)| (at, format!("alarm_no-majority_7_{word}")));
         assert_eq!(said, expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_notifier_that_was_sent_the_loss_is_sent_its_end() {
+        let [old, new] = ["old", "new"].map(|it| Name::new(it).unwrap());
+        let mut alone = Alone::default();
+        assert!(alone.emergency(Some(7), Timestamp(0)).is_none());
+        tokio::time::advance(LOST_MAX).await;
+        let firing = alone.emergency(Some(7), Timestamp(1)).unwrap();
+        assert_eq!(alone.address(firing, vec![old.clone()]).len(), 1);
+        let cleared = alone.emergency(None, Timestamp(2)).unwrap();
+        let alerts = alone.address(cleared, vec![new, old.clone()]);
+        assert_eq!(Vec::from_iter(alerts.into_iter().map(|it| it.0)), [old]);
     }
 }
