@@ -1,4 +1,4 @@
-//! Answers `GET /livez` while the node opens its data, so that no supervisor ends a slow start.
+//! Answers the probes while the node opens its data, so that no supervisor ends a slow start.
 //!
 //! Other clients wait for the server, as they would in the listen backlog. With TLS that is not
 //! possible, because only the handshake reveals a probe: a start that takes long refuses them.
@@ -25,7 +25,8 @@ use tokio::time::{sleep, timeout};
 use crate::problem::Failure;
 use crate::server::connection::Stream;
 
-const PROBE: &[u8] = b"GET /livez";
+/// How the requests for `/livez` and `/readyz` begin.
+const PROBES: [[u8; 10]; 2] = [*b"GET /livez", *b"GET /ready"];
 
 /// How long clients with TLS wait in the backlog. Most starts take less.
 const TLS_DELAY: Duration = Duration::from_secs(3);
@@ -109,13 +110,13 @@ async fn sort(
     tls: Option<Arc<ServerTls>>,
     mut stopped: watch::Receiver<()>,
 ) -> Option<TcpStream> {
-    let mut first = [0; PROBE.len()];
+    let mut first = [0; PROBES[0].len()];
     if tls.is_none() {
         let is_probe = tokio::select! {
             peeked = stream.peek(&mut first) => peeked.is_ok(),
             _ = stopped.changed() => false,
         };
-        if !is_probe || first != PROBE {
+        if !is_probe || !PROBES.contains(&first) {
             return Some(stream);
         }
     }
@@ -187,6 +188,14 @@ mod tests {
             .expect("a response");
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         assert!(response.ends_with(r#"{"status":"ok"}"#), "{response}");
+        let mut probe = connect("GET /readyz HTTP/1.1\r\n\r\n").await;
+        response.clear();
+        probe
+            .read_to_string(&mut response)
+            .await
+            .expect("a response");
+        assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+        assert!(response.contains("opening its data"), "{response}");
         let waiting = starting.end().await.waiting;
         assert_eq!(waiting.len(), 2);
         let unread = waiting

@@ -53,7 +53,7 @@ impl Listeners {
         Ok(is_local(self.address()?) && others.is_none_or(is_local))
     }
 
-    /// Answers liveness probes until `start` has a result.
+    /// Answers probes until `start` has a result.
     pub(super) async fn while_starting<T>(
         self,
         tls: Option<Arc<ServerTls>>,
