@@ -61,3 +61,17 @@ fn a_resume_says_how_to_deliver_what_was_parked() {
             .contains("parked")
     );
 }
+
+#[test]
+fn a_redo_says_that_it_delivers_during_a_pause() {
+    let broker = Broker::start();
+    broker
+        .cli("subscription create t s --to q --create-missing")
+        .ok();
+    broker.cli("subscription pause t s").ok();
+    publish(&broker.client(), "t", &json!(1));
+    let redo = broker.cli("plugin redo --on t/s --from 1 --jq .");
+    let text = redo.run().exits(0).text();
+    assert!(text.contains("delivers despite the pause"), "{text}");
+    assert_eq!(counter(&broker.client(), "q", "ready"), 1);
+}

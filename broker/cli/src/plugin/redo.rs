@@ -89,7 +89,13 @@ impl RedoArgs {
             deadline: None,
             hint: Some(hint.to_owned()),
         };
-        show(out, &wait_for_task(client, endpoint, started, wait).await?)
+        let ended = wait_for_task(client, endpoint, started, wait).await?;
+        show(out, &ended)?;
+        let subscription = client.get(self.on.path()).await.unwrap_or_default();
+        if subscription["paused"] == true && ended["changed"] != 0 {
+            failure::note("the subscription is paused, but a redo delivers despite the pause");
+        }
+        Ok(())
     }
 
     fn body(&self) -> Value {
