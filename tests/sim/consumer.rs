@@ -2,14 +2,15 @@
 
 use std::future::pending;
 
-use millrace_model::Refusal;
 use millrace_model::messaging::receipt::Receipt;
 use millrace_model::ports::Message;
+use millrace_model::{Feature, Refusal};
 use millrace_service::{ReceiveRequest, Received, ServiceError, SettleAction};
 use millrace_tests::Fact;
 
+use crate::backoffs::always_fails;
 use crate::client::{CLIENT, Client, below, pause, percent};
-use crate::places::{CORRECTED, DEAD, FOUR, QUEUES, THREE, TIMES};
+use crate::places::{CORRECTED, DEAD, FOUR, ONE, QUEUES, THREE, TIMES};
 use crate::plant::Plant;
 use crate::scene::Phase;
 
@@ -53,7 +54,8 @@ impl Client {
         match received.await {
             Ok(Received { messages, .. }) => {
                 self.scene.check_max_per_key(&messages, max_per_key);
-                self.note_received(queue, &messages, asked_at).await;
+                self.note_received(queue, &messages, (request, asked_at))
+                    .await;
                 messages
             }
             // Somebody cannot be reached for longer than a request waits.
@@ -73,13 +75,24 @@ impl Client {
         is_limited.then(|| 1 + u32::from(percent(30)))
     }
 
-    async fn note_received(&self, queue: &str, messages: &[Message], asked_at: u64) {
+    async fn note_received(
+        &self,
+        queue: &str,
+        messages: &[Message],
+        (request, asked_at): (ReceiveRequest, u64),
+    ) {
         let lost = if queue == TIMES {
             Plant::Missed
         } else {
             Plant::Lost
         };
         for message in messages {
+            if let Some(seconds) = request.visibility_seconds.filter(|_| queue == ONE) {
+                self.scene
+                    .backoffs
+                    .borrow_mut()
+                    .note_lease(&message.lease, seconds);
+            }
             if message.lease.receipt.receive_count == 1 && self.scene.is_planted(lost) {
                 self.ack(queue, vec![message.lease.receipt]).await;
                 continue;
@@ -107,6 +120,15 @@ impl Client {
         let mut kept: Vec<_> = receipts.collect();
         if self.scene.plant.get() == Some(Plant::Drain) && self.scene.disks.get().are_full() {
             return Vec::new();
+        }
+        let backs_off = self
+            .catalog()
+            .is_some_and(|it| it.has(Feature::FailingMessages));
+        if queue == ONE && backs_off && self.has_flow_control() {
+            let failed = kept.extract_if(.., |it| always_fails(it)).collect();
+            let delay = (self.scene.plant.get() == Some(Plant::Spin)).then_some(0);
+            let failed = self.settle(ONE, failed, SettleAction::nack(delay)).await;
+            self.scene.backoffs.borrow_mut().note_failures(&failed);
         }
         if self.phase() != Phase::Drain {
             let careless = if queue == FOUR { 35 } else { 15 };
@@ -157,7 +179,7 @@ impl Client {
         self.note_acked(queue, &Vec::from_iter(acked.map(|it| it.1)));
         self.scene
             .check_max_per_key(&received.messages, request.max_per_key);
-        self.note_received(queue, &received.messages, asked_at)
+        self.note_received(queue, &received.messages, (request, asked_at))
             .await;
         received.messages
     }

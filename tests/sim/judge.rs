@@ -57,6 +57,7 @@ pub(crate) fn judge(scene: &Scene) -> Vec<String> {
     wrong.extend(scene.half_transactions());
     wrong.extend(scene.flow.borrow().above_limits());
     wrong.extend(scene.reasons.borrow().mismatch());
+    wrong.extend(scene.backoffs.borrow().too_early());
     if whole {
         // Before all has come, nobody knows what dead letters held up, and what was handled.
         wrong.extend(scene.posted_out_of_turn());

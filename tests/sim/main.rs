@@ -13,6 +13,8 @@
 )]
 
 #[cfg(simulation)]
+mod backoffs;
+#[cfg(simulation)]
 mod batches;
 #[cfg(simulation)]
 mod catalog;

@@ -111,10 +111,12 @@ pub(crate) enum Plant {
     Reason,
     /// An ordered batch continues after a refusal.
     Unordered,
+    /// A message that keeps failing comes back at once.
+    Spin,
 }
 
 impl Plant {
-    const OF_FLOW_CONTROL: [Self; 8] = [
+    const OF_FLOW_CONTROL: [Self; 9] = [
         Self::Limit,
         Self::Tenant,
         Self::Pause,
@@ -123,6 +125,7 @@ impl Plant {
         Self::Portion,
         Self::Reason,
         Self::Unordered,
+        Self::Spin,
     ];
 
     /// Other plants run without that workload, so that a change to it does not change their seeds.

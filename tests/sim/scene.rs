@@ -13,6 +13,7 @@ use millrace_model::{GroupId, Revision, Timestamp};
 use millrace_store::simulation;
 use millrace_tests::{Fact, History, Outcome};
 
+use crate::backoffs::Backoffs;
 use crate::endpoint::Post;
 use crate::finite::Disks;
 use crate::flow::Flow;
@@ -125,6 +126,7 @@ pub(crate) struct Scene {
     pub(crate) linked: RefCell<crate::links::Linked>,
     pub(crate) flow: RefCell<Flow>,
     pub(crate) reasons: RefCell<Reasons>,
+    pub(crate) backoffs: RefCell<Backoffs>,
     pub(crate) snapshot_bytes: u64,
     pub(crate) phase: Cell<Phase>,
     pub(crate) history: History,
@@ -207,6 +209,7 @@ impl Scene {
             linked: RefCell::default(),
             flow: RefCell::default(),
             reasons: RefCell::default(),
+            backoffs: RefCell::default(),
             snapshot_bytes,
             phase: Cell::new(Phase::Setup),
             history: History::default(),
