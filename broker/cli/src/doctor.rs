@@ -91,6 +91,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
         let is_listed = findings.iter().any(|listed| listed.code == it.code);
         match it.code.as_str() {
             "push_fails" | "disk_slow" => !is_listed,
+            "placement" | "too_few_replicas" => !(is_listed && it.asks()),
             "versions_differ" => !(is_listed && it.text.starts_with("some nodes")),
             "disk_full" | "certificate_ends" => {
                 !(is_listed && it.text.starts_with(nodes[0].authority()))

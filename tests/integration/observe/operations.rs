@@ -53,6 +53,10 @@ fn a_nearly_full_disk_is_a_finding_unless_the_harness_hides_it() {
     eventually("the finding", Duration::from_secs(60), || {
         findings(&[], broker.url()).0.contains(&"placement".into())
     });
+    let codes = findings(&[], broker.url()).0;
+    assert_eq!(codes.iter().filter(|it| *it == "placement").count(), 1);
+    let diagnosis = broker.client().get("/v1/diagnosis").with(200).text();
+    assert!(diagnosis.contains(r#""code":"placement""#), "{diagnosis}");
     broker.kill();
     broker.set(IDEAL_DISK, "1");
     broker.restart();

@@ -1,4 +1,5 @@
-//! The warnings of the placement controller.
+//! The warnings of the placement controller. The diagnosis lacks its advice, and before release
+//! 0.4.0 all of them.
 
 use serde::Deserialize;
 use serde_json::Value;

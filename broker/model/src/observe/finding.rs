@@ -178,8 +178,14 @@ pub enum Cause {
     MemberBehind,
     /// The clocks of two nodes differ.
     ClockOffset,
+    /// A group has fewer replicas than it should.
+    TooFewReplicas,
+    /// The placement controller has a problem that no move can fix.
+    Placement,
     /// A node runs an older release than others.
     VersionsDiffer,
+    /// `--format-version-max` keeps the cluster from using the newest format.
+    FormatHeld,
     /// A filter may match fewer events than when it was set.
     FilterMayHaveChanged,
     /// An alarm is firing.

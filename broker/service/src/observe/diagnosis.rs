@@ -9,6 +9,7 @@ mod filters;
 mod findings;
 mod links;
 mod nodes;
+mod placement;
 mod plugins;
 mod subscriptions;
 #[cfg(test)]

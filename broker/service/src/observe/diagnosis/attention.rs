@@ -69,6 +69,10 @@ impl Observe<'_> {
             now: self.context.clock().now().0 / 1_000,
         };
         let mut findings = self.examine_cluster(&status, sees_cluster).await;
+        if sees_cluster {
+            let placement = self.examine_placement(scope, &findings).await;
+            findings.extend(placement);
+        }
         findings.extend(self.account_full());
         let parts = tokio::join!(
             self.examine_queues(scope),

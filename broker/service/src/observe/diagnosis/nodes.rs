@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_model::FormatVersion;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::NodeFigures;
 use millrace_model::ports::Status;
@@ -48,7 +49,7 @@ impl NodeFacts<'_> {
     pub(super) fn findings(&self) -> impl Iterator<Item = Finding> {
         let reported = [self.disk_low(), self.disk_slow(), self.clock()];
         let reported = reported.map(|it| it.filter(|_| self.stats.up == 1));
-        let others = [self.unsteady(), self.behind(), self.older()];
+        let others = [self.unsteady(), self.behind(), self.older(), self.held()];
         reported.into_iter().chain(others).flatten()
     }
 
@@ -156,6 +157,22 @@ impl NodeFacts<'_> {
         let fix = "Wait for it to catch up; if it does not, check its disk and load. Until then \
                    the cluster may not survive the loss of another node.";
         Some(finding(Cause::MemberBehind, Severity::Warn, text, counted(lag)).with(fix))
+    }
+
+    /// Only this node knows whether its binary could use a newer format.
+    fn held(&self) -> Option<Finding> {
+        let own = self.status.nodes.iter().find(|it| it.node == self.node)?;
+        let (most, newest) = (own.range?.1, FormatVersion::MAX);
+        if self.node != self.status.node || most >= newest || self.status.nodes.len() == 1 {
+            return None;
+        }
+        let text = format!(
+            "`--format-version-max` keeps node {} at format {most}, although it supports {newest}",
+            self.node
+        );
+        let fix = "Once all nodes run this version and no downgrade is planned, restart each \
+                   without that setting.";
+        Some(finding(Cause::FormatHeld, Severity::Info, text, Evidence::default()).with(fix))
     }
 
     fn older(&self) -> Option<Finding> {

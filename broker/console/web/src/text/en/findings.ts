@@ -44,6 +44,12 @@ export const findings: Record<Cause, Words> = {
     why: '',
   }),
   versions_differ: (it) => ({ title: `Node ${names(it)} runs an older version`, why: '' }),
+  format_held: (it) => ({
+    title: `Node ${names(it)} is held at an older format`,
+    why: 'Remove --format-version-max when the upgrade is complete.',
+  }),
+  too_few_replicas: (it) => ({ title: 'Too few replicas', why: it.cause ?? '' }),
+  placement: (it) => ({ title: 'Placement needs attention', why: it.cause ?? '' }),
   account_full: () => ({
     title: 'The account is full',
     why: 'It rejects new events. Consume or purge queues, or have its quota raised.',

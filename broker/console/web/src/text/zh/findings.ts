@@ -37,6 +37,12 @@ export const findings: Record<Cause, Words> = {
   member_behind: (it) => ({ title: `节点 ${names(it)} 的复制落后`, why: '' }),
   clock_offset: (it) => ({ title: `节点 ${names(it)} 的时钟相差 ${age(it)}`, why: '' }),
   versions_differ: (it) => ({ title: `节点 ${names(it)} 运行的是旧版本`, why: '' }),
+  format_held: (it) => ({
+    title: `节点 ${names(it)} 被限制在旧格式`,
+    why: '升级完成后，请去掉 --format-version-max。',
+  }),
+  too_few_replicas: (it) => ({ title: '副本不足', why: it.cause ?? '' }),
+  placement: (it) => ({ title: '数据放置需要处理', why: it.cause ?? '' }),
   account_full: () => ({
     title: '账户已满',
     why: '新事件被拒绝。请消费或清空队列，或请求提高配额。',
