@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use millrace_model::FormatVersion;
 use millrace_model::observe::plugin_log::PluginLog;
 use millrace_model::observe::push_status::PushStatus;
 use millrace_model::observe::report::{Expiry, Usage};
+use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::backtest::LocalBacktests;
 use millrace_model::rollout::score::Scores;
 use millrace_transport::Encryption;
@@ -71,6 +72,8 @@ pub struct ClusterOptions {
     pub push_status: Arc<PushStatus>,
     /// The backtests of this node, readable by all nodes.
     pub backtests: Option<Arc<dyn LocalBacktests>>,
+    /// The plugin host, which is created after the cluster and refers to it.
+    pub plugins: Arc<OnceLock<Weak<dyn LocalPlugins>>>,
     /// When payloads are moved out of the log.
     pub spill: millrace_store::spill::SpillOptions,
     /// Settings of the log.
@@ -117,6 +120,7 @@ impl ClusterOptions {
             usage: Usage::default,
             push_status: Arc::default(),
             backtests: None,
+            plugins: Arc::default(),
             spill: millrace_store::spill::SpillOptions::default(),
             log: millrace_store::log::LogOptions::default(),
         }

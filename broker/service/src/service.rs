@@ -108,7 +108,8 @@ impl Service {
         registry: &mut Registry,
     ) -> Self {
         let context = new_context(&ports, clock, entropy, limits);
-        let parts = Arc::new(Parts::new(ports, AuthState::default(), registry));
+        let auth = AuthState::new(&ports.reports);
+        let parts = Arc::new(Parts::new(ports, auth, registry));
         Self { context, parts }
     }
 

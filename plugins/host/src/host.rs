@@ -8,6 +8,7 @@ use millrace_model::catalog::Catalog;
 use millrace_model::config::plugin::{PluginVersion, Wishes};
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
@@ -164,6 +165,12 @@ fn refused(error: CompileError) -> InvalidComponent {
         CompileError::Overloaded => InvalidComponent::Overloaded,
         CompileError::Invalid(why) => InvalidComponent::Invalid(why),
         CompileError::Unavailable(why) => InvalidComponent::Unavailable(why),
+    }
+}
+
+impl LocalPlugins for Host {
+    fn lacks(&self, digest: &str) -> bool {
+        self.prepared.lacks(&self.shared.compiler, digest)
     }
 }
 

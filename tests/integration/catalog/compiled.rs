@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client};
+use millrace_tests::{Broker, Client, Cluster};
 use serde_json::json;
 
 use crate::scene::{drain, padded, publish, queue, shipped, subscribe, topic, upload_version};
@@ -120,4 +120,22 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
     broker.restart();
     publish(&broker.client(), "t", &json!(1));
     assert_eq!(drain(&broker.client(), "q").len(), 1);
+}
+
+#[test]
+fn a_plugin_takes_effect_once_every_node_has_compiled_it() {
+    let cluster = Cluster::start(3);
+    let client = cluster.client(1);
+    topic(&client, "t");
+    queue(&client, "q");
+    let mut component = shipped("country");
+    component.extend_from_slice(&[0, 3, 1, b'w', 0]);
+    upload_version(&client, "p", "1", &component).expect(201);
+    let config = json!({
+        "plugin": {"name": "p", "version": "1"}, "to": {"destinations": {"other": {"queue": "q"}}},
+    });
+    subscribe(&client, "t", "s", &config);
+    for node in cluster.numbers() {
+        assert_eq!(compilations(&cluster.client(node)), 1, "node {node}");
+    }
 }

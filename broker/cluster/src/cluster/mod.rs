@@ -449,6 +449,10 @@ impl NodeReports for Cluster {
         Box::pin(node_reports::backtests(&self.node, wanted))
     }
 
+    fn lacks_plugins(&self, digests: Vec<String>) -> BoxFuture<'_, ByNode<bool>> {
+        Box::pin(node_reports::lacks_plugins(&self.node, digests))
+    }
+
     fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, Activity>>> {
         Box::pin(node_reports::links(&self.node))
     }

@@ -2,6 +2,7 @@
 //! statistics.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -96,6 +97,24 @@ pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u6
         false => Request::Score(deployment),
     };
     all(node, own, request, read).await
+}
+
+pub(crate) fn own_lack(node: &Node, digests: &[String]) -> Reply {
+    let plugins = node.options().plugins.get().and_then(Weak::upgrade);
+    Reply::LacksPlugins(plugins.is_some_and(|it| digests.iter().any(|digest| it.lacks(digest))))
+}
+
+/// Whether the members lack one of the components; `None` for an unreachable one.
+pub(crate) async fn lacks_plugins(
+    node: &Node,
+    digests: Vec<String>,
+) -> BTreeMap<u64, Option<bool>> {
+    let read = |reply| match reply {
+        Reply::LacksPlugins(lacks) => Some(lacks),
+        _ => None,
+    };
+    let own = read(own_lack(node, &digests)) == Some(true);
+    all(node, own, Request::LacksPlugins(digests), read).await
 }
 
 /// The backtests of this node.

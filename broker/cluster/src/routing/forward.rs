@@ -121,6 +121,8 @@ pub(crate) enum Request {
         settle: Settle,
         receive: Receive,
     },
+    /// Returns whether the node still has to compile one of these components. Since format 5.
+    LacksPlugins(Vec<String>),
 }
 
 impl Request {
@@ -239,6 +241,7 @@ pub(crate) enum Reply {
         newly_failed: u64,
         timers: TimerScore,
     },
+    LacksPlugins(bool),
 }
 
 /// The wire form of an [`Answer`]. The catalog and audits are never sent.

@@ -158,6 +158,8 @@ pub enum Feature {
     /// A digest of what admission may redact is keyed: a webhook's default id, and the digest of a
     /// request with an idempotency key.
     KeyedDigests,
+    /// A node can be asked whether it has compiled plugins.
+    CompileQueries,
 }
 
 impl Feature {
@@ -169,7 +171,8 @@ impl Feature {
             Self::AbsenceSetting
             | Self::DroppingLinks
             | Self::FailingMessages
-            | Self::KeyedDigests => FormatVersion(5),
+            | Self::KeyedDigests
+            | Self::CompileQueries => FormatVersion(5),
             // This list is final since release 0.3.0.
             Self::SafeRepairs
             | Self::StrictAbsence

@@ -19,5 +19,5 @@ pub mod watch;
 
 pub use admin::{ChangeError, ClusterAdmin, MemberChange, Pieces};
 pub use log::{CatalogCopy, Message, Relay, ReplicatedLog, Unavailable};
-pub use reports::{ByNode, NodeReports};
+pub use reports::{ByNode, LocalPlugins, NodeReports};
 pub use status::{GroupStatus, MemberStatus, NodeFormats, Status};

@@ -13,6 +13,12 @@ use crate::rollout::score::{DeploymentId, Score};
 /// One result for each node id; `None` for a node that did not respond in time.
 pub type ByNode<T> = BTreeMap<u64, Option<T>>;
 
+/// The compiled plugins of this node. Implemented by `plugins/host`, and read by `cluster`.
+pub trait LocalPlugins: Send + Sync {
+    /// Whether the component with this digest is still to be compiled here.
+    fn lacks(&self, digest: &str) -> bool;
+}
+
 /// Queries that go to every node. Their results cover all accounts.
 pub trait NodeReports: Send + Sync + 'static {
     /// The log lines of plugins.
@@ -29,6 +35,10 @@ pub trait NodeReports: Send + Sync + 'static {
 
     /// Each node's statistics, including the offset of its clock from that of this node.
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>>;
+
+    /// Whether each node still has to compile one of these components. Requires
+    /// [`crate::Feature::CompileQueries`].
+    fn lacks_plugins(&self, digests: Vec<String>) -> BoxFuture<'_, ByNode<bool>>;
 
     /// The links that each node runs or has run. Requires [`crate::Feature::Links`].
     fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, crate::config::link::Activity>>>;

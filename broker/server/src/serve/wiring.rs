@@ -57,7 +57,7 @@ pub(super) async fn run(
     options.scores = Some(Arc::clone(&scores) as _);
     let backtests = Arc::new(Backtests::default());
     options.backtests = Some(Arc::clone(&backtests) as _);
-    let failing = Arc::clone(&options.push_status);
+    let (failing, plugins) = (options.push_status.clone(), options.plugins.clone());
     let tokens = tokens::load(&config, is_local)?;
     options.credentials = tokens.clone().map(super::join::credentials);
     let providers = tokens::providers(&config)?;
@@ -70,6 +70,7 @@ pub(super) async fn run(
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
     let ledger = Arc::clone(&cluster) as Arc<dyn ReplicatedLog>;
     let host = Arc::new(sandbox(Arc::clone(&ledger), &config, (log, scores))?);
+    plugins.get_or_init(|| Arc::<Host>::downgrade(&host));
     let nodes = Arc::new(Board::default());
     let watcher = history::open(&config, &cluster, &nodes);
     let (service, gateway, supervisor, senders) = front(

@@ -1,19 +1,26 @@
 //! Changes of the catalog on behalf of a principal, which the audit log records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::auth::user::Key;
 use millrace_model::catalog::{Queue, ResourcePolicy, Subscription, Topic};
 use millrace_model::config::subscription::PluginBinding;
+use millrace_model::jobs::cursor::Run;
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::{Catalog, GroupId, Outcome, PluginVersion, Proposal, Refusal};
+use millrace_model::ports::ByNode;
+use millrace_model::{Catalog, Feature, GroupId, Outcome, PluginVersion, Proposal, Refusal};
 
 use crate::base::lookup::Put;
 use crate::{Auth, Principal, ServiceError, ShippedPlugin};
 
 /// Explains in the audit log why a user stored a plugin without an upload.
 const FIRST_USE: &str = "first use of a shipped plugin";
+
+/// How long a change waits for all nodes to compile its plugins. It then goes ahead.
+const COMPILE_WAIT_MAX: Duration = Duration::from_secs(20);
+const COMPILE_POLL: Duration = Duration::from_millis(100);
 
 impl Auth<'_> {
     /// Creates or changes something of the catalog, and stores the shipped plugins that it needs.
@@ -26,6 +33,7 @@ impl Auth<'_> {
     ) -> Result<Put<T>, ServiceError> {
         let mut stored = Vec::new();
         loop {
+            Box::pin(self.await_compiled(&command)).await;
             let put = self.put_with(principal, command.clone(), Vec::new()).await;
             let Err(ServiceError::Refused(Refusal::PluginNotFound(missing))) = &put else {
                 return put;
@@ -38,6 +46,33 @@ impl Auth<'_> {
             }
             stored.push(missing);
         }
+    }
+
+    /// Waits until the reachable nodes can run the stored plugins that a change makes part of a
+    /// publish. Otherwise those nodes would refuse events while they compile.
+    async fn await_compiled(self, command: &CatalogCommand) {
+        let bindings: Vec<_> = match command {
+            CatalogCommand::PutTopic { config, .. } => config.all_plugins().collect(),
+            CatalogCommand::PutSubscription { config, .. } if config.run == Run::AtPublish => {
+                config.all_plugins().collect()
+            }
+            _ => return,
+        };
+        let catalog = self.context.log().catalog();
+        let stored = bindings.iter();
+        let stored = stored.filter_map(|it| catalog.plugin(&it.name, &it.version));
+        let digests = Vec::from_iter(stored.map(|it| it.digest.clone()));
+        let is_asked = !digests.is_empty() && catalog.has(Feature::CompileQueries);
+        let Some(nodes) = self.state.nodes.as_ref().filter(|_| is_asked) else {
+            return;
+        };
+        let compiled = async {
+            let is_lacking = |all: ByNode<bool>| all.values().any(|it| *it == Some(true));
+            while is_lacking(nodes.lacks_plugins(digests.clone()).await) {
+                tokio::time::sleep(COMPILE_POLL).await;
+            }
+        };
+        let _ = tokio::time::timeout(COMPILE_WAIT_MAX, compiled).await;
     }
 
     /// Stores the shipped versions among `bindings` that the catalog lacks, and returns a catalog

@@ -12,7 +12,7 @@ pub(crate) mod users;
 
 use std::sync::{Arc, OnceLock};
 
-use millrace_model::Account;
+use millrace_model::{Account, NodeReports};
 
 use crate::Part;
 use access::{AuthLease, SharedSecrets};
@@ -29,9 +29,18 @@ pub struct AuthState {
     logins: Arc<Logins>,
     /// The number by which clients of other APIs know the default account.
     default_alias: OnceLock<Account>,
+    /// The nodes that a change waits for; `None` in a dry run, which changes nothing for them.
+    nodes: Option<Arc<dyn NodeReports>>,
 }
 
 impl AuthState {
+    pub(crate) fn new(nodes: &Arc<dyn NodeReports>) -> Self {
+        Self {
+            nodes: Some(Arc::clone(nodes)),
+            ..Self::default()
+        }
+    }
+
     /// The state for a dry run: the same secrets and logins, with a lease of its own.
     pub(crate) fn for_dry_run(&self) -> Self {
         Self {
@@ -39,6 +48,7 @@ impl AuthState {
             shared_secrets: Arc::clone(&self.shared_secrets),
             logins: Arc::clone(&self.logins),
             default_alias: self.default_alias.clone(),
+            nodes: None,
         }
     }
 }

@@ -78,6 +78,13 @@ impl Prepared {
         loading
     }
 
+    /// Whether a component has neither been compiled here nor failed to compile.
+    pub(crate) fn lacks(&self, compiler: &Compiler, digest: &str) -> bool {
+        let known = self.known();
+        let is_done = known.failed.contains(digest) || known.precompiled.contains(digest);
+        !is_done && !compiler.has(digest) && !compiler.is_on_disk(digest)
+    }
+
     /// Whether a component with this digest is in the catalog.
     pub(crate) fn is_stored(&self, digest: &str) -> bool {
         let known = self.known();

@@ -67,6 +67,10 @@ impl NodeReports for MemoryLedger {
         Box::pin(async { BTreeMap::from([(1, Some(NodeLog::default()))]) })
     }
 
+    fn lacks_plugins(&self, _: Vec<String>) -> BoxFuture<'_, ByNode<bool>> {
+        Box::pin(async { BTreeMap::new() })
+    }
+
     fn links(&self) -> BoxFuture<'_, ByNode<BTreeMap<u64, Activity>>> {
         Box::pin(async { BTreeMap::new() })
     }

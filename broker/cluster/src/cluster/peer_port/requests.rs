@@ -95,6 +95,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             node_reports::own_report(node).await,
         ))),
         Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
+        Request::LacksPlugins(digests) => bare(node_reports::own_lack(node, &digests)),
         Request::Space => bare(Reply::Space(node.remainder())),
         Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),
