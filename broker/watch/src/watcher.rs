@@ -92,15 +92,15 @@ impl Watcher {
         }
     }
 
-    /// Takes a sample every ten seconds, and saves all every five minutes, for ever. The first
-    /// sample is taken at once, as the baseline for what happens before the second. Ends at once if
-    /// nothing is remembered.
+    /// Takes a sample every ten seconds, and saves all every five minutes, for ever. Ends at once
+    /// if nothing is remembered.
     pub async fn run(self: Arc<Self>) {
         if !self.is_on {
             return;
         }
         let mut saved = Instant::now();
         loop {
+            tokio::time::sleep(until_next(SystemTime::now())).await;
             let is_due = saved.elapsed() >= SAVE_EVERY;
             if is_due {
                 saved = Instant::now();
@@ -115,7 +115,6 @@ impl Watcher {
             if let Err(panic) = work.await {
                 tracing::error!(%panic, "cannot record a history sample");
             }
-            tokio::time::sleep(until_next(SystemTime::now())).await;
         }
     }
 
@@ -360,29 +359,6 @@ mod tests {
         let all = watcher.now(StatsKey::Topics);
         let all = all.and_then(|figures| TopicFigures::read(&figures));
         assert_eq!(all, Some(whole.with(of_nodes)));
-    }
-
-    #[tokio::test]
-    async fn a_topic_that_is_first_used_right_after_the_start_counts_from_zero() {
-        let (told, topic) = (Arc::new(Board::default()), StatsKey::Topic(TopicId(1)));
-        let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(folder.path(), 1 << 20, Vec::new, Arc::clone(&told));
-        let watcher = Arc::new(watcher);
-        // With a stopped clock, only a sample that needs no sleep is taken.
-        tokio::time::pause();
-        let mut run = std::pin::pin!(Arc::clone(&watcher).run());
-        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        assert!(run.as_mut().poll(&mut context).is_pending());
-        let started = (0..6_000).find_map(|_| {
-            std::thread::sleep(Duration::from_millis(10));
-            Some(watcher.lock().last()).filter(|at| *at > 0)
-        });
-        let started = started.expect("a first sample");
-        let mut figures = TopicFigures::default();
-        figures.arrivals.refused = 3;
-        BoardWriter::new(told).write(topic, Some(&figures));
-        watcher.sample(started + 10);
-        assert!(watcher.was_unused(topic, started - 60));
     }
 
     #[test]

@@ -38,7 +38,11 @@ impl Observe<'_> {
     fn refused_deliveries(self, topic: &Topic, now: u64) -> Option<Finding> {
         let (watch, key) = (&*self.state.watch, StatsKey::Topic(topic.id));
         let (seconds, refused) = PERIODS.into_iter().find_map(|seconds| {
-            let (first, last) = within::<TopicFigures>(watch, key, now, seconds)?;
+            let (mut first, last) = within::<TopicFigures>(watch, key, now, seconds)?;
+            // The history has no baseline for what came before the node's first sample.
+            if topic.settings.created_at.0 / 1_000 + seconds >= now {
+                first = TopicFigures::default();
+            }
             let refused = last.arrivals.refused.saturating_sub(first.arrivals.refused);
             let has_accepted = last.state.published > first.state.published;
             (refused >= REFUSED_MIN && !has_accepted).then_some((seconds, refused))
