@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::{Lease, Receipt};
+use millrace_model::Receipt;
+use millrace_model::log::outcome::Lease;
 
 use crate::places::ONE;
 
