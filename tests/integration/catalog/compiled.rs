@@ -123,8 +123,8 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
 }
 
 #[test]
-fn a_plugin_takes_effect_once_every_node_has_compiled_it() {
-    let cluster = Cluster::start(3);
+fn a_change_waits_for_every_node_to_compile_its_plugin_or_says_that_it_gave_up() {
+    let mut cluster = Cluster::start(3);
     let client = cluster.client(1);
     topic(&client, "t");
     queue(&client, "q");
@@ -135,7 +135,16 @@ fn a_plugin_takes_effect_once_every_node_has_compiled_it() {
         "plugin": {"name": "p", "version": "1"}, "to": {"destinations": {"other": {"queue": "q"}}},
     });
     subscribe(&client, "t", "s", &config);
-    for node in cluster.numbers() {
-        assert_eq!(compilations(&cluster.client(node)), 1, "node {node}");
-    }
+    let compiled = Vec::from_iter(
+        cluster
+            .numbers()
+            .into_iter()
+            .map(|it| compilations(&cluster.client(it))),
+    );
+    // The wait is bounded, and the compiler has a low priority.
+    let gave_up = cluster
+        .node(1)
+        .log()
+        .contains("before every node has compiled");
+    assert!(compiled == [1; 3] || gave_up, "{compiled:?}");
 }

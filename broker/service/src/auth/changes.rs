@@ -72,7 +72,15 @@ impl Auth<'_> {
                 tokio::time::sleep(COMPILE_POLL).await;
             }
         };
-        let _ = tokio::time::timeout(COMPILE_WAIT_MAX, compiled).await;
+        if tokio::time::timeout(COMPILE_WAIT_MAX, compiled)
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "a change takes effect before every node has compiled its plugins: such a node \
+                 refuses their events until it has"
+            );
+        }
     }
 
     /// Stores the shipped versions among `bindings` that the catalog lacks, and returns a catalog
