@@ -275,7 +275,8 @@ impl RedriveArgs {
         let events = output::count(steps.done(), "event");
         let mut said = format!("{events} redriven, tried but still parked: {stay}");
         if stay > 0 {
-            said += "\nan event stays parked if it fails again, or if a destination is full";
+            said += "\nan event stays parked if it fails again, if a destination is full, or while \
+                     the subscription is paused; `millrace parked list` has the reasons";
         }
         if let Some(next) = next {
             said += &format!("\nmore: --after {next}");

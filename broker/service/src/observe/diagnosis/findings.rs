@@ -206,6 +206,8 @@ impl Facts<'_> {
             return None;
         }
         let (ready, age, idle) = (self.counters.ready, self.age(), self.flow.idle_seconds());
+        // The samples can reach back before the queue's creation.
+        let idle = idle.min(self.now.since(self.queue.settings.created_at) / 1_000);
         let evidence = Evidence {
             seconds: Some(age),
             ..counted(ready)
