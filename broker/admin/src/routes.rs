@@ -50,8 +50,9 @@ use crate::api::observe::push_attempts::{self, PushAttempts};
 use crate::api::observe::search::{self, FoundEvents, FoundMessages, QueueSearch, TopicSearch};
 use crate::api::rollout::backtest::{self, BacktestView};
 use crate::api::rollout::deployment::{self, DeploymentView, ReasonBody};
-use crate::api::rollout::redo::{self, RedoBody, RedoView};
+use crate::api::rollout::redo::{self, ConsumedView, RedoBody, RedoView};
 use crate::api::rollout::trial::{self, TrialAnswer};
+use crate::api::rollout::version::{self, VersionsView};
 use crate::openapi;
 use crate::web::{console, docs, front};
 
@@ -126,6 +127,7 @@ fn subscribing() -> Vec<Route> {
         get("/v1/topics/{topic}/subscriptions/{subscription}/state", "get_state", plugin_state::list).query(plugin_state::LIST).gives::<PluginStateView<'_>>(200).refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/state", "set_state", plugin_state::set).takes::<PluginStateBody>(false).gives::<PluginStateSize>(200).refuses(VERB),
         get("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "list_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/versions", "list_versions", version::list).gives::<VersionsView<'_>>(200).refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/permissions", "show_permissions", deployment::permissions).query(deployment::PERMISSIONS).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
         post("/v1/topics/{topic}/subscriptions/{subscription}/deployments", "deploy", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
         get("/v1/topics/{topic}/subscriptions/{subscription}/deployments/{deployment}", "get_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),
@@ -137,6 +139,7 @@ fn subscribing() -> Vec<Route> {
         delete("/v1/topics/{topic}/subscriptions/{subscription}/backtests/{sequence}", "stop_backtest", backtest::stop).gives::<BacktestView<'_>>(200).refuses(ASK),
         post("/v1/topics/{topic}/subscriptions/{subscription}/redo", "redo", redo::start).keyed().takes::<RedoBody>(true).gives::<RedoView<'_>>(202).refuses(VERB),
         get("/v1/topics/{topic}/subscriptions/{subscription}/redo", "get_redo", redo::show).gives::<RedoView<'_>>(200).refuses(ASK),
+        get("/v1/topics/{topic}/subscriptions/{subscription}/redo/consumed", "list_redo_consumed", redo::consumed).query(redo::CONSUMED).gives::<Page<ConsumedView<'_>>>(200).refuses(ASK),
         delete("/v1/topics/{topic}/subscriptions/{subscription}/redo", "stop_redo", redo::stop).gives::<RedoView<'_>>(200).refuses(ASK),
     ]
 }
@@ -146,6 +149,7 @@ fn subscribing() -> Vec<Route> {
 fn admission() -> Vec<Route> {
     vec![
         get("/v1/topics/{topic}/admission/deployments", "list_admission_deployments", deployment::list).gives::<Page<DeploymentView<'_>>>(200).refuses(READ),
+        get("/v1/topics/{topic}/admission/versions", "list_admission_versions", version::list).gives::<VersionsView<'_>>(200).refuses(ASK),
         post("/v1/topics/{topic}/admission/permissions", "show_admission_permissions", deployment::permissions).takes::<Candidate>(true).gives::<Permissions>(200).refuses(VERB),
         post("/v1/topics/{topic}/admission/deployments", "deploy_admission", deployment::deploy).versioned().takes::<Deploy>(true).gives::<DeploymentView<'_>>(201).refuses(CHANGE),
         get("/v1/topics/{topic}/admission/deployments/{deployment}", "get_admission_deployment", deployment::show).gives::<DeploymentView<'_>>(200).or_gives_stream().refuses(ASK),

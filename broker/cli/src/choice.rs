@@ -71,7 +71,7 @@ impl FromStr for SecondsOrUnlimited {
     }
 }
 
-/// An event of a topic: `8000`, or the first one since `2026-01-31T08:00:00Z`.
+/// An event of a topic: `8000`, or one by its time (`2026-01-31T08:00:00Z`) or age (`2h`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Start {
@@ -84,8 +84,19 @@ impl FromStr for Start {
 
     fn from_str(text: &str) -> Result<Self, Infallible> {
         let sequence = text.parse().map(Self::Sequence);
-        Ok(sequence.unwrap_or_else(|_| Self::Time(full_time(text))))
+        Ok(sequence.unwrap_or_else(|_| Self::Time(ago(text).unwrap_or_else(|| full_time(text)))))
     }
+}
+
+/// The time for an age such as `90s`, `15m`, `2h` or `3d`.
+fn ago(text: &str) -> Option<String> {
+    let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
+    let seconds = units.into_iter().find_map(|(unit, seconds)| {
+        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(i64::from(count) * seconds * 1_000)
+    });
+    let then = (jiff::Timestamp::now().as_millisecond() - seconds?).max(0);
+    Some(jiff::Timestamp::from_millisecond(then).ok()?.to_string())
 }
 
 /// A plugin's version, written `NAME@VERSION`.
@@ -201,6 +212,12 @@ impl Subscription {
     /// An endpoint below the subscription, such as `parked`.
     pub(crate) fn endpoint(&self, segment: &str) -> Endpoint {
         self.path().then(segment)
+    }
+}
+
+impl std::fmt::Display for Subscription {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.topic, self.name)
     }
 }
 

@@ -182,6 +182,17 @@ pub fn note(sentence: &str) {
     output::tell(&format!("note: {}", sentence.replace('\n', "\n  ")));
 }
 
+/// Prints a warning about the effect of a command that has succeeded.
+pub(crate) fn warn(sentence: &str) {
+    output::tell(&format!("warning: {sentence}"));
+}
+
+/// Whether the broker is too old for a field of the request.
+pub(crate) fn is_unknown(error: &anyhow::Error, pointer: &str) -> bool {
+    let problem = error.downcast_ref::<Problem>();
+    problem.is_some_and(|it| it.code == "unknown_field" && it.pointer.as_deref() == Some(pointer))
+}
+
 /// Whether the broker refused a request with this code.
 pub(crate) fn is(error: &anyhow::Error, code: &str) -> bool {
     self::code(error) == code

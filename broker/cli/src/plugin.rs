@@ -3,7 +3,9 @@
 
 mod author;
 mod backtest;
+mod candidate;
 mod deployment;
+mod history;
 mod logs;
 mod new;
 mod progress;
@@ -64,18 +66,20 @@ pub(crate) enum PluginVerb {
     /// List running and recent backtests
     #[command(after_help = backtest::LIST_EXAMPLE)]
     Backtests(PluginTarget),
-    /// Deploy a plugin version to a subscription, or as a topic's admission plugin
+    /// Deploy plugins, a filter or destinations to a subscription, or a topic's admission plugin
     Deploy(deployment::DeployArgs),
     /// Promote a canary or shadow to handle all events
     Promote(deployment::EndArgs),
     /// Roll a subscription or admission plugin back to its previous version
-    Rollback(deployment::EndArgs),
+    Rollback(deployment::RollbackArgs),
     /// Reprocess retained events with another plugin version
     Redo(redo::RedoArgs),
     /// Follow a deployment until it ends
     Progress(deployment::ProgressArgs),
     /// List the deployments of a subscription or admission plugin
     History(PluginTarget),
+    /// List the numbered versions of a subscription or admission plugin
+    Versions(PluginTarget),
     /// Inspect and edit the key-value state of a subscription's plugin
     #[command(subcommand)]
     State(state::StateVerb),
@@ -119,11 +123,12 @@ async fn run_remote(client: &ClientArgs, verb: PluginVerb) -> Result<()> {
         PluginVerb::Backtest(args) => args.run(client, out).await,
         PluginVerb::Backtests(it) => backtest::list(client, out, &it.on).await,
         PluginVerb::Deploy(args) => args.run(client, out).await,
-        PluginVerb::Promote(args) => args.run(client, out, "promote").await,
-        PluginVerb::Rollback(args) => args.run(client, out, "rollback").await,
+        PluginVerb::Promote(args) => args.promote(client, out).await,
+        PluginVerb::Rollback(args) => args.run(client, out).await,
         PluginVerb::Redo(args) => args.run(client, out).await,
         PluginVerb::Progress(args) => args.run(client, out).await,
-        PluginVerb::History(it) => deployment::history(client, out, &it.on).await,
+        PluginVerb::History(it) => history::deployments(client, out, &it.on).await,
+        PluginVerb::Versions(it) => history::versions(client, out, &it.on).await,
         PluginVerb::Logs(args) => args.run(client, out).await,
         PluginVerb::State(verb) => verb.run(client, out).await,
         PluginVerb::Deprecated(verb) => verb.run(client, out).await,

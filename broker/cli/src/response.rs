@@ -37,6 +37,15 @@ pub(crate) fn version_name(label: &str) -> &str {
     }
 }
 
+/// As [`version_name`], with the number of the version if it has one.
+pub(crate) fn numbered_name(label: &str, number: Option<u64>) -> String {
+    match (number, label) {
+        (None, label) => version_name(label).to_owned(),
+        (Some(number), "none") => format!("version {number} (no plugin)"),
+        (Some(number), label) => format!("version {number} ({label})"),
+    }
+}
+
 #[derive(Deserialize)]
 pub(crate) struct Page<T> {
     pub(crate) items: Vec<T>,

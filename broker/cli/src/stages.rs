@@ -1,25 +1,25 @@
 //! The plugins of a version on the command line: `--plugin` and `--jq`, in the order given.
 
 pub(crate) mod bypass;
+mod options;
 pub(crate) mod shorthand;
+pub(crate) mod timers;
 
-use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use serde_json::{Map, Value, json};
 
-use crate::choice::{JsonArg, PluginChoice, Subscription};
+use crate::choice::{PluginChoice, Subscription};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
+pub(crate) use options::read_expression;
 use shorthand::Purpose;
 
 const POSITIONAL: &str = "stages";
 const PLUGIN: &str = "plugin";
 const CONFIG: &str = "config";
+const JQ_FILE: &str = "jq-file";
+const USE_VERSION: &str = "use-version";
 pub(crate) const JQ: &str = "jq";
 const NO_PLUGIN: &str = "no-plugin";
-
-const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq, and a new one \
-                       gets the broker's newest";
 
 /// The version that a `plugin` command names, also in positional arguments.
 pub(crate) type VersionArgs = Stages<OF_COMMAND>;
@@ -39,14 +39,16 @@ struct Flags {
     plugin: &'static str,
     config: &'static str,
     jq: &'static str,
+    jq_file: &'static str,
     owner: &'static str,
 }
 
 #[rustfmt::skip]
 const FLAGS: [Flags; 3] = [
-    Flags { plugin: PLUGIN, config: CONFIG, jq: JQ, owner: "subscription" },
-    Flags { plugin: PLUGIN, config: "plugin-config", jq: JQ, owner: "subscription" },
-    Flags { plugin: "admission", config: "admission-config", jq: "admission-jq", owner: "topic" },
+    Flags { plugin: PLUGIN, config: CONFIG, jq: JQ, jq_file: JQ_FILE, owner: "subscription" },
+    Flags { plugin: PLUGIN, config: "plugin-config", jq: JQ, jq_file: JQ_FILE, owner: "subscription" },
+    Flags { plugin: "admission", config: "admission-config", jq: "admission-jq", jq_file: "admission-jq-file",
+        owner: "topic" },
 ];
 
 /// A version as the user has typed it.
@@ -56,6 +58,8 @@ pub(crate) struct Stages<const PLACE: usize> {
     stages: Option<Vec<Stage>>,
     /// A configuration that was given without a plugin.
     config: Option<Value>,
+    /// The number of a version that the broker keeps.
+    number: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -87,7 +91,7 @@ pub(crate) fn jq_config(expression: &str) -> Value {
 
 impl VersionArgs {
     /// The ids of the arguments that name a version.
-    pub(crate) const IDS: [&str; 4] = [POSITIONAL, PLUGIN, JQ, NO_PLUGIN];
+    pub(crate) const IDS: [&str; 6] = [POSITIONAL, PLUGIN, JQ, JQ_FILE, NO_PLUGIN, USE_VERSION];
 
     /// Chooses the versions that were not named. It must precede [`Self::add_to`].
     pub(crate) async fn resolve(
@@ -115,6 +119,9 @@ impl VersionArgs {
 
     /// Adds the version to a request: one plugin as the field `single`, and otherwise `plugins`.
     pub(crate) fn add_to(&self, request: &mut Value, single: &str) {
+        if let Some(number) = self.number {
+            request["use_version"] = json!(number);
+        }
         match self.stages.as_deref() {
             None => {}
             Some([only]) => request[single] = only.in_rollout(),
@@ -124,6 +131,11 @@ impl VersionArgs {
 }
 
 impl<const PLACE: usize> Stages<PLACE> {
+    /// Whether the options name stages.
+    pub(crate) fn is_given(&self) -> bool {
+        self.stages.is_some()
+    }
+
     /// The stages as the API has them, if the options name or configure any.
     fn bindings(&self, current: &[Value]) -> Result<Option<Vec<Value>>, Usage> {
         let flags = &FLAGS[PLACE];
@@ -139,11 +151,6 @@ impl<const PLACE: usize> Stages<PLACE> {
 }
 
 impl AdmissionOptions {
-    /// Whether the options name stages.
-    pub(crate) fn is_given(&self) -> bool {
-        self.stages.is_some()
-    }
-
     /// A topic's new `admission`. A configuration that is not given stays as it is in `present`.
     pub(crate) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
         let current = Vec::from_iter(with_later(present).cloned());
@@ -300,113 +307,6 @@ pub(crate) fn normalized(subscription: &Value) -> Value {
     subscription
 }
 
-/// The values of an argument, each with its position on the command line.
-fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Vec<(usize, T)> {
-    let positions = matches.indices_of(id).into_iter().flatten();
-    let values = matches.get_many::<T>(id).into_iter().flatten();
-    positions.zip(values.cloned()).collect()
-}
-
-impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut plugins = positioned::<PluginChoice>(matches, PLUGIN);
-        if PLACE == OF_COMMAND {
-            plugins.extend(positioned(matches, POSITIONAL));
-        }
-        let mut configs = positioned::<JsonArg>(matches, CONFIG);
-        // The configuration of the only plugin may stand anywhere.
-        let only = (plugins.len() <= 1 && configs.len() == 1).then(|| configs.remove(0));
-        let mut config = only.map(|(_, JsonArg(config))| config);
-        let mut stages = Vec::new();
-        for (position, plugin) in plugins {
-            let config = config.take();
-            stages.push((position, Stage { plugin, config }));
-        }
-        for (position, expression) in positioned::<String>(matches, JQ) {
-            let (name, version) = (JQ.to_owned(), None);
-            let (plugin, config) = (PluginChoice { name, version }, Some(jq_config(&expression)));
-            stages.push((position, Stage { plugin, config }));
-        }
-        stages.sort_by_key(|(position, _)| *position);
-        let misplaced = || {
-            let flag = FLAGS[PLACE].config;
-            let sentence = format!("each --{flag} must follow the plugin that it configures\n");
-            clap::Error::raw(ErrorKind::ArgumentConflict, sentence)
-        };
-        for (position, JsonArg(config)) in configs {
-            let before = stages.iter_mut().rfind(|(own, _)| *own < position);
-            let open = before.filter(|(_, stage)| stage.config.is_none());
-            open.ok_or_else(misplaced)?.1.config = Some(config);
-        }
-        let is_named = !stages.is_empty() || (PLACE != OF_TOPIC && matches.get_flag(NO_PLUGIN));
-        if config.is_some() && (is_named || PLACE == OF_COMMAND) {
-            return Err(misplaced());
-        }
-        let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
-        Ok(Self { stages, config })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-impl<const PLACE: usize> Args for Stages<PLACE> {
-    fn augment_args(command: Command) -> Command {
-        let repeated = |id, value_name| {
-            Arg::new(id)
-                .value_name(value_name)
-                .action(ArgAction::Append)
-        };
-        let versions = || value_parser!(PluginChoice);
-        let flags = &FLAGS[PLACE];
-        let plugin = repeated(PLUGIN, "NAME@VERSION").long(flags.plugin);
-        let plugin = plugin.value_parser(versions()).help(format!(
-            "Plugin to run; repeat it or combine it with --{} for a pipeline, in order",
-            flags.jq
-        ));
-        let config = match PLACE {
-            OF_COMMAND => repeated(CONFIG, "JSON").alias("plugin-config"),
-            _ => repeated(CONFIG, "JSON|FILE"),
-        };
-        let config = config.long(flags.config).help(format!(
-            "Configuration of the preceding plugin, as JSON or a JSON file [default: the {}'s]",
-            flags.owner
-        ));
-        let config = config.value_parser(value_parser!(JsonArg));
-        let jq = repeated(JQ, "EXPRESSION").long(flags.jq);
-        if PLACE == OF_TOPIC {
-            let help = format!(
-                "jq expression that changes or refuses each event before it is stored; {JQ_HELP}"
-            );
-            let options = [plugin, config, jq.help(help)];
-            return command.args(options.map(|option| option.help_heading("Admission")));
-        }
-        let jq = jq.help(format!(
-            "jq expression that reshapes, filters or routes each event; {JQ_HELP}"
-        ));
-        let none = Arg::new(NO_PLUGIN)
-            .long(NO_PLUGIN)
-            .action(ArgAction::SetTrue)
-            .conflicts_with_all([PLUGIN, JQ])
-            .help("Run no plugin");
-        let options = [plugin, config, jq, none];
-        if PLACE == OF_SUBSCRIPTION {
-            return command.args(options.map(|option| option.help_heading("Plugin")));
-        }
-        let positional = repeated(POSITIONAL, "PLUGIN")
-            .value_parser(versions())
-            .conflicts_with(NO_PLUGIN)
-            .help("Name and version; several form a pipeline, in order");
-        command.arg(positional).args(options)
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -439,6 +339,18 @@ mod tests {
     }
 
     #[test]
+    fn an_expression_can_come_from_a_file_as_an_editor_saves_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("slim.jq");
+        std::fs::write(&file, "\u{feff}# slim\r\n{id}\r\n").unwrap();
+        let sent = request(&format!("--jq .a --jq-file {} --jq .b", file.display())).unwrap();
+        let expressions = sent["plugins"].as_array().unwrap().iter();
+        let expressions = Vec::from_iter(expressions.map(|it| &it["config"]["expression"]));
+        assert_eq!(expressions, [".a", "# slim\n{id}", ".b"]);
+        assert!(request("--jq-file missing.jq").is_err());
+    }
+
+    #[test]
     fn a_configuration_without_its_plugin_is_refused() {
         for line in [
             "--config [1]",
@@ -447,6 +359,7 @@ mod tests {
             "a@1 --config [1] --config [2]",
             "--no-plugin --config [1]",
             "--no-plugin a@1",
+            "--use-version 2 a@1",
         ] {
             assert!(request(line).is_err(), "{line}");
         }

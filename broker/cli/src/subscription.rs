@@ -18,7 +18,7 @@ use crate::destination::{self, destination};
 use crate::failure::{self, Usage};
 use crate::parked;
 use crate::resource::{Collection, Fields, Kind, ListArgs, Resource, Verbs};
-use crate::stages::{PluginOptions, bypass};
+use crate::stages::{PluginOptions, bypass, timers};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -126,6 +126,15 @@ pub(crate) struct FilterArgs {
 }
 
 impl FilterArgs {
+    /// The ids of the options.
+    pub(crate) const IDS: [&str; 5] = ["tags", "keys", "policy", "scope", "absence"];
+
+    /// Whether any option is given.
+    pub(crate) fn is_given(&self) -> bool {
+        let has_policy = self.policy.is_some() || self.scope.is_some() || self.absence.is_some();
+        has_policy || !self.tags.is_empty() || !self.keys.is_empty()
+    }
+
     /// The filter; of a policy and its scope, the part that is not given stays as it is `present`.
     pub(crate) fn filter(&self, present: &Value) -> Result<Option<Value>, Usage> {
         if self.policy.is_none() && self.scope.is_none() && self.absence.is_none() {
@@ -265,6 +274,9 @@ impl Resource for SubscriptionConfig {
         let on = Subscription::new(topic.cloned().unwrap_or_default(), name.to_owned());
         if self.paused == Some(false) {
             parked::note_remaining(client, &on).await;
+        }
+        if self.filter.is_given() || self.plugins.is_given() {
+            timers::warn(client, &on).await;
         }
         let mut all = self
             .to

@@ -45,8 +45,8 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
         fields.insert("admission".to_owned(), stages::admission(stages, &present));
         return;
     }
-    if let Some(to) = canary.get("to") {
-        fields.insert("to".to_owned(), to.clone());
+    for part in ["filter", "to"] {
+        fields.extend(canary.get(part).map(|own| (part.to_owned(), own.clone())));
     }
     fields.remove("plugins");
     fields.insert("plugin".to_owned(), Value::Null);

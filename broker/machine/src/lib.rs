@@ -43,6 +43,7 @@ mod references;
 mod salvage;
 mod scan;
 mod state;
+mod state_imports;
 mod sweep;
 mod timers;
 mod topic_moves;

@@ -26,6 +26,7 @@ use crate::recall::StateGaps;
 use crate::redos::Redos;
 use crate::redrives::Redrives;
 use crate::state::State;
+use crate::state_imports::StateImports;
 use crate::sweep::Sweeps;
 use crate::timers::Timers;
 use crate::topic_moves::TopicMoves;
@@ -67,6 +68,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) redos: Redos,
     pub(crate) cursors: Cursors,
     pub(crate) timers: Timers,
+    pub(crate) state_imports: StateImports,
     pub(crate) state_gaps: StateGaps,
     /// Last, so that the rules see all tables as `dyn Tables`.
     pub(crate) tables: T,
@@ -120,6 +122,7 @@ impl<T: Tables + 'static> Machine<T> {
             redos: Redos::open(&tables)?,
             topic_moves: TopicMoves::open(&tables)?,
             timers: Timers::open(&tables)?,
+            state_imports: StateImports::open(&tables)?,
             state_gaps: StateGaps::default(),
             moves,
             cursors,
@@ -230,6 +233,7 @@ impl Machine<dyn Tables> {
         self.pass_dropped(&topics)?;
         self.cursors.finish(&mut self.tables);
         self.timers.finish(&mut self.tables);
+        self.state_imports.finish(&mut self.tables);
         self.parked.finish(&mut self.tables);
         self.outboxes.finish(&mut self.tables);
         self.inboxes.finish(&mut self.tables);
@@ -266,6 +270,7 @@ impl Machine<dyn Tables> {
         self.redos = Redos::open(&self.tables)?;
         self.topic_moves = TopicMoves::open(&self.tables)?;
         self.timers = Timers::open(&self.tables)?;
+        self.state_imports = StateImports::open(&self.tables)?;
         self.state_gaps = StateGaps::default();
         Ok(())
     }

@@ -60,6 +60,7 @@ pub use catalog::plugins::{CheckedComponent, PluginList, PluginVersions, check_v
 pub use catalog::queues::CountedQueue;
 pub use catalog::resource::{Change, NamedResource, Stored};
 pub use catalog::usage::{Subscribed, TopicUsage};
+pub use catalog::versions::{PendingTimers, VersionList};
 pub use context::Context;
 pub use context::idempotency::IdempotencyKey;
 pub use context::leadership::Leadership;
@@ -102,8 +103,8 @@ pub use observe::plugin_log::LogRequest;
 pub use observe::ranking::Ranking;
 pub use rollout::Rollout;
 pub use rollout::backtest::registry::Backtests;
-pub use rollout::deployments::{Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus};
-pub use rollout::redo::{RedoOrder, RedoStatus};
+pub use rollout::deployments::{Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, Ending};
+pub use rollout::redo::{ConsumedEvent, RedoOrder, RedoStatus};
 pub use rollout::trial::TrialResult;
 pub use service::{Limits, Ports, Service};
 pub use supervisor::{Stop, Supervisor, Task};

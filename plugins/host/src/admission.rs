@@ -14,9 +14,9 @@ use crate::call::shared::Shared;
 use crate::pipeline::admitted::{AdmissionCheck, follow, is_same_form};
 use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::{Check, Comparison};
-use crate::plan::planner::decide;
 use crate::plan::ready_admission::bind;
 use crate::plan::ready_route::Routes;
+use crate::plan::shares::decide;
 use crate::rollout::backtest::costs;
 use crate::runtime::failure::Failure;
 
@@ -77,7 +77,18 @@ pub(crate) async fn run(
     };
     let shares = [share(false), share(true)];
     let present = admit(&admission.present, &shares[0], None).await?;
-    let new = admit(canary, &shares[1], scored).await?;
+    let mut new = admit(canary, &shares[1], scored).await?;
+    if admission.has_fallback() {
+        let results = new.iter_mut().zip(&shares[1]);
+        let (failed, events): (Vec<_>, Vec<&Event>) = results
+            .filter(|(it, _)| matches!(it, Err(Rejection::AdmissionFailed { .. })))
+            .map(|(result, event)| (result, *event))
+            .unzip();
+        let again = admit(&admission.present, &events, None).await?;
+        for (result, second) in failed.into_iter().zip(again) {
+            *result = second;
+        }
+    }
     let mut results = [present.into_iter(), new.into_iter()];
     let merged = sides.iter().map(|side| results[usize::from(*side)].next());
     Ok(merged.flatten().collect())

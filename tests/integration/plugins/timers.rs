@@ -33,7 +33,11 @@ fn running(plugins: &[Value]) -> Value {
 }
 
 fn start(config: &Value) -> (Broker, Client) {
-    let broker = Broker::start();
+    start_with(&[], config)
+}
+
+fn start_with(flags: &[&str], config: &Value) -> (Broker, Client) {
+    let broker = Broker::start_with_flags(flags);
     let client = broker.client();
     topic(&client, "t");
     queue(&client, "q");
@@ -259,8 +263,6 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
     cli("reset t/s");
     wait_for_timers(&client, 0);
     let import = || broker.cli("plugin state import t/s").arg(&file);
-    assert!(import().run().failed().contains("subscription pause"));
-    broker.cli("subscription update t s --paused").ok();
     import().ok();
     assert!(import().run().failed().contains("--reset"));
     import().arg("--reset").ok();
@@ -280,11 +282,20 @@ fn timers_are_exported_reset_and_imported_with_the_state() {
 
 #[test]
 fn an_import_without_timers_does_not_overwrite_a_window() {
-    let (broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    for format in ["3", "5"] {
+        import_beside_a_window(format);
+    }
+}
+
+fn import_beside_a_window(format: &str) {
+    let flags = ["--format-version-max", format];
+    let (broker, client) = start_with(&flags, &running(&[debounce(LONG_SECONDS)]));
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, r#"{"key": "open/a", "value": "x"}"#).expect("written");
     let import = || broker.cli("plugin state import t/s").arg(file.path());
-    assert!(import().run().failed().contains("subscription pause"));
+    if format == "3" {
+        assert!(import().run().failed().contains("subscription pause"));
+    }
     publish(&client, &[("a", 1)]);
     wait_for_timers(&client, 1);
     // The error must not advise a pause yet: a paused subscription never empties its state.

@@ -51,7 +51,14 @@ fn the_plugin_contract_of_each_release_remains() {
 
 #[test]
 fn the_commands_settings_error_codes_and_metrics_of_each_release_remain() {
-    let present = listed_facts(repository(), &Broker::start().client());
+    let mut present = listed_facts(repository(), &Broker::start().client());
+    // An option that has gained a form, as in `<SEQUENCE|TIME>`, still takes the earlier ones.
+    for fact in present.clone().iter().filter(|it| it.ends_with('>')) {
+        present.extend(
+            fact.match_indices('|')
+                .map(|(at, _)| format!("{}>", &fact[..at])),
+        );
+    }
     for release in releases() {
         let released = read(&release, "interface.txt");
         let released: Facts = released.lines().map(str::to_owned).collect();

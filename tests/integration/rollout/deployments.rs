@@ -196,15 +196,16 @@ fn the_command_deploys_only_what_passes() {
     assert_eq!(complaint.trim(), "millrace: condition changed>1% is met");
     assert_eq!(history(&client).len(), 1);
     let told = said(&broker, &careful("newly_failing>0"));
-    let deployed = "router@1.1.0 is deployed (deployment 2)\n";
-    for part in [deployed, "│ reads           ┆ data ", "memory 64 MiB"] {
-        assert!(told.contains(part), "{part} is missing in {told}");
-    }
+    let deployed = "version 2 (router@1.1.0) is deployed (deployment 2)\n";
+    assert!(told.ends_with(deployed), "no new permissions: {told}");
     let back = broker
         .cli("plugin rollback orders/route --reason")
         .arg("eu is missed")
         .ok();
-    assert_eq!(back, "router@1.0.0 is deployed (deployment 3)\n");
+    assert_eq!(
+        back,
+        "version 1 (router@1.0.0) is deployed (deployment 3)\n"
+    );
     let told = said(&broker, &["plugin", "history", "orders/route"]);
     for part in ["eu is missed", "1.1.0", "router"] {
         assert!(told.contains(part), "{part} is missing in {told}");

@@ -8,6 +8,7 @@ use super::change::Change;
 use crate::client::{Client, Endpoint};
 use crate::failure::{self, Problem};
 use crate::response::decode;
+use crate::stages::timers;
 
 /// The errors of refused changes, each with the index of its change.
 pub(super) type Refusals = Vec<(usize, anyhow::Error)>;
@@ -78,6 +79,9 @@ async fn send(client: &mut Client, change: &Change) -> Result<()> {
         Some(config) => client.put(change.endpoint(), config, None).await,
         None => client.delete(change.endpoint()).await,
     };
+    if let Some(on) = change.subscription_with_cursor().filter(|_| sent.is_ok()) {
+        timers::warn(client, &on).await;
+    }
     client.replace_account(own);
     sent.map(drop)
 }

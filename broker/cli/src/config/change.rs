@@ -63,6 +63,12 @@ impl Change {
         matches!(self.verb, Verb::Create(_))
     }
 
+    /// The subscription that it changes, if that can have timers.
+    pub(super) fn subscription_with_cursor(&self) -> Option<crate::choice::Subscription> {
+        let is_it = self.kind == SUBSCRIPTIONS && self.config()?["run"] == "from_events";
+        self.name.parse().ok().filter(|_| is_it && !self.creates())
+    }
+
     pub(super) fn failed(&self, error: anyhow::Error) -> anyhow::Error {
         error.context(self.to_string())
     }

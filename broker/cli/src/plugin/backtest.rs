@@ -6,21 +6,20 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use clap::{ArgGroup, Args};
+use clap::Args;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use report::Report;
 pub(super) use report::show;
 
+use super::candidate::Candidate;
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
-use crate::destination::{self, Destination};
 use crate::failure::{self, Judged};
 use crate::job::{Task, TaskState, Wait, wait_for_task};
 use crate::output::{self, Output};
 use crate::response::decode;
-use crate::stages::VersionArgs;
 
 /// How often `--follow` checks for new events.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,8 +31,8 @@ const NO_EVENTS: &str = "event_not_kept";
 const CONDITIONS: &str = "\
 A condition is a metric, then > or <, then a number or percentage. The metrics are events,
 rerouted, edited, newly_failing, newly_passing, changed (any of those four), fuel, and fuel_p99
-(per event). Percentages are relative to the events that pass the subscription's filter, or to the
-fuel that its current version uses.
+(per event). Percentages are relative to the events that pass the filter of either version, or to
+the fuel that the current version uses. With windows, they count windows instead of their events.
 Exit code 3: a condition was met. Exit code 4: the backtest was cancelled, or some of the events
 are no longer retained.";
 
@@ -45,6 +44,7 @@ Examples:
     --fail-if 'changed>0.1%' --fail-if 'newly_failing>0'
   millrace plugin backtest order-router@1.1.0 --on orders/route --follow 600
   millrace plugin backtest --jq '{{id, total}}' --on orders/slim
+  millrace plugin backtest --match '{{\"type\": [\"order.paid\"]}}' --on orders/slim
 
 {CONDITIONS}"))]
 pub(crate) struct BacktestArgs {
@@ -71,23 +71,6 @@ Example:
   millrace plugin backtests orders/route
 
 `millrace plugin backtest NAME@VERSION --on TOPIC/SUBSCRIPTION --cancel ID` cancels one.";
-
-/// A plugin version for a subscription.
-#[derive(Debug, Args)]
-#[command(group = ArgGroup::new("named").args(VersionArgs::IDS).multiple(true).required(true))]
-pub(super) struct Candidate {
-    #[command(flatten)]
-    pub(super) version: VersionArgs,
-    /// Subscription, such as orders/route, or a topic's admission plugin: orders/@admission
-    #[arg(long, value_name = "TOPIC/SUBSCRIPTION", value_parser = Subscription::or_admission)]
-    pub(super) on: Subscription,
-    /// Destination of the version: QUEUE or topic:TOPIC [default: the current destinations]
-    #[arg(long, value_name = "QUEUE", conflicts_with = "destination")]
-    to: Option<Destination>,
-    /// Named destination of the version, such as eu=orders-eu; repeat it for each of them
-    #[arg(long, value_name = "NAME=QUEUE", value_parser = destination::destination)]
-    destination: Vec<(String, Destination)>,
-}
 
 /// On which events versions are compared, and what is too much of a change.
 #[derive(Debug, Args)]
@@ -155,8 +138,9 @@ impl FromStr for Condition {
 impl Condition {
     fn holds(&self, report: &Report) -> bool {
         let taken = report.events.saturating_sub(report.filtered);
+        let (passed, taken) = (taken, taken.saturating_sub(report.stored()));
         let (value, whole) = match self.figure.as_str() {
-            "events" => (taken, report.events),
+            "events" => (passed, report.events),
             "rerouted" => (report.rerouted.count, taken),
             "edited" => (report.edited.count, taken),
             "newly_failing" => (report.newly_failing.count, taken),
@@ -180,25 +164,19 @@ impl Condition {
 }
 
 impl Candidate {
-    /// Chooses the versions that were not named.
-    pub(super) async fn resolve(&mut self, client: &mut Client) -> Result<()> {
-        self.version.resolve(client, &self.on).await
-    }
-
-    /// Adds the plugins and the destinations to a request.
-    pub(super) fn add_to(&self, request: &mut Value) -> Result<()> {
-        self.version.add_to(request, "plugin");
-        if let Some(to) = destination::field(self.to.as_ref(), &self.destination)? {
-            request["to"] = to;
-        }
-        Ok(())
-    }
-
     /// Compares the plugin with that of its subscription on a range of events.
     async fn compare(&self, client: &mut Client, mut range: Value) -> Result<Value> {
         self.add_to(&mut range)?;
-        let started = client.post_json(self.on.endpoint("backtests"), &range);
-        let started = started.await?.verbatim()?.view();
+        let (endpoint, mut whole) = (self.on.endpoint("backtests"), range.clone());
+        whole["fire_pending"] = json!(true);
+        let mut started = client.post_json(endpoint.clone(), &whole).await;
+        if started
+            .as_ref()
+            .is_err_and(|it| failure::is_unknown(it, "/fire_pending"))
+        {
+            started = client.post_json(endpoint, &range).await;
+        }
+        let started = started?.verbatim()?.view();
         let Task { id, .. } = decode(&started)?;
         let hint = format!(
             "backtest {id} continues if you interrupt this command; add `--cancel {id}` to stop it"

@@ -1,4 +1,4 @@
-//! `plugin deploy`, `promote`, `rollback` and `history`.
+//! `plugin deploy`, `promote`, `rollback` and `progress`.
 
 use std::str::FromStr;
 
@@ -7,14 +7,17 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value, json};
 
-use super::backtest::{self, Candidate, Judgement};
+use super::backtest::{self, Judgement};
+use super::candidate::Candidate;
 use super::progress::{self, Status};
 use super::sheet;
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
 use crate::destination;
 use crate::output::Output;
-use crate::response::decode;
+use crate::resource::Fields;
+use crate::response::{decode, numbered_name};
+use crate::stages::timers;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -29,6 +32,8 @@ Examples:
   millrace plugin deploy --jq 'del(.card)' order-router@1.1.0 --on orders/route
   millrace plugin deploy order-router@1.2.0 --on orders/route --mode canary \\
     --destination eu=orders-eu --destination us=orders-us
+  millrace plugin deploy --jq-file route.jq --on orders/route --steps 10,50,100 --fallback
+  millrace plugin deploy --match '{\"type\": [\"order.paid\"]}' --on orders/route --mode shadow
   millrace plugin deploy --no-plugin --on orders/route --guard drift=0%
 
 With --fail-if, the version is first backtested against the current one, and is deployed only if no
@@ -37,7 +42,7 @@ condition is met.
 A guard rolls the version back automatically. Its fields are failures (allowed share of events that
 newly fail), drift (allowed share of events handled differently), fuel (allowed ratio of
 instructions), events (number of events to compare before deciding; default 20), and seconds (time
-until automatic promotion).")]
+until automatic promotion, or until the next step; default 600 for steps).")]
 pub(crate) struct DeployArgs {
     #[command(flatten)]
     candidate: Candidate,
@@ -47,6 +52,20 @@ pub(crate) struct DeployArgs {
     /// Percentage of events that a canary handles, 1 to 100 [default: 10]
     #[arg(long, value_name = "PERCENT")]
     share: Option<u8>,
+    /// Start a canary, raise its share whenever the guard has held, and promote it, such as 10,50,100
+    #[arg(
+        long,
+        value_name = "PERCENT,…",
+        value_delimiter = ',',
+        conflicts_with = "share"
+    )]
+    steps: Vec<u8>,
+    /// Let the version in force handle the events on which a canary or guarded switch fails
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    fallback: Option<bool>,
+    /// Let the version fire all pending timers, although they may then miss a redaction that has moved
+    #[arg(long, group = "named")]
+    adopt_timers: bool,
     /// Limits for automatic rollback, such as
     /// `failures=1%,drift=2%,fuel=1.5,events=100,seconds=600`
     #[arg(long, value_name = "GUARD")]
@@ -138,6 +157,18 @@ pub(crate) struct EndArgs {
     /// Reason to record in the deployment history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    /// Let the version fire all pending timers, although they may then miss a redaction that has moved
+    #[arg(long)]
+    adopt_timers: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArgs {
+    #[command(flatten)]
+    end: EndArgs,
+    /// Restore exactly this version from `plugin versions`
+    #[arg(long, value_name = "N", conflicts_with = "deployment")]
+    use_version: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -189,23 +220,28 @@ impl DeployArgs {
             }
             verdict?;
         }
-        let mut asked = json!({
-            "mode": self.mode.unwrap_or(Mode::Switch),
-            "share_percent": self.share,
-            "guard": self.guard.map(|Guard(guard)| guard),
-            "reason": self.reason,
-            "state": self.state.unwrap_or_default(),
-            "accept": self.accept,
-        });
+        let fields = Fields::default()
+            .with("mode", Some(self.mode.unwrap_or(Mode::Switch)))
+            .with("share_percent", self.share)
+            .with("steps", Some(&self.steps).filter(|it| !it.is_empty()))
+            .with("fallback", self.fallback)
+            .with("adopt_timers", self.adopt_timers.then_some(true))
+            .with("guard", self.guard.map(|Guard(guard)| guard))
+            .with("reason", self.reason)
+            .with("state", Some(self.state.unwrap_or_default()))
+            .with("accept", Some(self.accept));
+        let mut asked = Value::Object(fields.0);
         self.candidate.add_to(&mut asked)?;
         let endpoint = self.candidate.on.endpoint("deployments");
         let deployment = client.post(endpoint, &asked).await?;
         let Status { id, state, .. } = decode(&deployment)?;
-        if !self.follow || state != "running" {
-            return deployed(out, &deployment);
-        }
-        if !out.is_json() {
+        let follows = self.follow && state == "running";
+        if !follows || !out.is_json() {
             deployed(out, &deployment)?;
+        }
+        timers::warn(client, &self.candidate.on).await;
+        if !follows {
+            return Ok(());
         }
         progress::follow(client, out, &self.candidate.on, id).await
     }
@@ -216,7 +252,8 @@ impl ProgressArgs {
         let mut json = client.get(self.which.endpoint()).await?;
         let mut status: Status = decode(&json)?;
         // The broker ends a trial with a deployment of its own, which says nothing of the outcome.
-        if self.which.deployment.is_none() && json["by"] == "broker" && status.id > 1 {
+        let is_end = json["by"] == "broker" && status.state != "running";
+        if self.which.deployment.is_none() && is_end && status.id > 1 {
             let trial = self.which.endpoint_of(&(status.id - 1).to_string());
             json = client.get(trial).await?;
             status = decode(&json)?;
@@ -230,74 +267,35 @@ impl ProgressArgs {
 }
 
 impl EndArgs {
-    /// Ends the deployment with `verb`: `promote` or `rollback`.
-    pub(super) async fn run(self, client: &mut Client, out: Output, verb: &str) -> Result<()> {
-        let asked = json!({"reason": self.reason});
+    pub(super) async fn promote(self, client: &mut Client, out: Output) -> Result<()> {
+        self.end(client, out, "promote", Fields::default()).await
+    }
+
+    async fn end(&self, client: &mut Client, out: Output, verb: &str, own: Fields) -> Result<()> {
+        let asked = own.with("reason", self.reason.as_ref());
+        let asked = asked.with("adopt_timers", self.adopt_timers.then_some(true));
         let endpoint = self.which.endpoint().then(verb);
-        deployed(out, &client.post(endpoint, &asked).await?)?;
-        if verb == "rollback" {
-            crate::parked::note_remaining(client, &self.which.on).await;
-        }
+        deployed(out, &client.post(endpoint, &Value::Object(asked.0)).await?)?;
+        timers::warn(client, &self.which.on).await;
         Ok(())
     }
 }
 
-/// Lists the deployments of a subscription.
-pub(super) async fn history(client: &mut Client, out: Output, on: &Subscription) -> Result<()> {
-    let mut history = client.get(on.endpoint("deployments")).await?;
-    if let Some(items) = history["items"].as_array_mut().filter(|_| !out.is_json()) {
-        move_rollback_reasons(items);
-        for item in items {
-            if item["to"].is_null() && item["plugins"].is_null() {
-                item["to"] = json!("no plugin");
-            }
-        }
-    }
-    let mut columns = vec![
-        "id",
-        "at",
-        "by",
-        "to",
-        "config_digest",
-        "share_percent",
-        "state",
-        "reason",
-    ];
-    let items = history["items"].as_array_mut().filter(|_| !out.is_json());
-    for to in items
-        .into_iter()
-        .flatten()
-        .filter_map(|it| it.get_mut("destinations"))
-    {
-        *to = json!(destination::text(to));
-        if !columns.contains(&"destinations") {
-            columns.insert(5, "destinations");
-        }
-    }
-    out.items(&history, &columns, "there are no deployments")
-}
-
-/// Shows why a version was rolled back in its own row, not in that of the restored version. `items`
-/// are the newest first.
-fn move_rollback_reasons(items: &mut [Value]) {
-    for at in 1..items.len() {
-        let reason = items[at]["ended"]["reason"].clone();
-        if items[at]["state"] != "rolled_back" || !reason.is_string() {
-            continue;
-        }
-        if items[at - 1]["reason"] == reason {
-            items[at - 1]["reason"] = json!(format!("rollback of {}", items[at]["id"]));
-        }
-        items[at]["reason"] = match (items[at]["reason"].as_str(), reason.as_str()) {
-            (Some(own), Some(end)) => json!(format!("{own}; ended: {end}")),
-            _ => reason,
-        };
+impl RollbackArgs {
+    pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
+        let own = Fields::default().with("use_version", self.use_version);
+        self.end.end(client, out, "rollback", own).await?;
+        crate::parked::note_remaining(client, &self.end.which.on).await;
+        Ok(())
     }
 }
 
 #[derive(Deserialize)]
 struct Deployment {
     id: u64,
+    version: Option<u64>,
+    #[serde(default)]
+    steps: Vec<u8>,
     state: String,
     mode: String,
     share_percent: u8,
@@ -320,10 +318,19 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
     let deployment: Deployment = decode(json)?;
     let stages = deployment.to.iter().chain(&deployment.plugins);
     let stages = Vec::from_iter(stages.map(|it| format!("{}@{}", it.name, it.version)));
+    let had_plugins = json.get("from").or(json.get("from_plugins")).is_some();
+    let name = |label: &str| numbered_name(label, deployment.version);
     let mut said = match &stages[..] {
+        [] if let Some(number) = deployment.version
+            && had_plugins
+            && deployment.state != "running" =>
+        {
+            format!("the plugin is removed: version {number} is deployed")
+        }
+        [] if deployment.version.is_some() => format!("{} is deployed", name("none")),
         [] if deployment.state == "running" => "removing the plugin is tried".to_owned(),
         [] => "the plugin is removed".to_owned(),
-        stages => format!("{} is deployed", stages.join(" | ")),
+        stages => format!("{} is deployed", name(&stages.join(" | "))),
     };
     if deployment.old_state.as_deref() == Some("migrate") && deployment.state == "running" {
         said += " once it has migrated the state";
@@ -331,7 +338,14 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
         said += " as a shadow";
     } else if deployment.share_percent != 100 {
         said += &format!(" for {} % of the events", deployment.share_percent);
+    } else if deployment.state == "running" {
+        said += " on trial";
     }
+    let later = deployment
+        .steps
+        .iter()
+        .filter(|it| **it > deployment.share_percent);
+    said.extend(later.map(|share| format!(", then {share} %")));
     if let Some(to) = deployment
         .destinations
         .as_ref()
@@ -345,8 +359,13 @@ fn deployed(out: Output, json: &Value) -> Result<()> {
     if deployment.unchanged {
         said += "; nothing changed";
     }
-    sheet::show(out, &said, json)
+    let added = json["permissions"]["added"].as_array();
+    match had_plugins && added.is_none_or(Vec::is_empty) {
+        true => out.done(&said, json),
+        false => sheet::show(out, &said, json),
+    }
 }
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,6 +16,10 @@ use crate::response::{Versions, decode};
 pub(super) struct Status {
     pub(super) id: u64,
     pub(super) state: String,
+    #[serde(default)]
+    share_percent: u8,
+    #[serde(default)]
+    steps: Vec<u8>,
     score: Option<Score>,
     ended: Option<End>,
 }
@@ -30,21 +34,28 @@ struct Score {
 
 #[derive(Deserialize)]
 struct End {
+    by: Option<String>,
     reason: Option<String>,
 }
 
-/// Prints a line on every change of a deployment, until it ends.
+/// Prints a line on every change of a deployment, until it or its last step ends.
 pub(super) async fn follow(
     client: &mut Client,
     out: Output,
     on: &Subscription,
-    id: u64,
+    mut id: u64,
 ) -> Result<()> {
-    let endpoint = on.endpoint("deployments").then(&id.to_string());
     let mut known = Value::Null;
     let poll = async || {
-        let json = client.get(endpoint.clone()).await?;
-        let status: Status = decode(&json)?;
+        let (json, status) = loop {
+            let endpoint = on.endpoint("deployments").then(&id.to_string());
+            let json = client.get(endpoint).await?;
+            let status: Status = decode(&json)?;
+            if !status.has_next_step() {
+                break (json, status);
+            }
+            id += 1;
+        };
         if json != known {
             out.line(&json, || status.line())?;
         }
@@ -63,8 +74,17 @@ pub(super) async fn follow(
 }
 
 impl Status {
+    /// Whether the broker has raised the share, which makes the next deployment.
+    fn has_next_step(&self) -> bool {
+        let by = self.ended.as_ref().and_then(|it| it.by.as_deref());
+        self.state == "replaced" && by == Some("broker") && !self.steps.is_empty()
+    }
+
     pub(super) fn line(&self) -> String {
-        let state = self.state.replace('_', " ");
+        let mut state = self.state.replace('_', " ");
+        if !self.steps.is_empty() {
+            state += &format!(" at {} %", self.share_percent);
+        }
         let Some(score) = &self.score else {
             return state;
         };

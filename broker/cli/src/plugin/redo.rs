@@ -9,10 +9,13 @@ use crate::choice::{Start, Subscription};
 use crate::client::Client;
 use crate::failure;
 use crate::job::{Obstacle, Task, TaskState, Wait, wait_for_task};
-use crate::output::Output;
+use crate::output::{Output, count};
 use crate::resource::Fields;
-use crate::response::{decode, version_name};
+use crate::response::{Pages, decode, numbered_name};
 use crate::stages::VersionArgs;
+
+/// Most events that a redo lists after it has left them out.
+const LISTED_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -20,7 +23,11 @@ Runs retained events through the plugin again. Messages that the version would n
 retracted if they are still waiting, and missing messages are sent. Correct messages are left
 alone, so repeating a redo changes nothing. Without a version, the subscription's is used.
 
+A correction reaches consumers even if one has already processed the wrong message. Check with
+--dry-run how many events that affects, and leave them out with --waiting-only.
+
 Examples:
+  millrace plugin redo --on orders/route --from 2h --waiting-only
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --dry-run
   millrace plugin redo order-router@1.2.0 --on orders/route --from 8001 --to 8420")]
 pub(crate) struct RedoArgs {
@@ -29,12 +36,19 @@ pub(crate) struct RedoArgs {
     /// Subscription, such as orders/route
     #[arg(long, value_name = "TOPIC/SUBSCRIPTION")]
     on: Subscription,
-    /// Sequence number or time of the first event; required unless --cancel is given
-    #[arg(long, value_name = "SEQUENCE|TIME", required_unless_present = "cancel")]
+    /// First event: a sequence number, a time, or an age such as 2h
+    #[arg(long, value_name = "SEQUENCE|TIME|AGE", required_unless_present_any = ["cancel", "consumed"])]
     from: Option<Start>,
-    /// Sequence number of the last event [default: the topic's latest]
-    #[arg(long, value_name = "SEQUENCE")]
-    to: Option<u64>,
+    /// Last event, in the same forms [default: the topic's latest]
+    #[arg(long, value_name = "SEQUENCE|TIME|AGE")]
+    to: Option<Start>,
+    /// Leave out and list the events whose wrong message a consumer has already received
+    #[arg(long, conflicts_with = "cancel")]
+    waiting_only: bool,
+    /// List all such events of the last redo
+    #[arg(long, conflicts_with_all = ["from", "to", "dry_run", "waiting_only", "new_ids", "accept", "cancel"])]
+    #[arg(conflicts_with_all = VersionArgs::IDS)]
+    consumed: bool,
     /// Show what would change without changing it
     #[arg(long)]
     dry_run: bool,
@@ -53,6 +67,11 @@ pub(crate) struct RedoArgs {
 #[derive(Deserialize)]
 struct Redo {
     plugin: String,
+    version: Option<u64>,
+    #[serde(default)]
+    waiting_only: bool,
+    #[serde(default)]
+    consumed: Consumed,
     dry_run: bool,
     changed: u64,
     unparked: u64,
@@ -63,6 +82,12 @@ struct Redo {
     queues: Vec<RedoQueue>,
     #[serde(default)]
     may_reuse_ids: bool,
+}
+
+#[derive(Default, Deserialize)]
+struct Consumed {
+    events: u64,
+    repeated: u64,
 }
 
 #[derive(Deserialize)]
@@ -81,6 +106,9 @@ impl RedoArgs {
             let stopped = client.delete(endpoint).await?;
             return show(out, &stopped.json()?);
         }
+        if self.consumed {
+            return list_consumed(client, out, &self.on, usize::MAX).await;
+        }
         self.version.resolve(client, &self.on).await?;
         let started = client.post(endpoint.clone(), &self.body()).await?;
         let hint = "the redo continues if you interrupt this command; --cancel stops it";
@@ -91,6 +119,17 @@ impl RedoArgs {
         };
         let ended = wait_for_task(client, endpoint, started, wait).await?;
         show(out, &ended)?;
+        let left_out = decode::<Redo>(&ended)?.consumed.events;
+        if self.waiting_only && left_out > 0 && !out.is_json() {
+            list_consumed(client, out, &self.on, LISTED_MAX).await?;
+            if left_out > LISTED_MAX as u64 {
+                let on = &self.on;
+                failure::note(&format!(
+                    "`millrace plugin redo --on {on} --consumed` lists all"
+                ));
+            }
+        }
+        note_filters(client, &self.on).await;
         let subscription = client.get(self.on.path()).await.unwrap_or_default();
         if subscription["paused"] == true && ended["changed"] != 0 {
             failure::note("the subscription is paused, but a redo delivers despite the pause");
@@ -101,14 +140,59 @@ impl RedoArgs {
     fn body(&self) -> Value {
         let fields = Fields::default()
             .with("from", self.from.as_ref())
-            .with("to", self.to)
+            .with("waiting_only", self.waiting_only.then_some(true))
             .with("accept", Some(&self.accept).filter(|it| !it.is_empty()))
             .with("ids", self.new_ids.then_some("new"))
             .with("dry_run", self.dry_run.then_some(true));
         let mut body = Value::Object(fields.0);
+        match &self.to {
+            Some(Start::Sequence(sequence)) => body["to"] = json!(sequence),
+            Some(Start::Time(time)) => body["to_time"] = json!(time),
+            None => {}
+        }
         self.version.add_to(&mut body, "with");
         body
     }
+}
+
+/// A redo that changes nothing would otherwise suggest that a wrong filter has done no harm.
+async fn note_filters(client: &mut Client, on: &Subscription) {
+    let versions = client
+        .get(on.endpoint("versions"))
+        .await
+        .unwrap_or_default();
+    let all = versions["items"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    if all.iter().any(|it| it["filter"] != all[0]["filter"]) {
+        failure::note(
+            "the filter has changed before, and a redo skips the events that were filtered out. To \
+             deliver those, create a subscription with `--run from-events --start SEQUENCE`.",
+        );
+    }
+}
+
+/// Prints up to `most` of the events whose wrong messages were consumed.
+async fn list_consumed(
+    client: &mut Client,
+    out: Output,
+    on: &Subscription,
+    most: usize,
+) -> Result<()> {
+    let (mut pages, mut all) = (Pages::new(on.endpoint("redo").then("consumed")), Vec::new());
+    while all.len() < most
+        && let Some(items) = pages.next(client).await?
+    {
+        all.extend(items);
+    }
+    all.truncate(most);
+    let empty = "no consumer has received a wrong message of the last redo";
+    out.items(
+        &json!({ "items": all }),
+        &["sequence", "id", "queues"],
+        empty,
+    )
 }
 
 /// Prints what a redo has changed, or would.
@@ -141,23 +225,47 @@ fn summary(task: &Task, redo: &Redo) -> String {
     } else {
         "changed"
     };
-    let (plugin, changed, processed) = (version_name(&redo.plugin), redo.changed, task.processed);
+    let (plugin, changed) = (numbered_name(&redo.plugin, redo.version), redo.changed);
+    let processed = task.processed;
     let mut said = format!("{plugin} {verb} {changed} of {processed} events");
     if task.state == TaskState::Cancelled {
         said += "; cancelled";
     }
     let why = redo.failure.as_ref().map_or("", |it| &it.detail);
-    for (count, outcome) in [
+    for (number, outcome) in [
         (redo.unparked, "removed from the parked list"),
         (redo.failed, &format!("failed and left unchanged: {why}")),
         (redo.passed_over, "skipped because they go to a topic"),
         (redo.gone, "no longer retained"),
     ] {
-        if count > 0 {
-            said += &format!("; {count} {outcome}");
+        if number > 0 {
+            said += &format!("; {number} {outcome}");
         }
     }
-    said
+    said + &consumption(redo)
+}
+
+/// What the redo means for the events that consumers have already had.
+fn consumption(redo: &Redo) -> String {
+    let Consumed { events, repeated } = redo.consumed;
+    let had = format!(
+        "\nconsumers have already received a wrong message for {}",
+        count(events, "event")
+    );
+    match (redo.waiting_only, redo.dry_run) {
+        _ if events == 0 => String::new(),
+        (true, true) => format!("{had}, which would be left out"),
+        (true, false) => format!("{had}, which the redo left out"),
+        _ if repeated == 0 => format!("{had}; none of them is sent again"),
+        (false, true) => format!(
+            "{had}: {repeated} would be sent again and processed a second time; --waiting-only \
+             leaves them out"
+        ),
+        (false, false) => format!(
+            "{had}: the redo sent {repeated} again, to be processed a second time; --consumed lists \
+             them"
+        ),
+    }
 }
 
 #[cfg(test)]

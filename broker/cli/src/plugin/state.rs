@@ -53,9 +53,9 @@ pub(crate) enum StateVerb {
     Export(Target),
     /// Set keys and timers from a file
     ///
-    /// A file with an invalid key changes nothing. Pause the subscription first, or the plugin may
-    /// see a partial import. If the file or the plugin has timers, that is required, and so is an
-    /// empty state or --reset.
+    /// A file with an invalid key changes nothing. With an empty state or --reset, all keys become
+    /// visible at once; timers require one of the two. Otherwise the keys are merged in batches, so
+    /// pause the subscription first.
     Import {
         #[command(flatten)]
         on: Target,
@@ -64,6 +64,9 @@ pub(crate) enum StateVerb {
         /// Delete all other keys and timers
         #[arg(long)]
         reset: bool,
+        /// Accept timers from a version that does not fit, although they may then miss a redaction
+        #[arg(long)]
+        adopt_timers: bool,
     },
     /// Delete all keys and timers
     Reset(Target),
@@ -107,9 +110,12 @@ impl StateVerb {
                 }
             }
             Self::Export(on) => export(client, &endpoint(&on)).await,
-            Self::Import { on, file, reset } => {
-                import(client, out, on.on.path(), (&file, reset)).await
-            }
+            Self::Import {
+                on,
+                file,
+                reset,
+                adopt_timers,
+            } => import(client, out, on.on.path(), (&file, reset, adopt_timers)).await,
             Self::Reset(on) => {
                 let answer = client.post(endpoint(&on), &json!({"reset": true})).await?;
                 out.done("the plugin's state was reset", &answer)

@@ -32,13 +32,17 @@ Format of a test file:
     {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}")]
 pub(crate) struct TryArgs {
     /// Name and version
-    #[arg(required_unless_present = "jq")]
+    #[arg(required_unless_present_any = ["jq", "jq_file"])]
     plugin: Option<PluginChoice>,
     /// jq expression to run on the events of --topic, instead of a plugin
     #[arg(long, value_name = "EXPRESSION", requires = "topic", conflicts_with_all = ["plugin", "config"])]
     jq: Option<String>,
+    /// As --jq, with the expression in a file
+    #[arg(long, value_name = "FILE", value_parser = stages::read_expression, requires = "topic")]
+    #[arg(conflicts_with_all = ["plugin", "config", "jq"])]
+    jq_file: Option<String>,
     /// File of events and expected results
-    #[arg(required_unless_present_any = ["topic", "jq"], conflicts_with_all = STORED_FLAGS)]
+    #[arg(required_unless_present_any = ["topic", "jq", "jq_file"], conflicts_with_all = STORED_FLAGS)]
     file: Option<PathBuf>,
     /// Overwrite the expected results in the file with the actual ones
     #[arg(long, requires = "file", conflicts_with = "topic")]
@@ -79,12 +83,12 @@ pub(super) struct CaseResult {
 impl TryArgs {
     /// Prints the answers of the plugin. Fails if one of them is not the expected one.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let (plugin, config) = match (&self.plugin, &self.jq) {
+        let (plugin, config) = match (&self.plugin, self.jq.as_ref().or(self.jq_file.as_ref())) {
             (Some(plugin), _) => (plugin.resolve(client).await, json!(self.config)),
             (None, expression) => {
                 let name = stages::JQ.to_owned();
                 let version = shipped::newest(client, &name).await;
-                let config = stages::jq_config(expression.as_deref().unwrap_or_default());
+                let config = stages::jq_config(expression.map_or("", String::as_str));
                 (PluginVersion { name, version }, config)
             }
         };

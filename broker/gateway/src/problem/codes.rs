@@ -138,6 +138,8 @@ pub const CODES: &[Code] = &[
         .fix("`millrace plugin history TOPIC/SUBSCRIPTION` lists the deployments."),
     code(404, "event_not_kept", "The topic does not retain an event with this sequence.")
         .fix("`millrace topic events TOPIC` lists the retained events; the topic's `retention_seconds` and `retention_bytes` limit them."),
+    code(404, "import_not_found", "An import of a plugin's state has expired or was replaced, or its topic has moved.")
+        .fix("Start the import again."),
     code(404, "key_not_found", "The user has no such key.")
         .fix("`millrace key list USER` shows the keys of the user."),
     code(404, "link_not_found", "The link does not exist.")
@@ -176,6 +178,8 @@ pub const CODES: &[Code] = &[
         .fix("The transaction was dropped or is too old. Check your own database to see whether it must be repeated."),
     code(404, "user_not_found", "The user does not exist.")
         .fix("`millrace user list` shows the users; `millrace user create NAME` creates one."),
+    code(404, "version_not_found", "The version does not exist, or is no longer kept.")
+        .fix("`millrace plugin versions TOPIC/SUBSCRIPTION` lists the versions."),
     code(405, "method_not_allowed", "The path does not support this method.")
         .fix("Use one of the methods in the `Allow` header."),
     code(408, "request_timeout", "The body did not arrive in time.")
@@ -226,6 +230,8 @@ pub const CODES: &[Code] = &[
         .fix("Set `rewind_seconds` on the queue. Messages acked after that can be restored."),
     code(409, "single_group", "The cluster has one data group, so nothing can move.")
         .fix("Add groups with `millrace cluster balance --groups N`."),
+    code(409, "state_not_empty", "An import would replace the keys and timers of a plugin.")
+        .fix("Let the subscription run until the state is empty, or delete the state with the import: `--reset`."),
     code(409, "transaction_closed", "The transaction has already ended with the opposite outcome.")
         .fix("`detail` says whether the transaction was committed or rolled back. That cannot be changed."),
     code(409, "upgrade_first", "The request needs a newer format than the cluster has.")

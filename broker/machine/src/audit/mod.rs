@@ -43,6 +43,7 @@ impl Machine<dyn Tables> {
         self.topics.audit(&self.tables, &mut violations)?;
         self.cursors.audit(&self.tables, &mut violations)?;
         self.timers.audit(&self.tables, &mut violations)?;
+        self.state_imports.audit(&self.tables, &mut violations)?;
         self.audit_cursors(&mut violations)?;
         self.parked.audit(&self.tables, &mut violations)?;
         self.parked.audit_events(&self.tables, &mut violations)?;
@@ -132,6 +133,8 @@ impl Machine<dyn Tables> {
             [cursor.state].into_iter().chain(next)
         });
         let states = states.chain(self.timers.iter().map(|(_, it)| it.size));
+        let imports = self.state_imports.iter();
+        let states = states.chain(imports.flat_map(|(_, it)| [it.values, it.timers]));
         let mut owners = self.timers.iter().map(|(id, _)| id);
         if let Some(id) = owners.find(|id| self.cursors.get(*id).is_none()) {
             violations.push(format!("subscription {id} has timers, but no cursor"));

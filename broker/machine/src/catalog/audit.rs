@@ -127,6 +127,10 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
         if !deployment::is_last(&route.topic.history(), config) {
             violations.push(format!("topic {topic} differs from its last deployment"));
         }
+        let versions = catalog.versions_of_topic(&route.topic);
+        if !versions.match_with(&config.routing(), config.admission_canary.as_ref()) {
+            violations.push(format!("topic {topic} differs from its versions"));
+        }
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
             let is_elsewhere = |to: DestinationRef<'_>| match to {
@@ -145,6 +149,10 @@ fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
                     "subscription {} refers to what is not there",
                     name()
                 ));
+            }
+            let versions = catalog.versions_of(subscription);
+            if !versions.match_with(&config.routing(), config.canary.as_ref()) {
+                violations.push(format!("subscription {} differs from its versions", name()));
             }
             if !deployment::is_last(&subscription.deployments, config) {
                 violations.push(format!(

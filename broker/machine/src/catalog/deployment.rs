@@ -6,17 +6,17 @@ use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
 /// A configuration with a current version of plugins, and perhaps a canary.
-pub(super) trait Versions {
+pub(super) trait Deployed {
     fn versions(&self) -> (&[PluginBinding], Option<&Canary>);
 }
 
-impl Versions for SubscriptionConfig {
+impl Deployed for SubscriptionConfig {
     fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
         (self.stages(), self.canary.as_ref())
     }
 }
 
-impl Versions for TopicConfig {
+impl Deployed for TopicConfig {
     fn versions(&self) -> (&[PluginBinding], Option<&Canary>) {
         (self.stages(), self.admission_canary.as_ref())
     }
@@ -26,19 +26,19 @@ impl Versions for TopicConfig {
 type Moved<'a> = (&'a Destinations, &'a Destinations);
 
 /// The history of a subscription or topic that gets these settings. Another plugin or canary than
-/// the last one is added to `before`.
+/// the last one is added to `before`, and so is any change that `cause` calls a deployment.
 ///
 /// The oldest deployments go when there are more than [`limit::DEPLOYMENTS_KEPT_MAX`], or when the
 /// plugin configurations and destinations take more than [`limit::CONFIG_BYTES_MAX`]; the last two
 /// stay.
 pub(super) fn record(
     before: &[Deployment],
-    (settings, moved): (&Versioned<impl Versions>, Option<Moved<'_>>),
+    (settings, moved): (&Versioned<impl Deployed>, Option<Moved<'_>>),
     by: Option<Actor>,
     cause: Cause,
 ) -> Vec<Deployment> {
     let (mut all, config) = (before.to_vec(), &settings.config);
-    if is_last(before, config) && !(cause.deploys_destinations && moved.is_some()) {
+    if is_last(before, config) && !cause.deploys_routing {
         if let Some((last, (from, to))) = all.last_mut().zip(moved)
             && from.names() != to.names()
         {
@@ -63,6 +63,8 @@ pub(super) fn record(
         follows_no_plugin: false,
         to: moved.map(|it| it.1.clone()),
         previous_to: moved.map(|it| it.0.clone()),
+        version: None,
+        previous_version: None,
     });
     let is_full = |all: &[Deployment]| {
         let bytes: usize = all.iter().map(config_bytes).sum();
@@ -75,7 +77,7 @@ pub(super) fn record(
 }
 
 /// Whether a configuration has the plugin and the canary of its last deployment.
-pub(super) fn is_last(all: &[Deployment], config: &impl Versions) -> bool {
+pub(super) fn is_last(all: &[Deployment], config: &impl Deployed) -> bool {
     let last = all.last();
     let last = last.map(|last| (&last.pipeline[..], last.canary.as_ref()));
     last.unwrap_or_default() == config.versions()

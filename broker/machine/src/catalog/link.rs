@@ -72,7 +72,7 @@ impl Changing<'_> {
             subscription.normalize();
             change.put_subscription(
                 &parts.topic,
-                parts.subscription,
+                &parts.subscription,
                 (subscription, Cause::default()),
                 Expect::Any,
             )?;

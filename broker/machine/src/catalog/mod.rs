@@ -26,6 +26,7 @@ mod trail;
 mod upgrade;
 mod user;
 pub(crate) mod version;
+mod versions;
 
 use std::sync::Arc;
 
@@ -150,12 +151,18 @@ impl Changing<'_> {
                 config,
                 cause,
                 expect,
-            } => self.put_subscription(&topic, name, (config, cause), expect),
+            } => self.put_subscription(&topic, &name, (config, cause), expect),
             C::DeleteSubscription {
                 topic,
                 name,
                 expect,
             } => self.delete_subscription(&topic, &name, expect),
+            C::ReleaseVersions {
+                topic,
+                name,
+                numbers,
+                expect,
+            } => self.release_versions((&topic, &name), &numbers, expect),
             C::PutQueue {
                 name,
                 config,

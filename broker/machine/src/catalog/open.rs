@@ -110,7 +110,7 @@ fn uses(topics: &ByName<TopicRoute>) -> Uses {
     for (topic, route) in topics {
         uses.add_topic(&route.topic.settings.config);
         for subscription in route.subscriptions.values() {
-            uses.add_subscription(topic, &subscription.settings.config);
+            uses.add_subscription(topic, subscription);
         }
     }
     uses

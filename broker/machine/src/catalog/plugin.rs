@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::{Fault, Name, Outcome, PluginVersion, Refusal, base::row, limit};
 
-use super::{Changed, Changing, within};
+use super::{Changed, Changing};
 use crate::keys;
 
 impl Changing<'_> {
@@ -88,12 +88,9 @@ impl Changing<'_> {
         if let Some(topic) = admits {
             return Some(format!("topic {:?}", topic.name));
         }
-        let user = self.subscriptions().find(|(_, subscription)| {
-            let mut bindings = subscription.settings.config.all_plugins();
-            bindings.any(is_it)
-        });
-        user.map(|(topic, subscription)| {
-            format!("subscription {:?}", within(topic, &subscription.name))
-        })
+        let mut all = self.subscriptions();
+        let (topic, user) = all.find(|(_, it)| it.plugins_in_use().any(is_it))?;
+        let is_current = user.settings.config.all_plugins().any(is_it);
+        Some(super::topic::user_name(topic, user, is_current))
     }
 }

@@ -289,8 +289,7 @@ impl Changing<'_> {
                 .or_else(|| self.notifier_to(to))
                 .or_else(|| self.link_to(to));
         };
-        let user = self.subscription_to(topic, to);
-        Some(format!("subscription {user:?}"))
+        Some(self.subscription_to(topic, to))
     }
 }
 

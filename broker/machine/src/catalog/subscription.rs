@@ -7,10 +7,10 @@ use millrace_model::catalog::{FormerSubscription, SharedMap, Subscription, Topic
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{Change, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::{Cause, Deployment};
 use millrace_model::{
     Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
-    base::row, limit,
+    Versioned, base::row, limit,
 };
 
 use super::account::Limited;
@@ -21,12 +21,12 @@ impl Changing<'_> {
     pub(super) fn put_subscription(
         &mut self,
         topic: &Name,
-        name: Name,
+        name: &Name,
         (mut config, cause): (SubscriptionConfig, Cause),
         expect: Expect,
     ) -> Changed {
         let route = self.route(topic)?;
-        let before = route.subscriptions.get(&name).cloned();
+        let before = route.subscriptions.get(name).cloned();
         if let (Some(notification), Some(before)) = (&mut config.notification, &before)
             && let Some(before) = &before.settings.config.notification
         {
@@ -42,6 +42,7 @@ impl Changing<'_> {
         )?;
         if let Some(subscription) = &before
             && subscription.settings.config == config
+            && !(cause.adopts_timers && subscription.versions.timed.len() > 1)
         {
             let subscription = subscription.clone();
             return Ok(Outcome::Subscription {
@@ -52,6 +53,7 @@ impl Changing<'_> {
         self.check_destinations(&route, &config)?;
         self.check_plugins(config.all_plugins())?;
         self.check_run(&route, before.as_deref(), &config)?;
+        let selected = self.select_versions(before.as_deref(), &config, &cause)?;
         let id = match &before {
             Some(before) => before.id,
             None => self.new_subscription(&route)?,
@@ -60,18 +62,7 @@ impl Changing<'_> {
         let settings = self.versioned(settings, config);
         let run = (&settings, cause.old_state);
         self.tell_run(&route, (id, before.as_deref()), run);
-        let history = before.as_ref().map(|before| &before.deployments[..]);
-        let history = history.unwrap_or_default();
-        let is_versioned = self.catalog.has(Feature::VersionedDestinations);
-        let moved = before
-            .as_ref()
-            .map(|it| (&it.settings.config.to, &settings.config.to));
-        let moved = moved.filter(|(from, to)| is_versioned && from != to);
-        let by = self.actor.take();
-        let mut deployments = deployment::record(history, (&settings, moved), by, cause);
-        if let ([], [first]) = (history, &mut deployments[..]) {
-            first.follows_no_plugin = before.is_some() && self.catalog.has(Feature::EmptyPipelines);
-        }
+        let mut deployments = self.record_deployment(before.as_deref(), &settings, cause);
         let subscription = Arc::new(Subscription {
             id,
             name: name.clone(),
@@ -79,25 +70,16 @@ impl Changing<'_> {
                 it.has_filter_of_format_3 && it.settings.config.filter == settings.config.filter
             }),
             settings,
+            versions: selected.finish(&mut deployments),
             deployments,
         });
         if let Some(before) = &before {
             self.remember(route.topic.id, before);
         }
-        let uses = &mut Arc::make_mut(self.catalog).uses;
-        uses.add_subscription(topic, &subscription.settings.config);
-        if let Some(before) = &before {
-            uses.remove_subscription(topic, &before.settings.config);
-        }
-        let key = keys::subscription(route.topic.id, id);
-        self.tables.put(&key, row::encode_json(&*subscription));
-        let put = subscription.clone();
         let group = route.topic.group;
         // A route that nobody else holds is changed in place.
         drop(route);
-        self.change_route(topic, |subscriptions| {
-            subscriptions.insert(name, put);
-        });
+        self.store_subscription(topic, before.as_deref(), Arc::clone(&subscription));
         let (catalog, created) = (Arc::make_mut(self.catalog), before.is_none());
         catalog.placement.add_subscription(id, group);
         if created {
@@ -107,6 +89,47 @@ impl Changing<'_> {
             subscription,
             created,
         })
+    }
+
+    /// The history of a subscription that gets these settings.
+    fn record_deployment(
+        &mut self,
+        before: Option<&Subscription>,
+        settings: &Versioned<SubscriptionConfig>,
+        mut cause: Cause,
+    ) -> Vec<Deployment> {
+        let history = before.map(|it| &it.deployments[..]).unwrap_or_default();
+        let both = before.map(|it| (&it.settings.config, &settings.config));
+        let is_versioned = self.catalog.has(Feature::VersionedDestinations);
+        let moved = both.map(|(from, to)| (&from.to, &to.to));
+        let moved = moved.filter(|(from, to)| is_versioned && from != to);
+        let has_other_filter = self.catalog.has(Feature::Versions)
+            && both.is_some_and(|(from, to)| from.filter != to.filter);
+        cause.deploys_routing &= moved.is_some() || has_other_filter;
+        let mut all = deployment::record(history, (settings, moved), self.actor.take(), cause);
+        if let ([], [first]) = (history, &mut all[..]) {
+            first.follows_no_plugin = before.is_some() && self.catalog.has(Feature::EmptyPipelines);
+        }
+        all
+    }
+
+    /// Puts a subscription into its row and into the catalog in memory, in place of `before`.
+    pub(super) fn store_subscription(
+        &mut self,
+        topic: &Name,
+        before: Option<&Subscription>,
+        subscription: Arc<Subscription>,
+    ) {
+        let catalog = Arc::make_mut(self.catalog);
+        catalog.uses.add_subscription(topic, &subscription);
+        if let Some(before) = before {
+            catalog.uses.remove_subscription(topic, before);
+        }
+        let key = keys::subscription(catalog.topics[topic].topic.id, subscription.id);
+        self.tables.put(&key, row::encode_json(&*subscription));
+        self.change_route(topic, |subscriptions| {
+            subscriptions.insert(subscription.name.clone(), subscription);
+        });
     }
 
     pub(super) fn delete_subscription(
@@ -120,10 +143,10 @@ impl Changing<'_> {
         let subscription =
             subscription.ok_or_else(|| Refusal::SubscriptionNotFound(within(topic, name)))?;
         check(expect, Some(subscription.settings.version))?;
-        let (id, config) = (subscription.id, &subscription.settings.config);
+        let id = subscription.id;
         self.revise();
         let uses = &mut Arc::make_mut(self.catalog).uses;
-        uses.remove_subscription(topic, config);
+        uses.remove_subscription(topic, subscription);
         self.tell_topic(&route.topic, Change::SubscriptionDeleted { id });
         self.remember(route.topic.id, subscription);
         self.tables.remove(&keys::subscription(route.topic.id, id));
@@ -284,7 +307,7 @@ pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
 fn next<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
     let route = catalog.topics.get(topic).into_iter();
     let subscriptions = route.flat_map(|route| route.subscriptions.values());
-    let destinations = subscriptions.flat_map(|one| one.settings.config.all_destinations());
+    let destinations = subscriptions.flat_map(|one| one.destinations_in_use());
     let topics = destinations.filter_map(|to| match to {
         DestinationRef::Topic(to) => Some(to),
         DestinationRef::Queue(_) => None,

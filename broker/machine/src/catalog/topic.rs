@@ -13,7 +13,7 @@ use millrace_model::{
 };
 
 use super::account::Limited;
-use super::deployment::{self, Versions as _};
+use super::deployment::{self, Deployed as _};
 use super::place::place;
 use super::{Changed, Changing, check, within};
 use crate::keys;
@@ -56,12 +56,15 @@ impl Changing<'_> {
         };
         let kept = present.map_or_else(Retention::default, |it| it.settings.config.retention());
         let retention = config.retention();
+        let selected = self.select_admission(present.map(|it| &**it), &config);
         let settings = self.versioned(present.map(|topic| &topic.settings), config);
+        let mut deployments = self.record_admission(present, &settings, cause);
         let topic = Arc::new(Topic {
             id,
             group,
             name: name.clone(),
-            deployments: self.record_admission(present, &settings, cause),
+            versions: selected.finish(&mut deployments),
+            deployments,
             settings,
             policy: present.and_then(|topic| topic.policy.clone()),
             moving: present.and_then(|topic| topic.moving),
@@ -70,10 +73,8 @@ impl Changing<'_> {
         if retention != kept {
             self.tell_topic(&topic, Change::TopicKeeps { id, retention });
         }
-        let key = keys::numbered(keys::TOPIC, id.0);
-        self.tables.put(&key, row::encode_json(&*topic));
         let created = before.is_none();
-        self.insert_topic(&topic, before.as_deref());
+        self.store_topic(&topic, before.as_deref());
         if admits_otherwise {
             // So that each event is admitted by one version, whichever node it came to.
             self.change_route(&topic.name, |_| {});
@@ -81,8 +82,10 @@ impl Changing<'_> {
         Ok(Outcome::Topic { topic, created })
     }
 
-    /// Puts a topic into the catalog in memory, in place of `before`.
-    fn insert_topic(&mut self, topic: &Arc<Topic>, before: Option<&TopicRoute>) {
+    /// Puts a topic into its row and into the catalog in memory, in place of `before`.
+    pub(super) fn store_topic(&mut self, topic: &Arc<Topic>, before: Option<&TopicRoute>) {
+        let key = keys::numbered(keys::TOPIC, topic.id.0);
+        self.tables.put(&key, row::encode_json(&**topic));
         let route = Arc::new(match before {
             Some(before) => TopicRoute {
                 topic: topic.clone(),
@@ -110,11 +113,13 @@ impl Changing<'_> {
         &mut self,
         before: Option<&Arc<Topic>>,
         settings: &Versioned<TopicConfig>,
-        cause: Cause,
+        mut cause: Cause,
     ) -> Vec<Deployment> {
         if !self.catalog.has(Feature::AdmissionDeployments) {
             return Vec::new();
         }
+        // An admission has nothing but its plugins.
+        cause.deploys_routing = false;
         let history = before.map(|topic| topic.history()).unwrap_or_default();
         let mut all = deployment::record(&history, (settings, None), self.actor.take(), cause);
         if let ([], [first]) = (&history[..], &mut all[..]) {
@@ -165,8 +170,7 @@ impl Changing<'_> {
         });
         for subscription in route.subscriptions.values() {
             catalog.placement.remove_subscription(subscription.id);
-            let config = &subscription.settings.config;
-            catalog.uses.remove_subscription(name, config);
+            catalog.uses.remove_subscription(name, subscription);
         }
         Ok(Outcome::Deleted)
     }
@@ -176,7 +180,7 @@ impl Changing<'_> {
         if let Some(topic) = self.catalog.uses.leading_to(name).next() {
             let user = self.subscription_to(topic, DestinationRef::Topic(name));
             return Some(format!(
-                "topic {name:?} is used by subscription {user:?}: change or delete it first"
+                "topic {name:?} is used by {user}: change or delete it first"
             ));
         }
         let to = DestinationRef::Topic(name);
@@ -201,10 +205,11 @@ impl Changing<'_> {
         let user = subscriptions.find(|subscription| {
             let config = &subscription.settings.config;
             let keeps = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
-            keeps && config.all_destinations().any(|it| it == to)
+            keeps && subscription.destinations_in_use().any(|it| it == to)
         });
         let user = user.expect("the index of uses says what the topics say");
-        within(topic, &user.name)
+        let is_current = user.settings.config.all_destinations().any(|it| it == to);
+        user_name(topic, user, is_current)
     }
 
     /// All subscriptions, with the names of their topics.
@@ -214,5 +219,17 @@ impl Changing<'_> {
             let subscriptions = route.subscriptions.values();
             subscriptions.map(move |subscription| (name, subscription))
         })
+    }
+}
+
+/// Names a subscription that uses a resource, in its current versions or only in an earlier one.
+pub(super) fn user_name(topic: &Name, user: &Subscription, is_current: bool) -> String {
+    let name = within(topic, &user.name);
+    match is_current {
+        true => format!("subscription {name:?}"),
+        false => format!(
+            "subscription {name:?}, until the timers of its earlier versions have fired \
+             (`millrace plugin versions` counts them)"
+        ),
     }
 }

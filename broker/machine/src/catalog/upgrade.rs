@@ -20,6 +20,9 @@ impl Changing<'_> {
         if self.catalog.has(Feature::AbsenceSetting) && !from.has(Feature::AbsenceSetting) {
             self.upgrade_subscriptions(from);
         }
+        if self.catalog.has(Feature::Versions) && !from.has(Feature::Versions) {
+            self.store_all_versions();
+        }
         if self.catalog.has(Feature::DroppingLinks) && !from.has(Feature::AccountableLinks) {
             self.upgrade_links();
         }

@@ -69,6 +69,7 @@ impl Machine<dyn Tables> {
             self.topics.need(cursor.topic, id, None);
             self.forget_all(cursor.state);
             self.drop_timers(id);
+            self.drop_state_import(id);
             self.forget_all(cursor.migration.unwrap_or_default().size);
         }
     }

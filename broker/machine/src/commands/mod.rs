@@ -28,6 +28,7 @@ mod redrive_parked;
 mod redrives;
 mod settle;
 mod state;
+mod state_import;
 mod take_in;
 mod take_over;
 mod tick;
@@ -87,6 +88,7 @@ impl Machine<dyn Tables> {
             Command::Advance(advance) => return self.advance(&advance, places),
             Command::Replay(replay) => return self.replay(&replay),
             Command::SetState(set) => return self.set_state(&set),
+            Command::StageState(stage) => return self.stage_state(&stage),
             Command::Migrate(migrate) => return self.migrate(&migrate),
             Command::StartRedo(start) => return self.start_redo(start),
             Command::StopRedo(stop) => self.stop_redo(stop),

@@ -38,6 +38,8 @@ enum Judged<'r> {
     /// Nobody can tell what belongs to it.
     PassedOver,
     Wrong(Box<Correction<'r>>),
+    /// A consumer has had a wrong message, and the redo leaves such events unchanged.
+    Consumed(Box<Correction<'r>>),
     /// It waits for a move of a queue.
     Waits(Refusal),
 }
@@ -52,6 +54,7 @@ impl Judged<'_> {
                 plugin: park.plugin.clone(),
             }),
             Self::PassedOver => found.passed_over += 1,
+            Self::Consumed(correction) => correction.count_left_out(found),
             Self::Right | Self::Wrong(_) | Self::Waits(_) => {}
         }
     }
@@ -280,12 +283,14 @@ impl Machine<dyn Tables> {
             difference,
             fates,
             keeps_record: self.format.has(Feature::DeliveryRecord),
-            is_dry: task.mode.is_dry(),
+            mode: task.mode,
         };
-        Ok(if correction.is_needed() {
-            Judged::Wrong(Box::new(correction))
-        } else {
+        Ok(if !correction.is_needed() {
             Judged::Right
+        } else if task.mode.options().is_waiting_only && correction.is_consumed() {
+            Judged::Consumed(Box::new(correction))
+        } else {
+            Judged::Wrong(Box::new(correction))
         })
     }
 

@@ -73,7 +73,7 @@ impl Machine<dyn Tables> {
 
 /// Refuses values for which a state has no room, as if all their keys were new. Keys can always be
 /// removed.
-fn too_much(state: Size, writes: &[Write]) -> Option<Refusal> {
+pub(super) fn too_much(state: Size, writes: &[Write]) -> Option<Refusal> {
     let values = writes
         .iter()
         .filter_map(|it| Some((&it.key, it.value.as_ref()?)));

@@ -26,6 +26,7 @@ impl Machine<dyn Tables> {
             .deduplications
             .expire(&mut self.tables, &mut self.state, WINDOWS_SHARE)?;
         left -= self.expire_topics(TOPICS_SHARE)?;
+        left -= self.expire_state_import();
         left -= self.sweep(left)?;
         left -= self.step_redrives(left)?;
         left -= self.expire_queues(left)?;
@@ -77,9 +78,17 @@ impl Machine<dyn Tables> {
         let topics = self.topics.first_due().filter(|_| !self.is_held());
         let topics = topics.map(|(due, _)| due);
         let redrives = self.first_redrive().map(|(due, _)| due);
-        [sweep, queues, topics, redrives, self.deduplications.due()]
-            .into_iter()
-            .flatten()
-            .min()
+        let import = self.first_state_import().map(|(due, _)| due);
+        [
+            sweep,
+            queues,
+            topics,
+            redrives,
+            import,
+            self.deduplications.due(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }

@@ -36,6 +36,8 @@ macro_rules! row_kinds {
                 AWAITED = b'g', NoPayload;
                 /// `queue`: what has not arrived yet of a queue that moves here.
                 COMING = b'm', NoPayload;
+                /// `subscription`: an import of its plugin's state. A move of the topic ends it.
+                STATE_IMPORT = b'`', NoPayload;
                 /// `topic`: a topic that moves, or has left (JSON).
                 TOPIC_MOVE = b'^', NoPayload;
                 /// `topic`: a topic of the catalog (JSON).

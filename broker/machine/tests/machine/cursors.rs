@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use millrace_model::jobs::cursor::{Cursor, Obstacle};
-use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState};
-use millrace_model::messaging::state::{Size, StateSelection, Value, Write};
+use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState, StageState};
+use millrace_model::messaging::state::{ImportPart, Size, StateSelection, Value, Write};
 use millrace_model::messaging::timer::TimerId;
 use millrace_model::{Answer, Command, Outcome, Query, Revision, SubscriptionId, Timestamp};
 use proptest::collection::vec;
@@ -108,6 +108,17 @@ pub(crate) fn command(
         "put-state" | "reset-state" => Some(Command::SetState(SetState {
             subscription: subscription(),
             clears: line.verb == "reset-state",
+            writes: line.words[1..].iter().map(|word| write(word)).collect(),
+            timers: line.option("timers").into_iter().map(write).collect(),
+        })),
+        "stage-state" | "import-state" => Some(Command::StageState(StageState {
+            subscription: subscription(),
+            part: ImportPart {
+                id: line.number("id").unwrap(),
+                part: line.option("part").unwrap().parse().unwrap(),
+                last: line.verb == "import-state",
+            },
+            clears: line.option("state") == Some("reset"),
             writes: line.words[1..].iter().map(|word| write(word)).collect(),
             timers: line.option("timers").into_iter().map(write).collect(),
         })),

@@ -9,7 +9,7 @@ use millrace_model::log::command::{Located, Redo, RedoDetails, StartRedo, StopRe
 use millrace_model::log::delivered::Message;
 use millrace_model::log::query::{Peeked, States};
 use millrace_model::messaging::decision::Status;
-use millrace_model::rollout::redo::{Corrected, RedoTask};
+use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask};
 use millrace_model::{
     Answer, Command, Name, Outcome, Query, QueueId, Revision, SubscriptionId, TopicId,
 };
@@ -20,8 +20,8 @@ use crate::cursors;
 use crate::words::{self, Line};
 use crate::world::World;
 
-/// The command that a line is, if it is one: `start-redo s0 t1 from=1 to=9`, with `dry` behind the
-/// topic, `redo s0 id=1 step=4 upto=6 4:q2 5:q2=changed`, or `stop-redo s0`.
+/// The command that a line is, if it is one: `start-redo s0 t1 from=1 to=9`, with `dry` or
+/// `waiting` behind the topic, `redo s0 id=1 step=4 upto=6 4:q2 5:q2=changed`, or `stop-redo s0`.
 pub(crate) fn command(
     line: &Line<'_>,
     revision: Revision,
@@ -38,7 +38,13 @@ pub(crate) fn command(
                 config: JsonDocument(serde_json::json!({})),
             }
             .into(),
-            mode: millrace_model::rollout::redo::RedoMode::new(line.words.contains(&"dry"), false),
+            mode: match line.words.contains(&"waiting") {
+                true => RedoMode::Selective(RedoOptions {
+                    is_waiting_only: true,
+                    ..RedoOptions::default()
+                }),
+                false => RedoMode::new(line.words.contains(&"dry"), false),
+            },
             from: line.number("from").unwrap(),
             to: line.number("to").unwrap(),
         })),

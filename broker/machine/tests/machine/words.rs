@@ -57,6 +57,7 @@ const OPTIONS: &[&str] = &[
     "limit",
     "max",
     "nonce",
+    "part",
     "per_key",
     "of",
     "rate",
@@ -284,7 +285,8 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
             cause: Cause {
                 reason: line.option("reason").map(str::to_owned),
                 score: None,
-                deploys_destinations: false,
+                deploys_routing: false,
+                adopts_timers: false,
                 old_state: match line.option("state") {
                     Some("reset") => OldState::Reset,
                     Some("migrate") => OldState::Migrate,

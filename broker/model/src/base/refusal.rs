@@ -178,6 +178,12 @@ pub enum Refusal {
     /// A command of a link does not follow the stored position.
     #[error("the position of the link has changed: read it again")]
     LinkMoved,
+    /// An import would replace a plugin's state, and does not say that it may.
+    #[error("the plugin has keys or timers, such as open windows, which the import would delete")]
+    StateNotEmpty,
+    /// The earlier parts of an import are gone.
+    #[error("the earlier parts of the import are missing, and the state is unchanged")]
+    ImportNotFound,
 }
 
 /// The queue that a refusal refers to.
@@ -303,6 +309,8 @@ impl Refusal {
             Self::EventsNotStored(_) => "events_not_stored",
             Self::RedoRunning(_) => "redo_running",
             Self::LinkNotFound(_) => "link_not_found",
+            Self::StateNotEmpty => "state_not_empty",
+            Self::ImportNotFound => "import_not_found",
             Self::LinkMoved => "precondition_failed",
             Self::TopicMoving => "topic_moving",
             Self::RedoNotFound => "redo_not_found",

@@ -160,6 +160,13 @@ pub enum Feature {
     KeyedDigests,
     /// A node can be asked whether it has compiled plugins.
     CompileQueries,
+    /// Subscriptions and admissions store numbered versions, and timers name theirs. A trial can
+    /// have its own filter, a fallback and steps.
+    Versions,
+    /// A redo counts the events that were consumed, and can leave them out.
+    SelectiveRedos,
+    /// An import of a plugin's state is staged, and becomes visible at once.
+    StagedImports,
 }
 
 impl Feature {
@@ -172,7 +179,10 @@ impl Feature {
             | Self::DroppingLinks
             | Self::FailingMessages
             | Self::KeyedDigests
-            | Self::CompileQueries => FormatVersion(5),
+            | Self::CompileQueries
+            | Self::Versions
+            | Self::SelectiveRedos
+            | Self::StagedImports => FormatVersion(5),
             // This list is final since release 0.3.0.
             Self::SafeRepairs
             | Self::StrictAbsence

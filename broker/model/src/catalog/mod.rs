@@ -12,6 +12,7 @@ mod queue;
 mod sizes;
 mod ties;
 mod uses;
+mod versions;
 
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
@@ -44,6 +45,7 @@ use crate::document::JsonDocument;
 use crate::filter::{Absence, FilterConfig};
 use crate::observe::alarm::{self};
 use crate::rollout::deployment::{Deployment, OldState};
+use crate::rollout::version::Versions;
 use crate::time::Timestamp;
 
 /// An ordered map with structural sharing: a clone takes constant time, a change logarithmic time.
@@ -79,6 +81,9 @@ pub struct Topic {
     /// The recorded changes of its admission plugin, oldest first. See [`Topic::history`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deployments: Vec<Deployment>,
+    /// The stored versions of its admission. See [`Catalog::versions_of_topic`].
+    #[serde(default, skip_serializing_if = "Versions::is_empty")]
+    pub versions: Versions,
     /// Set while it moves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
@@ -115,6 +120,8 @@ impl Topic {
             follows_no_plugin: false,
             to: None,
             previous_to: None,
+            version: None,
+            previous_version: None,
         }])
     }
 
@@ -156,6 +163,9 @@ pub struct Subscription {
     pub settings: Versioned<SubscriptionConfig>,
     /// The recent changes of its plugin, oldest first. The last one is the current plugin.
     pub deployments: Vec<Deployment>,
+    /// Its stored versions. See [`Catalog::versions_of`].
+    #[serde(default, skip_serializing_if = "Versions::is_empty")]
+    pub versions: Versions,
     /// Whether the filter has been the same since format 3, and depends on its `absence`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_filter_of_format_3: bool,
@@ -222,7 +232,7 @@ pub struct FormerSubscription {
     pub topic: TopicId,
     /// The revision that changed or deleted it.
     pub until: Revision,
-    /// The subscription, without deployments and the configuration of its plugin.
+    /// The subscription, without deployments, versions and the configuration of its plugin.
     pub subscription: Subscription,
 }
 
@@ -232,6 +242,7 @@ impl FormerSubscription {
     pub fn new(topic: TopicId, until: Revision, before: &Subscription) -> Self {
         let mut subscription = before.clone();
         subscription.deployments.clear();
+        subscription.versions = Versions::default();
         for plugin in subscription.settings.config.all_plugins_mut() {
             plugin.config = JsonDocument(serde_json::json!({}));
         }

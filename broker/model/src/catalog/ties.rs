@@ -44,7 +44,7 @@ impl Catalog {
         let mut next: Vec<_> = self.topics.get(topic).into_iter().collect();
         while let Some(route) = next.pop() {
             let subscriptions = route.subscriptions.values();
-            for to in subscriptions.flat_map(|it| it.settings.config.all_destinations()) {
+            for to in subscriptions.flat_map(|it| it.destinations_in_use()) {
                 match to {
                     DestinationRef::Queue(name) => queues.extend(self.queues.get(name)),
                     DestinationRef::Topic(name) if seen.insert(name) => {

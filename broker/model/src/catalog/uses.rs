@@ -1,6 +1,6 @@
 //! [`Uses`]: the index of references to queues and topics.
 
-use super::SharedMap;
+use super::{SharedMap, Subscription};
 use crate::base::account::Account;
 use crate::base::name::Name;
 use crate::config::queue::QueueConfig;
@@ -68,17 +68,17 @@ impl Uses {
     }
 
     /// Adds the references of a subscription of `topic`.
-    pub fn add_subscription(&mut self, topic: &Name, config: &SubscriptionConfig) {
-        self.each_tie(topic, config, |ties, to| ties.add(to, topic));
-        for plugin in config.all_plugins() {
+    pub fn add_subscription(&mut self, topic: &Name, subscription: &Subscription) {
+        self.each_tie(topic, subscription, |ties, to| ties.add(to, topic));
+        for plugin in subscription.plugins_in_use() {
             add(&mut self.plugins, version(plugin));
         }
     }
 
     /// Removes the references of a subscription of `topic` that is deleted or about to change.
-    pub fn remove_subscription(&mut self, topic: &Name, config: &SubscriptionConfig) {
-        self.each_tie(topic, config, |ties, to| ties.remove(to, topic));
-        for plugin in config.all_plugins() {
+    pub fn remove_subscription(&mut self, topic: &Name, subscription: &Subscription) {
+        self.each_tie(topic, subscription, |ties, to| ties.remove(to, topic));
+        for plugin in subscription.plugins_in_use() {
             remove(&mut self.plugins, &version(plugin));
         }
     }
@@ -87,13 +87,14 @@ impl Uses {
     fn each_tie(
         &mut self,
         topic: &Name,
-        config: &SubscriptionConfig,
+        subscription: &Subscription,
         change: impl Fn(&mut Ties, &Name),
     ) {
+        let config = &subscription.settings.config;
         if let Some(queue) = config.dead_letter() {
             change(&mut self.visitors, queue);
         }
-        for to in config.all_destinations() {
+        for to in subscription.destinations_in_use() {
             match to {
                 DestinationRef::Queue(queue) if visits(topic, config, queue) => {
                     change(&mut self.visitors, queue);

@@ -4,6 +4,7 @@
 //! It may use `jobs`, `messaging`, `base` and `limit`.
 
 pub mod admission;
+pub mod canary;
 pub mod digest;
 pub mod guard;
 pub mod link;
@@ -12,6 +13,7 @@ pub mod pipeline;
 pub mod plugin;
 pub mod push;
 pub mod queue;
+pub mod routing;
 pub mod schedule;
 pub mod subscription;
 pub mod topic;

@@ -1,22 +1,21 @@
 //! Subscriptions: topic → optional filter → optional plugins → one or several destinations.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::base::digest::{Digest, Digester};
 use crate::base::labels::Labels;
 use crate::base::name::Name;
-use crate::config::guard::Guard;
+pub use crate::config::canary::Canary;
 pub use crate::config::pipeline::PluginBinding;
 use crate::config::pipeline::{Fields, Pipeline};
+use crate::config::routing::Routing;
+pub use crate::config::routing::{DESTINATION_DEFAULT, Destination, DestinationRef, Destinations};
 use crate::event::Event;
 use crate::filter::FilterConfig;
 use crate::jobs::cursor::{Run, Start};
 use crate::limit;
 use crate::messaging::notification::Notification;
-use crate::problem::{self, Problem};
+use crate::problem::Problem;
 
 /// The configuration of a subscription (`docs/reference/api.md`, Subscriptions). Filter first, then
 /// plugin.
@@ -76,147 +75,6 @@ pub struct SubscriptionConfig {
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     #[schema(required = false)]
     pub labels: Labels,
-}
-
-/// A plugin version that is tested on a share of the events, or alongside the current one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Canary {
-    /// The version, if it is one plugin.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub plugin: Option<PluginBinding>,
-    /// Instead of `plugin`, a pipeline; empty for no plugin.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_items = 8)]
-    pub plugins: Option<Vec<PluginBinding>>,
-    /// The destinations of the version. Default: those of the subscription.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub to: Option<Destinations>,
-    /// The share of the events that it handles, 0 to 100 percent. Events with the same
-    /// `partitionkey` are handled by the same version; those without one are assigned by `source`
-    /// and `id`. With 0 it is a *shadow*: it runs on every event in the background, and its
-    /// decisions are ignored.
-    #[serde(deserialize_with = "crate::whole::number")]
-    #[schema(minimum = 0, maximum = 100)]
-    pub share_percent: u8,
-    /// Conditions that end the canary automatically.
-    #[serde(default)]
-    #[schema(required = false)]
-    pub guard: Guard,
-    /// Whether it migrates the plugin's state and then takes over. The subscription pauses
-    /// meanwhile. Its share is 0.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[schema(required = false)]
-    pub migrates: bool,
-}
-
-impl Canary {
-    /// A canary that migrates no state.
-    #[must_use]
-    pub fn new(pipeline: Pipeline, share_percent: u8, guard: Guard) -> Self {
-        let (plugin, plugins) = pipeline.into_fields();
-        Self {
-            plugin,
-            plugins,
-            to: None,
-            share_percent,
-            guard,
-            migrates: false,
-        }
-    }
-
-    /// The plugins of the version, in order.
-    #[must_use]
-    pub fn stages(&self) -> &[PluginBinding] {
-        self.fields().stages()
-    }
-
-    /// The plugins of the version, for changing them in place.
-    pub fn stages_mut(&mut self) -> impl Iterator<Item = &mut PluginBinding> {
-        self.plugin
-            .iter_mut()
-            .chain(self.plugins.iter_mut().flatten())
-    }
-
-    /// The fields that hold the version.
-    #[must_use]
-    pub fn fields(&self) -> Fields<'_, PluginBinding> {
-        Fields {
-            parent: "/canary",
-            plugin: self.plugin.as_ref(),
-            plugins: self.plugins.as_deref(),
-        }
-    }
-
-    /// Whether the canary handles an event. The result depends only on the event, and a larger
-    /// share includes the events of a smaller one.
-    #[must_use]
-    pub fn takes(&self, event: &Event) -> bool {
-        let key = event.partition_key();
-        let parts = match &key {
-            Some(key) => ["", key],
-            None => [&*event.source, &*event.id],
-        };
-        let mut digester = Digester::default();
-        for stage in self.stages() {
-            digester.row(stage.version.as_bytes(), b"");
-        }
-        digester.row(parts[0].as_bytes(), parts[1].as_bytes());
-        let Digest([first, second, ..]) = digester.finish();
-        let number = u16::from_le_bytes([first, second]);
-        u32::from(number) * 100 < u32::from(self.share_percent) << 16
-    }
-
-    /// Whether the version handles no events, and is only compared.
-    #[must_use]
-    pub fn is_shadow(&self) -> bool {
-        self.share_percent == 0 && !self.migrates
-    }
-
-    pub(crate) fn problems(&self) -> Vec<Problem> {
-        let mut problems = problem::below("/canary/guard", self.guard.problems());
-        problems.extend(self.fields().problem(true));
-        problems.extend(self.to.as_ref().and_then(|to| to.problem("/canary")));
-        if self.share_percent > 100 {
-            let detail = format!("must be 0 to 100, got {}", self.share_percent);
-            problems.push(Problem::new(
-                "/canary/share_percent",
-                "out_of_range",
-                detail,
-            ));
-        }
-        if self.migrates && self.share_percent != 0 {
-            let detail = "a version that migrates the state handles no events until it takes over";
-            let pointer = "/canary/share_percent";
-            problems.push(Problem::new(pointer, "conflicting_settings", detail));
-        }
-        problems
-    }
-}
-
-/// Where a subscription delivers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Destinations {
-    /// One queue.
-    Queue(Name),
-    /// One topic, whose subscriptions route the event further.
-    Topic(Name),
-    /// Several destinations, keyed by the names that a router or transform plugin uses. Without
-    /// such a plugin, events go to all of them.
-    Destinations(BTreeMap<Name, Destination>),
-}
-
-/// One destination.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Destination {
-    /// A queue.
-    Queue(Name),
-    /// A topic.
-    Topic(Name),
 }
 
 /// What happens when a plugin fails on an event.
@@ -282,8 +140,10 @@ impl SubscriptionConfig {
         problems.extend(notification.flat_map(Notification::problems));
         problems.extend(self.labels.problems());
         let has_plugins = self.all_plugins().next().is_some();
-        if self.canary.is_some() && !has_plugins {
-            let detail = "neither the subscription nor its canary has a plugin";
+        let is_bare = |it: &Canary| it.filter.is_none() && it.to.is_none();
+        if self.canary.as_ref().is_some_and(is_bare) && !has_plugins {
+            let detail = "neither the subscription nor its canary has a plugin, and the canary has \
+                 no filter or destinations of its own";
             problems.push(Problem::new("/canary", "invalid_value", detail));
         }
         if self.unmatched && has_plugins {
@@ -354,6 +214,37 @@ impl SubscriptionConfig {
         if let Some(canary) = &mut self.canary {
             (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
             canary.to.take_if(|to| *to == self.to);
+            let stored = self.filter.as_ref();
+            let is_stored =
+                |own: Option<&_>| FilterConfig::following(own, stored).as_ref() == stored;
+            canary.filter.take_if(|own| is_stored(own.0.as_ref()));
+        }
+    }
+
+    /// The content of the version in force, which remains if a trial fails.
+    #[must_use]
+    pub fn routing(&self) -> Routing {
+        Routing {
+            filter: self.filter.clone(),
+            stages: self.stages().into(),
+            to: Some(self.to.clone()),
+        }
+    }
+
+    /// The filter of the version whose share has an event.
+    #[must_use]
+    pub fn filter_for(&self, event: &Event) -> Option<&FilterConfig> {
+        let canary = self.canary.as_ref().filter(|it| it.takes(event));
+        let own = canary.and_then(|it| it.filter.as_ref());
+        own.map_or(&self.filter, |it| &it.0).as_ref()
+    }
+
+    /// Replaces the version in force.
+    pub fn set_routing(&mut self, routing: Routing) {
+        self.set_pipeline(routing.stages);
+        self.filter = routing.filter;
+        if let Some(to) = routing.to {
+            self.to = to;
         }
     }
 
@@ -403,62 +294,6 @@ impl SubscriptionConfig {
         match &self.canary {
             Some(canary) if canary.takes(event) => canary.stages(),
             _ => self.stages(),
-        }
-    }
-}
-
-/// The name under which a plugin sees a subscription's single, unnamed destination.
-pub const DESTINATION_DEFAULT: &str = "default";
-
-impl Destinations {
-    /// Validates the field `to` of the object at the JSON Pointer `parent`.
-    #[must_use]
-    pub fn problem(&self, parent: &str) -> Option<Problem> {
-        let most = limit::DESTINATIONS_MAX;
-        (!(1..=most).contains(&self.iter().count())).then(|| {
-            let detail = format!("must name 1 to {most} destinations");
-            Problem::new(format!("{parent}/to/destinations"), "out_of_range", detail)
-        })
-    }
-
-    /// The names by which a plugin knows the destinations.
-    #[must_use]
-    pub fn names(&self) -> Vec<String> {
-        let name = |(name, _): (Option<&Name>, _)| {
-            name.map_or_else(|| DESTINATION_DEFAULT.to_owned(), Name::to_string)
-        };
-        self.iter().map(name).collect()
-    }
-
-    /// Every destination, with its name where it has one.
-    pub fn iter(&self) -> Box<dyn Iterator<Item = (Option<&Name>, DestinationRef<'_>)> + '_> {
-        match self {
-            Self::Queue(queue) => Box::new(std::iter::once((None, DestinationRef::Queue(queue)))),
-            Self::Topic(topic) => Box::new(std::iter::once((None, DestinationRef::Topic(topic)))),
-            Self::Destinations(map) => Box::new(
-                map.iter()
-                    .map(|(name, destination)| (Some(name), destination.as_ref())),
-            ),
-        }
-    }
-}
-
-/// A borrowed [`Destination`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DestinationRef<'a> {
-    /// A queue.
-    Queue(&'a Name),
-    /// A topic.
-    Topic(&'a Name),
-}
-
-impl Destination {
-    /// The destination, borrowed.
-    #[must_use]
-    pub fn as_ref(&self) -> DestinationRef<'_> {
-        match self {
-            Self::Queue(queue) => DestinationRef::Queue(queue),
-            Self::Topic(topic) => DestinationRef::Topic(topic),
         }
     }
 }

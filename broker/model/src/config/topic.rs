@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::base::labels::Labels;
 use crate::config::admission::{Admission, AdmissionFields};
 use crate::config::pipeline::{Fields, PluginBinding};
+use crate::config::routing::Routing;
 use crate::config::subscription::Canary;
 use crate::config::webhook::IncomingWebhook;
 use crate::document::JsonDocument;
@@ -183,6 +184,14 @@ impl TopicConfig {
             let detail = "an admission plugin has no destinations";
             problems.push(Problem::new("/canary/to", "conflicting_settings", detail));
         }
+        if canary.filter.is_some() {
+            let detail = "an admission has no filter: refuse events in a stage";
+            problems.push(Problem::new(
+                "/canary/filter",
+                "conflicting_settings",
+                detail,
+            ));
+        }
         problems.extend(canary.problems());
         if self.all_plugins().next().is_none() {
             let detail = "neither the topic nor its canary has an admission plugin";
@@ -192,6 +201,15 @@ impl TopicConfig {
             problem.pointer = problem.pointer.replacen("/canary", CANARY, 1);
         }
         problems
+    }
+
+    /// The content of the admission in force.
+    #[must_use]
+    pub fn routing(&self) -> Routing {
+        Routing {
+            stages: self.stages().into(),
+            ..Routing::default()
+        }
     }
 
     /// Whether events pass through an admission plugin, or through one on trial.

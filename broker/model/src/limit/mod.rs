@@ -5,12 +5,14 @@
 mod link;
 mod push;
 mod queue;
+mod version;
 mod work;
 
 pub use link::*;
 pub use millrace_event::limit::*;
 pub use push::*;
 pub use queue::*;
+pub use version::*;
 pub use work::*;
 
 /// Longest name, in bytes (`docs/reference/api.md`, Conventions).
@@ -410,6 +412,9 @@ pub const BACKTESTS_KEPT_MAX: usize = 16;
 
 /// Most deployments in the history of a subscription.
 pub const DEPLOYMENTS_KEPT_MAX: usize = 100;
+
+/// How long an import of a plugin's state may wait for its next part, in seconds.
+pub const STATE_IMPORT_SECONDS_MAX: u64 = 3_600;
 
 /// The longest reason of a deployment, in bytes.
 pub const DEPLOYMENT_REASON_BYTES_MAX: usize = 1_024;

@@ -34,7 +34,7 @@ pub use adopt::{Adopt, Change};
 pub use catalog::CatalogCommand;
 pub use close::{Close, CloseIf};
 pub use conclude::{Conclude, Concluded};
-pub use cursor::{Advance, Migrate, Replay, SetState};
+pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::Keyed;
@@ -137,6 +137,8 @@ pub enum Command {
     Pull(Box<Pull>),
     /// Deletes what the target of a link has confirmed, and stores the link's tally.
     ConfirmWithTally(Box<ConfirmWithTally>),
+    /// Adds to an import of the state of a subscription's plugin.
+    StageState(StageState),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -136,6 +136,20 @@ impl Decision {
     pub fn reason(text: &str) -> String {
         text[..text.floor_char_boundary(limit::DECISION_REASON_BYTES_MAX)].to_owned()
     }
+
+    /// The reason of a decision that was not made by the version which the share of the published
+    /// event selects. An explanation could not infer that version otherwise.
+    #[must_use]
+    pub fn reason_of_version(number: u64, reason: Option<&str>) -> String {
+        format!("version {number}: {}", reason.unwrap_or("handled it"))
+    }
+
+    /// The number in a [`Self::reason_of_version`].
+    #[must_use]
+    pub fn version(&self) -> Option<u64> {
+        let rest = self.reason.as_deref()?.strip_prefix("version ")?;
+        rest.split_once(": ")?.0.parse().ok()
+    }
 }
 
 /// The outcome of one subscription for one event. Topics keep it, so variants are only ever added

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::base::id::Revision;
 use crate::time::Timestamp;
@@ -81,6 +82,23 @@ pub struct Migration {
     pub upto: Option<String>,
     /// Whether all keys were handed over.
     pub is_done: bool,
+}
+
+/// The place of a request in an import, whose items become visible together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = PluginStateImport)]
+pub struct ImportPart {
+    /// Any number that identifies the import. A new import replaces an unfinished one.
+    #[schema(minimum = 0)]
+    pub id: u64,
+    /// The number of this part, from 0. Repeating a part changes nothing.
+    #[schema(minimum = 0)]
+    pub part: u32,
+    /// Whether this part completes the import.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub last: bool,
 }
 
 /// A selection of keys in a state.

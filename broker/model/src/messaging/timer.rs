@@ -23,6 +23,10 @@ pub const EVENT_TYPE: &str = "millrace.timer";
 /// The interface that a plugin with timers imports, without its patch version.
 pub const IMPORT: &str = "millrace:plugin/timers@0.1.";
 
+/// The attribute in which a stored or parked timer lists the versions that have set it. Its outputs
+/// do not have it.
+pub const VERSIONS: &str = "millraceversions";
+
 /// A timer is overdue when it has not fired this long after its due time.
 pub const OVERDUE_MS: u64 = 1_000;
 
@@ -30,7 +34,7 @@ pub const OVERDUE_MS: u64 = 1_000;
 pub const OVERDUE_COUNT_MAX: usize = 10_000;
 
 /// Extensions that identify or schedule one message, so that a timer must not inherit them.
-const NOT_INHERITED: [&str; 7] = [
+const NOT_INHERITED: [&str; 8] = [
     "deduplicationid",
     "deliverat",
     "expirytime",
@@ -38,6 +42,7 @@ const NOT_INHERITED: [&str; 7] = [
     SEQUENCE,
     SQS_ID,
     TEXTS,
+    VERSIONS,
 ];
 
 /// The extension attributes of a timer's event.
@@ -112,6 +117,23 @@ pub fn inherited(event: &Event) -> Attributes {
     inherited.cloned().collect()
 }
 
+/// The numbers in the attribute [`VERSIONS`] of a timer's event.
+#[must_use]
+pub fn versions(event: &Event) -> Vec<u64> {
+    let listed = event.attribute(VERSIONS).unwrap_or_default();
+    listed.split(',').filter_map(|it| it.parse().ok()).collect()
+}
+
+/// A timer's event without [`VERSIONS`], if it has that attribute.
+#[must_use]
+pub fn unnumbered(event: &Event) -> Option<Event> {
+    event.extension(VERSIONS)?;
+    let mut own = event.clone();
+    own.extensions.retain(|(name, _)| name != VERSIONS);
+    own.text = None;
+    Some(own)
+}
+
 /// Whether `event` has the type and source of this subscription's timers.
 #[must_use]
 pub fn is_event_of(event: &Event, topic: &Name, subscription: &Name) -> bool {
@@ -155,6 +177,18 @@ impl Timer {
             key: self.id.key,
             value: Some(value),
         }
+    }
+
+    /// The timer with these numbers in [`VERSIONS`], or without that attribute if there are none.
+    #[must_use]
+    pub fn set_by(self, versions: &[u64]) -> Self {
+        let (mut attributes, data) = self.parts();
+        let listed = Vec::from_iter(versions.iter().map(u64::to_string)).join(",");
+        match versions {
+            [] => attributes.remove(VERSIONS),
+            _ => attributes.insert(VERSIONS.to_owned(), Attribute::Text(listed)),
+        };
+        Self::new(self.id, &attributes, &data)
     }
 
     /// Its attributes and its data.

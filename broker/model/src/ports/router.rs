@@ -215,7 +215,8 @@ pub struct BacktestRequest {
     pub catalog: Arc<Catalog>,
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
-    /// The subscription with its current plugin, and with the candidate. Destinations may differ.
+    /// The subscription with its current plugin, and with the candidate. Filters and destinations
+    /// may differ.
     pub versions: [Arc<Subscription>; 2],
     /// The events.
     pub events: Arc<[Event]>,
@@ -223,15 +224,22 @@ pub struct BacktestRequest {
     pub accepted_at: Vec<Timestamp>,
     /// A temporary state for each of `versions`, if either is stateful.
     pub scratch: Option<[Arc<dyn Memory>; 2]>,
-    /// After the last event, the timers in `scratch` fire up to this time.
+    /// After the last event, the timers in `scratch` fire up to this time. With [`Timestamp::MAX`]
+    /// each fires once: the timers that it sets are dropped.
     pub until: Option<Timestamp>,
 }
 
 /// A subscription's results for one event, with its current plugin and with the candidate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Compared {
-    /// Whether the event matches the filter. If not, no plugin ran.
+    /// Whether the event matches the filter of either version. If not, no plugin ran.
     pub is_taken: bool,
+    /// Whether only the current version's filter takes it.
+    pub is_excluded: bool,
+    /// Whether only the candidate's filter takes it.
+    pub is_included: bool,
+    /// Whether a version set or cancelled a timer, and neither has an output.
+    pub is_stored: bool,
     /// Instructions that each plugin used for it.
     pub fuel: Both,
     /// Each plugin's time for it, in nanoseconds: its share of the call, including waiting.
@@ -243,6 +251,8 @@ pub struct Compared {
     pub outputs: Option<Vec<Output>>,
     /// Set if these are the results for a timer: 1 for each version in which it fired.
     pub fired: Option<Both>,
+    /// The key of that timer.
+    pub timer_key: Option<String>,
 }
 
 /// The decisions of filters and plugins for one event.

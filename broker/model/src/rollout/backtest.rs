@@ -9,9 +9,10 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::base::digest::{self, Digest};
-use crate::config::subscription::Destinations;
+use crate::config::routing::{Destinations, OwnFilter};
 use crate::decimal::Decimal;
-use crate::rollout::deployment::{Candidate, Candidates};
+use crate::filter::FilterConfig;
+use crate::rollout::deployment::{Candidate, Candidates, Wanted};
 use crate::rollout::score::Both;
 
 pub use forecast::{QueueForecast, RedoForecast};
@@ -35,6 +36,18 @@ pub struct Backtest {
     #[serde(default)]
     #[schema(nullable = false)]
     pub to: Option<Destinations>,
+    /// The filter of the version; `null` for none. Default: as for `to`.
+    #[serde(default, deserialize_with = "OwnFilter::read")]
+    #[schema(value_type = Option<FilterConfig>)]
+    pub filter: Option<OwnFilter>,
+    /// Instead of the fields above, the number of a kept version.
+    #[serde(default, deserialize_with = "crate::whole::optional")]
+    #[schema(minimum = 1)]
+    pub use_version: Option<u64>,
+    /// Whether the timers that are pending at the end fire once, and are compared too.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub fire_pending: bool,
     /// Number of recent events to compare.
     #[serde(default, deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1)]
@@ -56,8 +69,14 @@ pub struct Backtest {
 impl Backtest {
     /// The version to compare.
     #[must_use]
-    pub fn candidates(&self) -> Candidates<'_> {
-        Candidates::of(self.plugin.as_ref(), self.plugins.as_deref())
+    pub fn wanted(&self) -> Wanted<'_> {
+        Wanted {
+            stages: Candidates::of(self.plugin.as_ref(), self.plugins.as_deref()),
+            filter: self.filter.as_ref(),
+            to: self.to.as_ref(),
+            number: self.use_version,
+            may_be_empty: false,
+        }
     }
 
     /// Whether an event is to be compared.
@@ -82,6 +101,14 @@ pub struct BacktestReport {
     pub from: Option<String>,
     /// The version that was compared with it: `name@version`, `a@1 | b@2` for a pipeline, or `none`.
     pub to: String,
+    /// The number of the current version. Absent before format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub from_version: Option<u64>,
+    /// The number of the other version, if it is a kept one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub to_version: Option<u64>,
     /// The first sequence of the range.
     pub from_sequence: u64,
     /// The last sequence of the range.
@@ -90,8 +117,16 @@ pub struct BacktestReport {
     pub events: u64,
     /// Events of the range that the topic no longer retains.
     pub gone: u64,
-    /// Events that do not match the subscription's filter.
+    /// Events that match the filter of neither version.
     pub filtered: u64,
+    /// Events that only the current version's filter takes.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub excluded: u64,
+    /// Events that only the new version's filter takes.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub included: u64,
     /// Events for which both versions have the same result, or both fail.
     pub same: u64,
     /// Events with different results: the sum of the four kinds of change.
@@ -143,6 +178,14 @@ pub struct BacktestTimers {
     pub fired: Both,
     /// Timers that were not due yet.
     pub pending: Both,
+    /// With `fire_pending`: whether those have fired too. They are then part of `fired`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub fired_pending: bool,
+    /// Events that only set or cancelled a timer, and have no output. They are part of `same`.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub stored: u64,
 }
 
 /// The state with which a version starts a backtest.
@@ -175,6 +218,10 @@ pub struct Reroute {
     pub count: u64,
     /// Sequences of the first ten.
     pub examples: Vec<u64>,
+    /// The keys of the timers among those ten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub timers: Vec<String>,
 }
 
 /// Events that go to the same destinations, but with different content or delay.
@@ -184,6 +231,33 @@ pub struct Edits {
     pub count: u64,
     /// The first ten.
     pub examples: Vec<Edit>,
+    /// The first 100 distinct edits. They include those of rerouted events, and an event counts once
+    /// for each of its edits.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub paths: Vec<PathEdit>,
+    /// Events with an edit beyond those 100.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub other_paths: u64,
+}
+
+/// Events with the same edit.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PathEdit {
+    /// `add`, `remove` or `replace`.
+    pub op: String,
+    /// A JSON Pointer into the event, with `*` for array indexes, such as `/data/items/*/price`.
+    /// `/delay_ms` is the delay.
+    pub path: String,
+    /// Number of events.
+    pub count: u64,
+    /// Sequences of the first ten.
+    pub examples: Vec<u64>,
+    /// The keys of the timers among those ten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub timers: Vec<String>,
 }
 
 /// An event that would be delivered in a different form.
@@ -224,6 +298,10 @@ pub struct FailureReason {
     pub count: u64,
     /// Sequences of the first ten.
     pub examples: Vec<u64>,
+    /// The keys of the timers among those ten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub timers: Vec<String>,
 }
 
 /// The cost per event of each version: median (`p50`) and 99th percentile (`p99`), with a

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::base::name::Name;
 use crate::config::pipeline::{Fields, Pipeline, PluginBinding, empty_object};
+use crate::config::routing::{Destinations, OwnFilter};
 use crate::document::JsonDocument;
 use crate::problem::Problem;
 
@@ -25,6 +26,53 @@ pub struct Candidate {
 
 /// The fields `plugin` and `plugins` of a request.
 pub type Candidates<'c> = Fields<'c, Candidate>;
+
+/// The fields of a request that describe a version. Each part that it does not name stays.
+#[derive(Debug)]
+pub struct Wanted<'c> {
+    /// The fields `plugin` and `plugins`.
+    pub stages: Candidates<'c>,
+    /// The field `filter`.
+    pub filter: Option<&'c OwnFilter>,
+    /// The field `to`.
+    pub to: Option<&'c Destinations>,
+    /// The field `use_version`.
+    pub number: Option<u64>,
+    /// Whether the request has an effect even if it names nothing.
+    pub may_be_empty: bool,
+}
+
+impl<'c> Wanted<'c> {
+    /// A request that names only its stages.
+    #[must_use]
+    pub fn of(stages: Candidates<'c>) -> Self {
+        Self {
+            stages,
+            filter: None,
+            to: None,
+            number: None,
+            may_be_empty: false,
+        }
+    }
+
+    /// Whether the request has `plugin` or `plugins`.
+    #[must_use]
+    pub fn names_stages(&self) -> bool {
+        self.stages.plugin.is_some() || self.stages.plugins.is_some()
+    }
+
+    /// The problem if the request names nothing, or both a number and parts.
+    #[must_use]
+    pub fn problem(&self) -> Option<Problem> {
+        let names_others = self.filter.is_some() || self.to.is_some();
+        if self.number.is_some() && (names_others || self.names_stages()) {
+            let detail = "a version includes its plugins, filter and destinations: omit those";
+            return Some(Problem::new("/use_version", "conflicting_settings", detail));
+        }
+        let needs_stages = self.number.is_none() && !names_others && !self.may_be_empty;
+        self.stages.problem(needs_stages)
+    }
+}
 
 impl<'c> Candidates<'c> {
     /// The fields at the top of a request.

@@ -5,12 +5,15 @@ use utoipa::ToSchema;
 
 use crate::auth::audit::Actor;
 use crate::base::id::{Revision, SubscriptionId};
+use crate::config::canary::steps_problem;
 use crate::config::guard::Guard;
 pub use crate::config::permissions::Permissions;
 use crate::config::pipeline::{Pipeline, PluginBinding};
+use crate::config::routing::OwnFilter;
 use crate::config::subscription::{Canary, Destinations};
+use crate::filter::FilterConfig;
 use crate::problem::Problem;
-pub use crate::rollout::candidate::{Candidate, Candidates};
+pub use crate::rollout::candidate::{Candidate, Candidates, Wanted};
 use crate::rollout::score::{DeploymentId, Figures};
 use crate::time::Timestamp;
 
@@ -47,6 +50,12 @@ pub struct Deployment {
     /// A rollback restores them. An update that only replaces a queue outlasts a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_to: Option<Destinations>,
+    /// The number of the version that it deployed or tried. Stored from format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// The number of the version that was in force before it, or beside its trial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_version: Option<u64>,
 }
 
 /// The recorded details of a change of plugins.
@@ -58,9 +67,13 @@ pub struct Cause {
     pub score: Option<Figures>,
     /// The handling of the previous plugin's state.
     pub old_state: OldState,
-    /// Whether a change of destinations is a deployment even with the same plugins.
+    /// Whether a change of the destinations or the filter is a deployment even with the same plugins.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub deploys_destinations: bool,
+    #[serde(rename = "deploys_destinations")]
+    pub deploys_routing: bool,
+    /// Whether all timers are assigned to the new version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopts_timers: bool,
 }
 
 impl Cause {
@@ -128,6 +141,11 @@ impl Deployment {
         self.canary.as_ref().map_or(&self.pipeline, Canary::stages)
     }
 
+    /// Whether it is known to have put another version in force.
+    fn changes_version(&self) -> bool {
+        self.canary.is_none() && self.version != self.previous_version
+    }
+
     /// The state of the deployment at `place` of a history, and the deployment that ended it.
     #[must_use]
     pub fn fate(all: &[Self], place: usize) -> (State, Option<&Self>) {
@@ -135,8 +153,12 @@ impl Deployment {
         let Some(canary) = &own.canary else {
             let end = later
                 .iter()
-                .find(|it| it.pipeline != own.pipeline || it.to.is_some());
-            let restores = |end: &Self| end.to.is_none() || end.to == own.previous_to;
+                .find(|it| it.pipeline != own.pipeline || it.to.is_some() || it.changes_version());
+            let restores = |end: &Self| match &end.to {
+                // Only the filter has changed.
+                None if end.pipeline == own.pipeline => end.version == own.previous_version,
+                to => to.is_none() || *to == own.previous_to,
+            };
             let before = Self::previous(all, place);
             let state = match end {
                 None => State::Promoted,
@@ -152,6 +174,7 @@ impl Deployment {
         };
         let state = match &end.pipeline {
             _ if end.canary.is_some() => State::Replaced,
+            _ if canary.filter.is_some() && !end.changes_version() => State::RolledBack,
             // A version that migrates its own state stays deployed if the migration fails.
             now if canary.migrates && *now == own.pipeline && end.old_state.is_kept() => {
                 State::RolledBack
@@ -231,6 +254,14 @@ pub struct Deploy {
     #[serde(default)]
     #[schema(nullable = false)]
     pub to: Option<Destinations>,
+    /// The filter of the version; `null` for none. Default: as for `to`.
+    #[serde(default, deserialize_with = "OwnFilter::read")]
+    #[schema(value_type = Option<FilterConfig>)]
+    pub filter: Option<OwnFilter>,
+    /// Instead of the fields above, the number of a kept version.
+    #[serde(default, deserialize_with = "crate::whole::optional")]
+    #[schema(minimum = 1)]
+    pub use_version: Option<u64>,
     /// How it replaces the current version. Default: immediately.
     #[serde(default)]
     pub mode: Mode,
@@ -241,6 +272,19 @@ pub struct Deploy {
     /// Conditions for an automatic rollback. The default for a canary or a shadow is `{}`.
     #[serde(default)]
     pub guard: Option<Guard>,
+    /// Whether the version in force handles the events on which a canary or guarded switch fails.
+    /// Default: as in the open trial, or else no.
+    #[serde(default)]
+    pub fallback: Option<bool>,
+    /// Starts a canary at the first of these shares, raises it whenever the guard has held for its
+    /// `seconds` (600 by default), and promotes it after the last. Default: those of the open trial.
+    #[serde(default)]
+    #[schema(value_type = Option<Vec<u32>>, max_items = 10)]
+    pub steps: Option<Vec<u8>>,
+    /// Assigns all pending timers to the version, also those that it does not fit. Their outputs
+    /// can then miss a redaction that has moved.
+    #[serde(default)]
+    pub adopt_timers: bool,
     /// The reason, recorded in the history. At most 1,024 bytes.
     #[serde(default)]
     pub reason: Option<String>,
@@ -256,8 +300,20 @@ pub struct Deploy {
 impl Deploy {
     /// The version to deploy.
     #[must_use]
-    pub fn candidates(&self) -> Candidates<'_> {
-        Candidates::of(self.plugin.as_ref(), self.plugins.as_deref())
+    pub fn wanted(&self) -> Wanted<'_> {
+        Wanted {
+            stages: Candidates::of(self.plugin.as_ref(), self.plugins.as_deref()),
+            filter: self.filter.as_ref(),
+            to: self.to.as_ref(),
+            number: self.use_version,
+            may_be_empty: self.adopt_timers,
+        }
+    }
+
+    /// The share of the first step.
+    #[must_use]
+    pub fn first_step(&self) -> Option<u8> {
+        self.steps.as_ref()?.first().copied()
     }
 
     /// The version's initial share of events; `None` if it replaces the current one outright.
@@ -266,7 +322,14 @@ impl Deploy {
     /// A [`Problem`] if `share_percent` is out of range or conflicts with the mode.
     pub fn share(&self) -> Result<Option<u8>, Problem> {
         let wrong = |code: &str, detail: &str| Problem::new("/share_percent", code, detail);
+        let steps = self.steps.as_deref().unwrap_or_default();
+        steps_problem("/steps", steps).map_or(Ok(()), Err)?;
         match (self.mode, self.share_percent) {
+            (Mode::Switch | Mode::Canary, None) if !steps.is_empty() => Ok(self.first_step()),
+            _ if !steps.is_empty() => {
+                let detail = "the steps set the share of a canary: omit the share and the mode";
+                Err(Problem::new("/steps", "conflicting_settings", detail))
+            }
             (Mode::Canary, None) => Ok(Some(SHARE_PERCENT_DEFAULT)),
             (Mode::Canary, Some(share @ 1..=100)) => Ok(Some(share)),
             (Mode::Canary, Some(_)) => {
@@ -312,6 +375,8 @@ mod tests {
             follows_no_plugin: false,
             to: None,
             previous_to: None,
+            version: None,
+            previous_version: None,
         };
         numbered.map(deployment).collect()
     }

@@ -1,4 +1,4 @@
-//! Changes of plugin versions: trials, backtests, deployments, their scores, and redos.
+//! Versions and their changes: trials, backtests, deployments, their scores, and redos.
 //!
 //! This folder may use `observe`, `config`, `jobs`, `messaging`, `auth`, `base` and `limit`.
 
@@ -8,3 +8,4 @@ pub mod deployment;
 pub mod redo;
 pub mod score;
 pub mod trial;
+pub mod version;

@@ -1,8 +1,11 @@
 //! Redos: reprocess retained events with another plugin version, and correct their deliveries.
 
+mod encoding;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::base::encoding::json_text;
 use crate::base::id::{QueueId, TopicId};
@@ -18,6 +21,7 @@ const EXAMPLES_MAX: usize = 10;
 ///
 /// Invariants: `from <= next <= to + 1`; it runs exactly while `ended_at` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct RedoTask {
     /// Its number: the first one of a subscription is 1.
     pub id: u64,
@@ -57,6 +61,55 @@ pub enum RedoMode {
     CorrectWithNewIds,
     /// As `Dry`, for a redo with new ids.
     DryWithNewIds,
+    /// The mode of every redo from [`crate::Feature::SelectiveRedos`] on.
+    Selective(RedoOptions),
+}
+
+/// The options of a redo.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedoOptions {
+    /// Whether it only counts what it would change.
+    pub is_dry: bool,
+    /// Whether each message that it sends has a new id.
+    pub has_new_ids: bool,
+    /// Whether it leaves an event unchanged if one of its wrong messages was consumed.
+    pub is_waiting_only: bool,
+    /// The version that runs.
+    pub version: RedoVersion,
+}
+
+/// The version that a redo runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RedoVersion {
+    /// Plugins that no kept version has with these destinations.
+    #[default]
+    Unknown,
+    /// The plugins of this version, with the destinations that the subscription has for them.
+    Matching(u64),
+    /// The plugins and the destinations of this version.
+    Named(u64),
+}
+
+impl RedoVersion {
+    /// Its number.
+    #[must_use]
+    pub fn number(self) -> Option<u64> {
+        match self {
+            Self::Unknown => None,
+            Self::Matching(number) | Self::Named(number) => Some(number),
+        }
+    }
+}
+
+/// The events with a wrong message that a consumer had received.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = RedoConsumed)]
+pub struct Consumed {
+    /// Events with a wrong message that a consumer had already received.
+    pub events: u64,
+    /// Those among them that have a correction to send, and so are processed a second time unless
+    /// `waiting_only` leaves them out.
+    pub repeated: u64,
 }
 
 impl RedoMode {
@@ -71,16 +124,35 @@ impl RedoMode {
         }
     }
 
+    /// Its options.
+    #[must_use]
+    pub fn options(self) -> RedoOptions {
+        match self {
+            Self::Selective(options) => options,
+            _ => RedoOptions {
+                is_dry: matches!(self, Self::Dry | Self::DryWithNewIds),
+                has_new_ids: matches!(self, Self::CorrectWithNewIds | Self::DryWithNewIds),
+                ..RedoOptions::default()
+            },
+        }
+    }
+
     /// Whether nothing is changed.
     #[must_use]
     pub fn is_dry(self) -> bool {
-        matches!(self, Self::Dry | Self::DryWithNewIds)
+        self.options().is_dry
     }
 
     /// Whether the messages get new ids ([`crate::Feature::RedoIds`]).
     #[must_use]
     pub fn has_new_ids(self) -> bool {
-        matches!(self, Self::CorrectWithNewIds | Self::DryWithNewIds)
+        self.options().has_new_ids
+    }
+
+    /// Whether the redo has [`RedoCounts::consumed`].
+    #[must_use]
+    pub fn counts_consumed(self) -> bool {
+        matches!(self, Self::Selective(_))
     }
 }
 
@@ -104,6 +176,9 @@ pub struct RedoCounts {
     pub gone: u64,
     /// Messages by queue.
     pub queues: BTreeMap<QueueId, Corrected>,
+    /// The events that were consumed. It is encoded after the task, if the mode counts them.
+    #[serde(skip)]
+    pub consumed: Consumed,
 }
 
 /// The corrections of a redo in one queue.

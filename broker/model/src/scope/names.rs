@@ -22,6 +22,7 @@ use crate::log::command::CatalogCommand;
 use crate::log::outcome::Outcome;
 use crate::observe::alarm::{AlarmConfig, AlarmStatus, NotifierConfig, Record, SilenceConfig};
 use crate::rollout::deployment::Deployment;
+use crate::rollout::version::Versions;
 use crate::{NamedConfig, for_each_named};
 
 /// The role of a name, which determines the accounts that it may belong to.
@@ -234,6 +235,19 @@ impl Names for Deployment {
     }
 }
 
+impl Names for Versions {
+    fn names(&mut self, change: Change<'_>) {
+        for routing in self.kept.iter_mut().map(|it| &mut it.routing) {
+            let plugins = routing.stages.iter_mut();
+            plugins.for_each(|plugin| plugin.names(change));
+            routing
+                .to
+                .iter_mut()
+                .for_each(|to| Names::names(to, change));
+        }
+    }
+}
+
 impl<C: Names> Names for Named<C> {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.name);
@@ -247,6 +261,7 @@ impl Names for Subscription {
         self.settings.config.names(change);
         let deployments = self.deployments.iter_mut();
         deployments.for_each(|deployment| deployment.names(change));
+        self.versions.names(change);
     }
 }
 
@@ -262,6 +277,7 @@ impl Names for Topic {
         self.settings.config.names(change);
         let deployments = self.deployments.iter_mut();
         deployments.for_each(|deployment| deployment.names(change));
+        self.versions.names(change);
         if let Some(policy) = &mut self.policy {
             change(Role::Own, &mut Arc::make_mut(policy).name);
         }
@@ -362,7 +378,7 @@ impl Names for CatalogCommand {
                 change(Role::Part, name);
                 config.names(change);
             }
-            C::DeleteSubscription { topic, name, .. } => {
+            C::DeleteSubscription { topic, name, .. } | C::ReleaseVersions { topic, name, .. } => {
                 change(Role::Own, topic);
                 change(Role::Part, name);
             }

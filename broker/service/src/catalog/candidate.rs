@@ -7,7 +7,7 @@ use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::config::pipeline::Fields;
 use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::{Destinations, PluginBinding};
-use millrace_model::rollout::deployment::{Candidates, Permissions};
+use millrace_model::rollout::deployment::{Candidates, Permissions, Wanted};
 use millrace_model::rollout::trial::{PluginAnswer, TrialRequest};
 use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig};
 
@@ -110,9 +110,13 @@ impl CatalogApi<'_> {
         wanted: Candidates<'_>,
         to: Option<&Destinations>,
     ) -> Result<Permissions, ServiceError> {
-        self.authorize_candidates(principal, &wanted).await?;
+        let wanted = Wanted {
+            to,
+            ..Wanted::of(wanted)
+        };
+        self.authorize_wanted(principal, &wanted).await?;
         let present = self.deployable(principal, target).await?;
-        let wanted = present.propose(&wanted, to)?;
+        let wanted = present.propose(&self.context.log().catalog(), &wanted)?;
         let present = (present.stages(), present.destinations());
         let permissions = self.compare_permissions(present, &wanted);
         permissions.await?.ok_or_else(|| {

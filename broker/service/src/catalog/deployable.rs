@@ -7,13 +7,17 @@ use std::sync::Arc;
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::config::admission::Admission;
 use millrace_model::config::guard::Guard;
+use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::{Candidates, Cause, Deployment};
+use millrace_model::rollout::deployment::{Cause, Deployment, Wanted};
 use millrace_model::rollout::score::{DeploymentId, Score};
-use millrace_model::{Catalog, Pipeline, Revision, SubscriptionId};
+use millrace_model::rollout::version::Versions;
+use millrace_model::{Catalog, Feature, Revision, SubscriptionId};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::catalog::phase::{self, Phase};
 use crate::catalog::pipeline::Proposed;
@@ -125,64 +129,147 @@ impl Deployable {
         Deployment::on_trial(self.id(), &self.history())
     }
 
-    /// Resolves the version that a request asks for. `to` are the destinations that it names.
-    pub(crate) fn propose(
-        &self,
-        wanted: &Candidates<'_>,
-        to: Option<&Destinations>,
-    ) -> Result<Proposed, ServiceError> {
-        self.propose_from((wanted, to), self.phase().inherited(self.stages(), wanted))
-    }
-
-    fn propose_from(
-        &self,
-        (wanted, to): (&Candidates<'_>, Option<&Destinations>),
-        inherited: &[PluginBinding],
-    ) -> Result<Proposed, ServiceError> {
-        let Some(subscription) = &self.subscription else {
-            if to.is_some() {
-                let detail = "an admission plugin has no destinations";
-                return Err(ServiceError::problem("/to", "conflicting_settings", detail));
-            }
-            return Proposed::new(wanted, inherited);
-        };
-        ServiceError::check(to.and_then(|to| to.problem("")).into_iter().collect())?;
-        let mut proposed = Proposed::new(wanted, inherited)?;
-        let config = &subscription.settings.config;
-        let to = to.unwrap_or_else(|| phase::destinations_of(config, &proposed.pipeline));
-        proposed.to = Some(to.clone());
-        Ok(proposed)
-    }
-
-    /// As [`Self::propose`], for a deployment. A request that names the plugin versions of the open
-    /// trial inherits their configurations and destinations.
-    pub(crate) fn propose_deployment(
-        &self,
-        wanted: &Candidates<'_>,
-        to: Option<&Destinations>,
-    ) -> Result<Proposed, ServiceError> {
-        match self.canary().filter(|it| phase::names(wanted, it.stages())) {
-            Some(tried) => self.propose_from((wanted, to.or(tried.to.as_ref())), tried.stages()),
-            None => self.propose(wanted, to),
+    /// The content of the stored version.
+    pub(crate) fn routing(&self) -> Routing {
+        match &self.subscription {
+            Some(subscription) => subscription.settings.config.routing(),
+            None => self.topic.settings.config.routing(),
         }
     }
 
-    /// A copy with other versions, which is not stored yet. Without `to`, the destinations stay.
-    pub(crate) fn with(
+    /// The content of the version on trial.
+    pub(crate) fn tried(&self) -> Option<Routing> {
+        self.canary().map(|it| it.routing(&self.routing()))
+    }
+
+    /// The content of the version [`Self::in_force`].
+    pub(crate) fn baseline(&self) -> Routing {
+        let switched = matches!(self.phase(), Phase::GuardedSwitch(_));
+        let tried = self.tried().filter(|_| switched);
+        tried.unwrap_or_else(|| self.routing())
+    }
+
+    /// Whether a version has another filter or other destinations than the stored one.
+    pub(crate) fn has_other_ends(&self, other: &Routing) -> bool {
+        let own = self.routing();
+        (&own.filter, &own.to) != (&other.filter, &other.to)
+    }
+
+    /// Its numbered versions.
+    ///
+    /// # Errors
+    /// `upgrade_first` while the numbers are not stored, and so can change.
+    pub(crate) fn versions(&self, catalog: &Catalog) -> Result<Cow<'_, Versions>, ServiceError> {
+        check_feature(catalog, Feature::Versions, "a numbered version")?;
+        Ok(match &self.subscription {
+            Some(subscription) => catalog.versions_of(subscription),
+            None => catalog.versions_of_topic(&self.topic),
+        })
+    }
+
+    /// The content of a kept version.
+    pub(crate) fn version(&self, catalog: &Catalog, number: u64) -> Result<Routing, ServiceError> {
+        let versions = self.versions(catalog)?;
+        let found = versions.get(number).map(|it| it.routing.clone());
+        found.ok_or_else(|| {
+            let detail = match (1..=versions.last).contains(&number) {
+                true => format!("version {number} is no longer kept"),
+                false => format!(
+                    "there is no version {number}: the last is {}",
+                    versions.last
+                ),
+            };
+            ServiceError::problem("/use_version", "version_not_found", detail)
+        })
+    }
+
+    /// Resolves the version that a backtest asks for.
+    pub(crate) fn propose(
         &self,
-        (pipeline, to): (Pipeline, Option<&Destinations>),
-        canary: Option<Canary>,
-    ) -> Self {
+        catalog: &Catalog,
+        wanted: &Wanted<'_>,
+    ) -> Result<Proposed, ServiceError> {
+        let base = match wanted.number {
+            Some(number) => Proposed::of_routing(self.version(catalog, number)?),
+            None if !wanted.names_stages() => Proposed::of_routing(self.baseline()),
+            None => {
+                let inherited = self.phase().inherited(self.stages(), &wanted.stages);
+                let mut proposed = Proposed::new(&wanted.stages, inherited)?;
+                if let Some(own) = &self.subscription {
+                    let routing = phase::routing_of(&own.settings.config, &proposed.pipeline);
+                    (proposed.filter, proposed.to) = (routing.filter, routing.to);
+                }
+                proposed
+            }
+        };
+        self.with_named_parts(base, wanted)
+    }
+
+    /// As [`Self::propose`], for a deployment. A request that names the plugin versions of the open
+    /// trial inherits their configurations, filter and destinations.
+    pub(crate) fn propose_deployment(
+        &self,
+        catalog: &Catalog,
+        wanted: &Wanted<'_>,
+    ) -> Result<Proposed, ServiceError> {
+        let base = match self.tried() {
+            _ if wanted.number.is_some() => return self.propose(catalog, wanted),
+            _ if !wanted.names_stages() => Proposed::of_routing(self.routing()),
+            Some(tried) if phase::names(&wanted.stages, &tried.stages) => {
+                let mut proposed = Proposed::new(&wanted.stages, &tried.stages)?;
+                (proposed.filter, proposed.to) = (tried.filter, tried.to);
+                proposed
+            }
+            _ => return self.propose(catalog, wanted),
+        };
+        self.with_named_parts(base, wanted)
+    }
+
+    fn with_named_parts(
+        &self,
+        mut proposed: Proposed,
+        wanted: &Wanted<'_>,
+    ) -> Result<Proposed, ServiceError> {
+        let named = wanted.to.map(|_| ("/to", "destinations"));
+        let named = named.or(wanted.filter.map(|_| ("/filter", "filter")));
+        if let Some((pointer, part)) = named.filter(|_| self.subscription.is_none()) {
+            let detail = format!("an admission plugin has no {part}");
+            return Err(ServiceError::problem(
+                pointer,
+                "conflicting_settings",
+                detail,
+            ));
+        }
+        if let Some(to) = wanted.to {
+            ServiceError::check(to.problem("").into_iter().collect())?;
+            proposed.to = Some(to.clone());
+        }
+        if let Some(own) = wanted.filter {
+            let filter = FilterConfig::following(own.0.as_ref(), proposed.filter.as_ref());
+            if let Some(new) = filter.as_ref().filter(|_| filter != proposed.filter) {
+                ServiceError::check(
+                    new.problems()
+                        .into_iter()
+                        .chain(new.path_problem())
+                        .collect(),
+                )?;
+            }
+            proposed.filter = filter;
+        }
+        Ok(proposed)
+    }
+
+    /// A copy with other versions, which is not stored yet.
+    pub(crate) fn with(&self, routing: Routing, canary: Option<Canary>) -> Self {
         let mut next = self.clone();
         if let Some(subscription) = &mut next.subscription {
             let config = &mut Arc::make_mut(subscription).settings.config;
-            config.set_pipeline(pipeline);
-            config.to = to.unwrap_or(&config.to).clone();
+            config.set_routing(routing);
             config.canary = canary;
             config.normalize();
         } else {
             let config = &mut Arc::make_mut(&mut next.topic).settings.config;
-            config.admission = Admission::of(pipeline);
+            config.admission = Admission::of(routing.stages);
             config.admission_canary = canary;
         }
         next

@@ -157,8 +157,8 @@ pub(crate) fn leading_only_to(
     for route in catalog.topics.values().filter(is_own) {
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
-            if !config.is_loose() && config.all_destinations().any(is_it) {
-                if !config.all_destinations().all(is_it) {
+            if !config.is_loose() && subscription.destinations_in_use().any(is_it) {
+                if !subscription.destinations_in_use().all(is_it) {
                     return None;
                 }
                 let (topic, version) = (route.topic.name.clone(), subscription.settings.version);

@@ -21,6 +21,7 @@ mod timers;
 pub(crate) mod topics;
 pub(crate) mod usage;
 mod users;
+pub(crate) mod versions;
 
 use std::sync::Arc;
 

@@ -5,7 +5,9 @@
 
 use millrace_model::SubscriptionConfig;
 use millrace_model::config::pipeline::label;
-use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+use millrace_model::config::routing::Routing;
+use millrace_model::config::subscription::{Canary, PluginBinding};
+use millrace_model::filter::FilterConfig;
 use millrace_model::rollout::deployment::Candidates;
 
 use crate::ServiceError;
@@ -154,41 +156,46 @@ pub(super) fn check_change(before: Versions<'_>, after: Versions<'_>) -> Result<
     }
 }
 
-/// Refuses a change of destinations that a promotion would overwrite.
-pub(super) fn check_destinations(
+/// Refuses a change of the filter or destinations that a promotion would overwrite.
+pub(super) fn check_own_parts(
     before: &SubscriptionConfig,
     after: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let has_own = before.canary_to() != &before.to;
-    if has_own && before.to != after.to && after.canary.is_some() {
-        let detail = "the open trial has its own destinations, which would overwrite this change: \
-                      promote it or roll it back first";
-        return Err(open(detail.to_owned()));
-    }
-    Ok(())
+    let Some(canary) = before.canary.as_ref().filter(|_| after.canary.is_some()) else {
+        return Ok(());
+    };
+    let filter = FilterConfig::following(after.filter.as_ref(), before.filter.as_ref());
+    let part = if before.canary_to() != &before.to && before.to != after.to {
+        "destinations"
+    } else if canary.filter.is_some() && before.filter != filter {
+        "filter"
+    } else {
+        return Ok(());
+    };
+    Err(open(format!(
+        "the open trial has its own {part}, which would overwrite this change: promote it or roll \
+         it back first"
+    )))
 }
 
-/// The destinations that a backtest or redo of `version` uses: those of the trial if it is that
-/// version and not the stored one, or else those in force.
-pub(crate) fn destinations_of<'c>(
-    config: &'c SubscriptionConfig,
-    version: &[PluginBinding],
-) -> &'c Destinations {
+/// The version with these plugins, for a request that names no filter and no destinations. It has
+/// those of the trial if only that has these plugins, or else those in force.
+pub(crate) fn routing_of(config: &SubscriptionConfig, stages: &[PluginBinding]) -> Routing {
     let phase = Phase::of(config.canary.as_ref());
-    let is_tried = phase.trial().is_some_and(|it| it.stages() == version);
-    let is_stored = config.stages() == version;
+    let is_tried = phase.trial().is_some_and(|it| it.stages() == stages);
+    let is_stored = config.stages() == stages;
     let has_new = match phase {
         Phase::GuardedSwitch(_) => is_tried || !is_stored,
         _ => is_tried && !is_stored,
     };
-    if has_new {
-        config.canary_to()
-    } else {
-        &config.to
+    let (stored, trial) = (config.routing(), phase.trial().filter(|_| has_new));
+    Routing {
+        stages: stages.into(),
+        ..trial.map(|it| it.routing(&stored)).unwrap_or(stored)
     }
 }
 
-fn open(detail: String) -> ServiceError {
+pub(crate) fn open(detail: String) -> ServiceError {
     ServiceError::problem("", "deployment_open", detail)
 }
 

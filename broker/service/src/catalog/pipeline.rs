@@ -2,9 +2,11 @@
 
 use millrace_model::config::pipeline::{Fields, PluginBinding};
 use millrace_model::config::plugin::World;
-use millrace_model::config::subscription::Destinations;
-use millrace_model::rollout::deployment::{Candidates, Permissions};
-use millrace_model::{Catalog, Feature, Pipeline, SubscriptionConfig, limit};
+use millrace_model::config::routing::Routing;
+use millrace_model::config::subscription::{Canary, Destinations};
+use millrace_model::filter::FilterConfig;
+use millrace_model::rollout::deployment::{Candidates, Permissions, Wanted};
+use millrace_model::{Catalog, Feature, Name, Pipeline, SubscriptionConfig, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
@@ -16,6 +18,8 @@ pub(crate) struct Proposed {
     pub(crate) pipeline: Pipeline,
     /// Its destinations, if they can differ from those of the stored version.
     pub(crate) to: Option<Destinations>,
+    /// Its filter, if it has `to`.
+    pub(crate) filter: Option<FilterConfig>,
     pointers: Vec<String>,
 }
 
@@ -31,6 +35,7 @@ impl Proposed {
         Ok(Self {
             pipeline,
             to: None,
+            filter: None,
             pointers,
         })
     }
@@ -46,6 +51,7 @@ impl Proposed {
         Self {
             pipeline: Pipeline(stages),
             to: None,
+            filter: None,
             pointers,
         }
     }
@@ -60,6 +66,25 @@ impl Proposed {
         })
     }
 
+    /// As [`Self::of_stages`], with a filter and destinations.
+    pub(crate) fn of_routing(routing: Routing) -> Self {
+        let stages = Self::of_stages(&routing.stages);
+        Self {
+            to: routing.to,
+            filter: routing.filter,
+            ..stages
+        }
+    }
+
+    /// The content of the version.
+    pub(crate) fn routing(&self) -> Routing {
+        Routing {
+            filter: self.filter.clone(),
+            stages: self.pipeline.clone(),
+            to: self.to.clone(),
+        }
+    }
+
     /// Each stage with its JSON Pointer.
     pub(crate) fn located(&self) -> impl Iterator<Item = (&String, &PluginBinding)> {
         self.pointers.iter().zip(self.pipeline.iter())
@@ -67,15 +92,34 @@ impl Proposed {
 }
 
 impl CatalogApi<'_> {
-    /// Authorizes the use of each plugin that a request names.
-    pub(crate) async fn authorize_candidates(
+    /// Validates a request for a version, and authorizes the use of each plugin that it names.
+    pub(crate) async fn authorize_wanted(
         self,
         principal: Principal,
-        wanted: &Candidates<'_>,
+        wanted: &Wanted<'_>,
     ) -> Result<(), ServiceError> {
-        ServiceError::check(wanted.problem(true).into_iter().collect())?;
-        for stage in wanted.stages() {
-            let plugin = Resource::Plugin(stage.name.as_str());
+        ServiceError::check(wanted.problem().into_iter().collect())?;
+        let names = wanted.stages.stages().iter().map(|it| &it.name);
+        self.authorize_plugins(principal, names.collect()).await
+    }
+
+    /// Authorizes the use of the plugins of a version.
+    pub(crate) async fn authorize_stages(
+        self,
+        principal: Principal,
+        stages: &[PluginBinding],
+    ) -> Result<(), ServiceError> {
+        let names = stages.iter().map(|it| &it.name);
+        self.authorize_plugins(principal, names.collect()).await
+    }
+
+    async fn authorize_plugins(
+        self,
+        principal: Principal,
+        names: Vec<&Name>,
+    ) -> Result<(), ServiceError> {
+        for name in names {
+            let plugin = Resource::Plugin(name.as_str());
             self.auth()
                 .authorize(principal, Action::Use, plugin)
                 .await?;
@@ -135,12 +179,25 @@ pub(crate) fn check_format(
             if config.canary_to() != &config.to {
                 check_destinations_format(catalog)?;
             }
+            if config.all_plugins().next().is_none() {
+                check_feature(catalog, Feature::Versions, "a trial without plugins")?;
+            }
+            check_canary_format(catalog, canary)?;
             check_version_format(catalog, config.stages())?;
             check_version_format(catalog, canary.stages())
         }
         None if config.stages().is_empty() => Ok(()),
         None => check_version_format(catalog, config.stages()),
     }
+}
+
+/// Refuses the options of a canary that the format of the cluster cannot store.
+pub(crate) fn check_canary_format(catalog: &Catalog, canary: &Canary) -> Result<(), ServiceError> {
+    if !canary.needs_versions() {
+        return Ok(());
+    }
+    let what = "a trial with its own filter, a fallback or steps";
+    check_feature(catalog, Feature::Versions, what)
 }
 
 /// Refuses a version of a canary or a redo that the format of the cluster cannot store.

@@ -8,7 +8,7 @@ use millrace_model::config::subscription::{DestinationRef, Destinations, PluginB
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::{Cause, Deployment, OldState, Permissions};
-use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig};
+use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig, problem};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::error::in_plugin_config;
@@ -148,13 +148,8 @@ impl CatalogApi<'_> {
         let route = lookup::topic(&catalog, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
             .await?;
-        // A subscription may keep a stored filter that exceeds the limit for new ones.
         let stored = route.subscriptions.get(name);
-        let filter = stored.and_then(|it| it.settings.config.filter.as_ref());
-        if FilterConfig::following(config.filter.as_ref(), filter).as_ref() != filter {
-            let problem = config.filter.as_ref().and_then(FilterConfig::path_problem);
-            ServiceError::check(problem.into_iter().collect())?;
-        }
+        check_new_filters(stored.map(|it| &**it), config)?;
         let expect = precondition.expect(version(&catalog, topic, name))?;
         check_effective(stored.map(|it| &it.settings.config), config)?;
         pipeline::check_format(&catalog, config)?;
@@ -292,10 +287,35 @@ fn skip_finished_migration(present: &Subscription, config: &mut SubscriptionConf
         && config.migration() == Some(&ended.pipeline[..])
         && config.stages() == &begun.pipeline[..]
     {
-        config.set_pipeline(ended.pipeline.clone());
-        config.to = config.canary_to().clone();
-        config.canary = None;
+        let migrated = config.canary.take().map(|it| it.routing(&config.routing()));
+        migrated.into_iter().for_each(|it| config.set_routing(it));
     }
+}
+
+/// Limits the paths of filters. One that the subscription has, or had, may exceed the limit.
+fn check_new_filters(
+    present: Option<&Subscription>,
+    config: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    let kept = present.iter().flat_map(|it| &it.versions.kept);
+    let known = kept.map(|it| &it.routing.filter);
+    let known = Vec::from_iter(
+        known
+            .chain(present.map(|it| &it.settings.config.filter))
+            .flatten(),
+    );
+    let problem = |filter: Option<&FilterConfig>| {
+        let is_it =
+            |it: &&FilterConfig| FilterConfig::following(filter, Some(it)).as_ref() == Some(it);
+        filter.filter(|_| !known.iter().any(is_it))?.path_problem()
+    };
+    let tried = config
+        .canary
+        .as_ref()
+        .and_then(|it| it.filter.as_ref()?.0.as_ref());
+    let mut problems = Vec::from_iter(problem(config.filter.as_ref()));
+    problems.extend(problem::below("/canary", Vec::from_iter(problem(tried))));
+    ServiceError::check(problems)
 }
 
 /// Refuses changes that would have no effect. Stored settings may stay as they are.
@@ -306,7 +326,7 @@ fn check_effective(
     if let Some(before) = before {
         let versions = [before, config].map(|it| (it.stages(), it.canary.as_ref()));
         phase::check_change(versions[0], versions[1])?;
-        phase::check_destinations(before, config)?;
+        phase::check_own_parts(before, config)?;
     }
     match &config.canary {
         Some(canary) if before.is_none_or(|before| before.canary != config.canary) => {
@@ -331,6 +351,10 @@ fn check_memory(catalog: &Catalog, config: &SubscriptionConfig) -> Result<(), Se
     let migration = config.migration();
     let (pointer, detail) = if remembers && config.run.is_at_publish() {
         ("/run", "a stateful plugin requires `run: from_events`")
+    } else if remembers && canary.is_some_and(|it| it.fallback) {
+        let detail = "a stateful plugin cannot have a fallback, which would give one key to both \
+                      versions";
+        ("/canary/fallback", detail)
     } else if migration.is_some_and(|stages| !stages.iter().any(migrates)) {
         let detail = "the version does not export `migrate`: keep the state as it is, or reset it";
         ("/canary/migrates", detail)

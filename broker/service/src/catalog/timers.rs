@@ -1,14 +1,15 @@
-//! Checks the versions of a subscription whose plugin has timers.
+//! Refuses the changes that a subscription's timers cannot follow.
 //!
-//! An event passes the filter and the stages before that plugin when it arrives, and the later ones
-//! when its timer fires. If both sides changed in between, the result would be that of neither
-//! version, and could miss a redaction that both have.
+//! A timer finishes in a version that fits its setters (`millrace_model::rollout::version`). A
+//! migration is the exception: it hands all timers to the new version.
 
-use millrace_model::catalog::Subscription;
-use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
+mod format_3;
+
+use millrace_model::config::routing::Routing;
+use millrace_model::config::subscription::{Destinations, PluginBinding};
 use millrace_model::filter::FilterConfig;
-use millrace_model::messaging::timer::TimerSelection;
-use millrace_model::{Catalog, Feature, SubscriptionConfig, Timestamp};
+use millrace_model::rollout::version::Versions;
+use millrace_model::{Catalog, Feature, SubscriptionConfig, limit};
 
 use crate::base::feature::check_feature;
 use crate::base::lookup;
@@ -19,34 +20,24 @@ const BOTH_SIDES: &str = "the versions differ both before the plugin with timers
                           stages) and after it (stages or destinations), so a pending timer would \
                           get a part of each";
 
-const RESET: &str = "cancel the timers by a deployment with `--state reset`";
-
 /// What surrounds the stage with timers in one version.
-struct Sides<'v> {
-    before: (Option<&'v FilterConfig>, &'v [PluginBinding]),
-    after: (&'v [PluginBinding], &'v Destinations),
+struct Sides {
+    before: (Option<FilterConfig>, Vec<PluginBinding>),
+    after: (Vec<PluginBinding>, Option<Destinations>),
 }
 
-impl<'v> Sides<'v> {
-    /// The sides of `canary`, or else of the stages of `config`; `None` without timers.
-    fn of(
-        catalog: &Catalog,
-        config: &'v SubscriptionConfig,
-        canary: Option<&'v Canary>,
-    ) -> Option<Self> {
-        let own = (config.stages(), &config.to);
-        let (stages, to) = canary.map_or(own, |it| (it.stages(), config.canary_to()));
-        let before = earlier_stages(catalog, stages)?;
+impl Sides {
+    /// `None` without timers.
+    fn of(catalog: &Catalog, Routing { filter, stages, to }: Routing) -> Option<Self> {
+        let before = earlier_stages(catalog, &stages)?;
         Some(Self {
-            before: (config.filter.as_ref(), before),
-            after: (&stages[before.len() + 1..], to),
+            before: (filter, before.to_vec()),
+            after: (stages[before.len() + 1..].to_vec(), to),
         })
     }
 
-    /// The sides of the version that decides most events.
-    fn in_force(catalog: &Catalog, config: &'v SubscriptionConfig) -> Option<Self> {
-        let switched = config.canary.as_ref().filter(|it| it.share_percent == 100);
-        Self::of(catalog, config, switched)
+    fn of_canary(catalog: &Catalog, config: &SubscriptionConfig) -> Option<Self> {
+        Self::of(catalog, config.canary.as_ref()?.routing(&config.routing()))
     }
 
     fn both_differ(&self, other: &Self) -> bool {
@@ -63,11 +54,6 @@ fn earlier_stages<'v>(
     Some(&stages[..at])
 }
 
-/// Whether a canary can decide events without another request, which would be checked.
-fn may_decide(canary: &Canary) -> bool {
-    canary.share_percent > 0 || canary.migrates || canary.guard.seconds.is_some()
-}
-
 fn conflict(pointer: &str, detail: impl Into<String>) -> Result<(), ServiceError> {
     Err(ServiceError::problem(
         pointer,
@@ -82,25 +68,45 @@ pub(super) fn check_versions(
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
     let canary = config.canary.as_ref();
-    let [present, next] = [None, canary].map(|it| Sides::of(catalog, config, it));
+    let present = Sides::of(catalog, config.routing());
+    let next = Sides::of_canary(catalog, config);
     if present.is_some() || next.is_some() {
         check_feature(catalog, Feature::Timers, "a plugin with timers")?;
     }
     let shares = canary.is_some_and(|it| (1..100).contains(&it.share_percent));
+    let takes_timers = canary.is_some_and(|it| it.migrates || format_3::takes_timers(catalog, it));
     match (present, next) {
         (Some(_), None) | (None, Some(_)) if shares => conflict(
             "/canary/share_percent",
             "only one of the two versions has timers, so they cannot share the events: use a \
              shadow, or a share of 100",
         ),
-        (Some(one), Some(other)) if canary.is_some_and(may_decide) && one.both_differ(&other) => {
-            conflict(
-                "/canary",
-                format!("{BOTH_SIDES}: change one side at a time"),
-            )
-        }
+        (Some(one), Some(other)) if takes_timers && one.both_differ(&other) => conflict(
+            "/canary",
+            format!("{BOTH_SIDES}: change one side at a time"),
+        ),
         _ => Ok(()),
     }
+}
+
+/// Explains the limit that the catalog enforces on the versions with timers.
+fn check_count(
+    catalog: &Catalog,
+    versions: &Versions,
+    next: &SubscriptionConfig,
+) -> Result<(), ServiceError> {
+    let (stored, most) = (next.routing(), limit::TIMED_VERSIONS_MAX);
+    let deciding = next.canary.as_ref().filter(|it| it.share_percent > 0);
+    let new = deciding.map(|it| it.routing(&stored)).unwrap_or(stored);
+    let is_new = versions.number_of(&new).is_none() && has_timers(catalog, &new.stages);
+    if versions.timed.len() < most || !is_new {
+        return Ok(());
+    }
+    let detail = format!(
+        "{most} versions already have timers: wait until those of one version have fired, or deploy \
+         with `--adopt-timers` if no redaction has moved since"
+    );
+    Err(ServiceError::problem("", "limit_reached", detail))
 }
 
 impl CatalogApi<'_> {
@@ -110,57 +116,37 @@ impl CatalogApi<'_> {
         (topic, name): (&str, &str),
         next: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
-        let catalog = self.context.fresh_with_shipped().await?;
+        let mut catalog = self.context.fresh_with_shipped().await?;
         let Ok((route, present)) = lookup::subscription(&catalog, topic, name) else {
             return Ok(());
         };
-        let new = Sides::in_force(&catalog, next);
-        // It does not matter whether timers are pending: more can be set during the change.
-        if let Some(old) = Sides::in_force(&catalog, &present.settings.config) {
-            return match new.is_some_and(|new| old.both_differ(&new)) {
-                true => conflict(
-                    "/plugins",
-                    format!("{BOTH_SIDES}: change one side at a time, or {RESET}"),
+        if !catalog.has(Feature::Versions) {
+            return self
+                .check_unnumbered(&catalog, (route, present), next)
+                .await;
+        }
+        let (timed, migrates) = (present.versions.timed.len(), next.migration().is_some());
+        // The background job may not have come to these versions yet.
+        if timed >= limit::TIMED_VERSIONS_MAX || (migrates && timed > 1) {
+            self.release_versions(topic, name).await?;
+            catalog = self.context.fresh_with_shipped().await?;
+        }
+        let versions = &lookup::subscription(&catalog, topic, name)?.1.versions;
+        let Some(new) = Sides::of_canary(&catalog, next).filter(|_| migrates) else {
+            return check_count(&catalog, versions, next);
+        };
+        let mut timed = versions.timed.iter().filter_map(|it| versions.get(*it));
+        let sides = |routing: &Routing| Sides::of(&catalog, routing.clone());
+        match timed.find(|it| sides(&it.routing).is_some_and(|it| it.both_differ(&new))) {
+            None => Ok(()),
+            Some(old) => conflict(
+                "/canary",
+                format!(
+                    "a migration would take over the timers of version {}, but {BOTH_SIDES}: wait \
+                     until they have fired",
+                    old.number
                 ),
-                false => Ok(()),
-            };
+            ),
         }
-        let tried = next.canary.as_ref().filter(|it| may_decide(it));
-        let Some(new) = new.or_else(|| Sides::of(&catalog, next, tried)) else {
-            return Ok(());
-        };
-        let is_complete = present.deployments.first().is_none_or(|it| it.number == 1);
-        let stages = match last_earlier_stages(&catalog, present) {
-            Some(stages) if stages == new.before.1 => return Ok(()),
-            Some(_) => "had other stages before that plugin: deploy those stages",
-            // No version has set timers, so any that are pending were imported.
-            None if is_complete => return Ok(()),
-            None => {
-                "is no longer in the history: export and reset the state, deploy, and import it"
-            }
-        };
-        // The storage space exists from the first timer until a reset, so it covers parked timers.
-        let (place, any) = (
-            (route.topic.group, present.id),
-            TimerSelection::Summary(Timestamp(0)),
-        );
-        if self.messaging().timers_of(place, any).await?.size.space == 0 {
-            return Ok(());
-        }
-        let detail =
-            format!("the state is from an earlier version with timers, which {stages}, or {RESET}");
-        conflict("/plugins", detail)
     }
-}
-
-/// The stages before the timer plugin in the most recent deployed version that had one.
-fn last_earlier_stages<'s>(
-    catalog: &Catalog,
-    found: &'s Subscription,
-) -> Option<&'s [PluginBinding]> {
-    let mut versions = found.deployments.iter().rev().flat_map(|it| {
-        let tried = it.canary.iter().filter(|it| it.share_percent > 0);
-        tried.map(Canary::stages).chain([&it.pipeline[..]])
-    });
-    versions.find_map(|it| earlier_stages(catalog, it))
 }

@@ -13,7 +13,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::catalog::deployable::{Deployable, check_guard};
 use crate::catalog::phase;
-use crate::catalog::pipeline::{Proposed, check_admission_format};
+use crate::catalog::pipeline::{Proposed, check_admission_format, check_canary_format};
 use crate::catalog::resource::{self, Change, NamedResource, Stored};
 use crate::{CatalogApi, Precondition, Principal, ServiceError, Span, schema};
 
@@ -207,6 +207,7 @@ impl CatalogApi<'_> {
     ) -> Result<(), ServiceError> {
         if let Some(canary) = &config.admission_canary {
             check_admission_format(catalog)?;
+            check_canary_format(catalog, canary)?;
             check_guard(config.stages(), canary, "/admission_canary")?;
         }
         for version in config.admission_versions().map(Proposed::of_located) {

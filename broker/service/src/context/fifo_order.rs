@@ -117,7 +117,7 @@ impl Context {
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
         self.await_earlier(topic, |catalog| {
-            let destinations = subscription.settings.config.all_destinations();
+            let destinations = subscription.destinations_in_use();
             let queues = destinations.flat_map(|to| match to {
                 DestinationRef::Queue(name) => Vec::from_iter(catalog.queues.get(name)),
                 DestinationRef::Topic(name) => catalog.reachable(name),

@@ -1,11 +1,12 @@
 //! Explains a retained event: what each subscription decided, and where the event is now.
 
+mod version;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::pipeline::{self, NO_PLUGIN};
-use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::query::KeptEvent;
 use millrace_model::messaging::decision::{Status, Verdict};
 use millrace_model::observe::plugin_log::{LogPosition, LogQuery};
@@ -14,6 +15,7 @@ use millrace_model::{
     TopicId, config::digest, limit,
 };
 
+use self::version::{onward, queue};
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::limits::memory::Listed;
@@ -278,18 +280,15 @@ impl Explainer<'_> {
             .event
             .as_ref()
             .filter(|_| stop.id == self.route.topic.id && !is_to_come);
-        let mut has_matched = config.filter.is_none();
-        let reason = config
-            .filter
-            .as_ref()
-            .zip(event)
-            .and_then(|(filter, event)| {
-                let bytes = event.data.bytes().len();
-                self.bytes_left = self.bytes_left.checked_sub(bytes)?;
-                let refusal = filter.refusal(event, subscription.absence(self.catalog.version));
-                has_matched = refusal.is_none();
-                refusal
-            });
+        let filter = event.map_or(config.filter.as_ref(), |it| config.filter_for(it));
+        let mut has_matched = filter.is_none();
+        let reason = filter.zip(event).and_then(|(filter, event)| {
+            let bytes = event.data.bytes().len();
+            self.bytes_left = self.bytes_left.checked_sub(bytes)?;
+            let refusal = filter.refusal(event, subscription.absence(self.catalog.version));
+            has_matched = refusal.is_none();
+            refusal
+        });
         let taken = config.unmatched && reason.is_none();
         let reason = reason.or(taken.then(|| "another subscription takes the event".to_owned()));
         let (outcome, reason) = if is_to_come {
@@ -319,6 +318,14 @@ impl Explainer<'_> {
         subscription: Option<&Subscription>,
         (made, entries, parked): (Decision, Vec<(QueueId, u64)>, Option<u64>),
     ) -> Result<(), ServiceError> {
+        let named = subscription.and_then(|it| version::named(self.catalog, (stop, it), &made));
+        let own = subscription.zip(named).map(|(then, routing)| {
+            let mut own = then.clone();
+            own.settings.config.set_routing(routing.clone());
+            own.settings.config.canary = None;
+            own
+        });
+        let subscription = own.as_ref().or(subscription);
         let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
         let messages = Vec::from_iter(made.messages(entries.into_iter()));
         let replayed = Vec::from_iter(
@@ -363,6 +370,7 @@ impl Explainer<'_> {
             plugin: plugin.filter(|label| label != NO_PLUGIN),
             config_digest: match self.redone_by {
                 Some(_) => self.redo_digest.clone(),
+                None if let Some(routing) = named => digest::of(routing.stages.iter()),
                 None => subscription.and_then(|one| self.config_digest(stop, one)),
             },
             fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
@@ -461,37 +469,4 @@ fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Made> {
         own.push((made.clone(), entries.to_vec(), parked));
     }
     all
-}
-
-/// The topic `id` that a subscription leads to.
-fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> VisitedTopic {
-    let to = subscription.settings.config.all_destinations();
-    let mut names = to.filter_map(|to| match to {
-        DestinationRef::Topic(name) => Some(name),
-        DestinationRef::Queue(_) => None,
-    });
-    let is_it = |name: &&Name| {
-        catalog
-            .topics
-            .get(*name)
-            .is_some_and(|it| it.topic.id == id)
-    };
-    let name = names.find(is_it).cloned();
-    VisitedTopic { id, name }
-}
-
-/// The name of the queue `id` that a subscription leads to. One that was deleted since is known if
-/// the subscription had no other.
-fn queue(catalog: &Catalog, subscription: &Subscription, id: QueueId) -> Option<Name> {
-    let to = subscription.settings.config.all_destinations();
-    let names = to.filter_map(|to| match to {
-        DestinationRef::Queue(name) => Some(name),
-        DestinationRef::Topic(_) => None,
-    });
-    let names: Vec<&Name> = names.collect();
-    let is_it = |name: &&&Name| catalog.queues.get(**name).is_some_and(|it| it.id == id);
-    match (names.iter().find(is_it), &names[..]) {
-        (Some(name), _) | (None, [name]) => Some((*name).clone()),
-        _ => None,
-    }
 }

@@ -4,6 +4,7 @@
 
 mod comparison;
 mod forecast;
+mod paths;
 pub(crate) mod registry;
 mod run;
 mod scratch;
@@ -16,18 +17,19 @@ use self::run::Run;
 use self::scratch::ScratchStates;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::pipeline::{PluginBinding, SEPARATOR, label};
+use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::{DestinationRef, Destinations, OnFailure};
 use millrace_model::decimal::Decimal;
 use millrace_model::rollout::backtest::{
     Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted, RedoForecast,
 };
+use millrace_model::rollout::version;
 use millrace_model::{Catalog, Feature, Pipeline, Timestamp, Unavailable};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::deployable::Deployable;
-use crate::catalog::phase::destinations_of;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
@@ -51,14 +53,11 @@ enum Versions {
 
 impl Versions {
     fn new(present: &Deployable, candidate: &Proposed) -> Result<Self, ServiceError> {
-        let pipelines = [present.in_force().into(), candidate.pipeline.clone()];
+        let both = [present.baseline(), candidate.routing()];
         let Some(subscription) = &present.subscription else {
-            return Ok(Self::Admission(pipelines));
+            return Ok(Self::Admission(both.map(|it| it.stages)));
         };
-        let mut versions = pipelines.map(|pipeline| with_pipeline(subscription, pipeline));
-        if let Some(to) = &candidate.to {
-            Arc::make_mut(&mut versions[1]).settings.config.to = to.clone();
-        }
+        let versions = both.map(|routing| with_routing(subscription, routing));
         // A configuration that cannot be deployed need not be compared.
         ServiceError::check(versions[1].settings.config.problems())?;
         Ok(Self::Subscription(versions))
@@ -81,20 +80,23 @@ impl Rollout<'_> {
         wanted: Backtest,
     ) -> Result<BacktestTask, ServiceError> {
         self.authorize_backtest(principal, target).await?;
-        let candidates = wanted.candidates();
-        self.catalog()
-            .authorize_candidates(principal, &candidates)
-            .await?;
+        let named = wanted.wanted();
+        self.catalog().authorize_wanted(principal, &named).await?;
         let catalog = self.context.fresh_with_shipped().await?;
         let route = lookup::topic(&catalog, target.topic)?;
         let present = Deployable::find(&catalog, target)?;
-        let proposed = present.propose(&candidates, wanted.to.as_ref())?;
+        let proposed = present.propose(&catalog, &named)?;
+        let stages = &proposed.pipeline;
+        if !named.names_stages() {
+            self.catalog().authorize_stages(principal, stages).await?;
+        }
         self.catalog()
             .check_stages(&catalog, &proposed, present.destinations())
             .await?;
-        let stages = &proposed.pipeline;
         let versions = Versions::new(&present, &proposed)?;
-        if let (Versions::Subscription([_, new]), Some(_)) = (&versions, &wanted.to) {
+        if let Versions::Subscription([_, new]) = &versions
+            && (named.to.is_some() || named.number.is_some())
+        {
             let config = &new.settings.config;
             self.auth()
                 .authorize_destinations(principal, target.topic, config)
@@ -105,7 +107,10 @@ impl Rollout<'_> {
         let has_redo = present.subscription.is_some()
             && scratch.is_none()
             && catalog.has(Feature::DeliveryRecord);
+        let number = |it: Routing| present.versions(&catalog).ok()?.number_of(&it);
         let report = BacktestReport {
+            from_version: number(present.baseline()),
+            to_version: named.number.or_else(|| number(proposed.routing())),
             redo: has_redo.then(RedoForecast::default),
             from: (!present.in_force().is_empty()).then(|| label(present.in_force())),
             to: label(stages),
@@ -306,20 +311,19 @@ fn one(
     Err(ServiceError::problem("", "backtest_not_found", detail))
 }
 
-/// The subscription with a plugin version and its destinations. It parks on failure, so that
-/// failures show in the plan.
-pub(crate) fn with_pipeline(present: &Subscription, pipeline: Pipeline) -> Arc<Subscription> {
+/// The subscription with only this version. It parks on failure, so that failures show in the plan.
+pub(crate) fn with_routing(present: &Subscription, routing: Routing) -> Arc<Subscription> {
     let mut one = present.clone();
+    one.versions = version::Versions::default();
     let config = &mut one.settings.config;
-    config.to = destinations_of(config, &pipeline).clone();
-    config.set_pipeline(pipeline);
+    config.set_routing(routing);
     config.canary = None;
     (config.paused, config.on_failure) = (false, OnFailure::Park);
     Arc::new(one)
 }
 
 /// Refuses missing destinations of the account, whose messages a backtest would not count.
-fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), ServiceError> {
+pub(super) fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), ServiceError> {
     to.iter().try_for_each(|(_, to)| match to {
         DestinationRef::Queue(name) if name.account().is_none() => {
             lookup::queue(catalog, name.as_str()).map(drop)

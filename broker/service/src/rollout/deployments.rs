@@ -3,29 +3,26 @@
 
 mod guard;
 mod history;
+mod rollback;
+mod terms;
 
-use millrace_model::config::guard::Guard;
 use millrace_model::config::pipeline::label;
 use millrace_model::config::plugin::World;
-use millrace_model::config::subscription::{
-    Canary, Destination, DestinationRef, Destinations, PluginBinding,
-};
+use millrace_model::config::routing::Routing;
 use millrace_model::rollout::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
-use millrace_model::{Pipeline, Revision, limit, problem};
+use millrace_model::{Catalog, Feature, Pipeline, Revision, limit};
 
+use self::terms::Terms;
 use crate::auth::access::Action;
+use crate::base::feature::check_feature;
 use crate::catalog::deployable::{Deployable, check_guard};
-use crate::catalog::phase::Phase;
+use crate::catalog::phase;
 use crate::catalog::pipeline::{check_admission_format, check_destinations_format};
-use crate::messaging::plugin_state::check_not_migrating;
+use crate::messaging::plugin_state::{check_not_migrating, has_timers};
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
 pub(crate) use guard::GuardDecision;
 pub use history::{DeploymentEnd, DeploymentStatus};
-
-/// How long the present version is compared with one that took its place, if the guard does not say
-/// it, in seconds.
-const GUARDED_SECONDS: u32 = 600;
 
 /// Selects a deployment of a history.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +31,27 @@ pub enum DeploymentRef {
     Latest,
     /// The one with this number.
     Number(u64),
+}
+
+/// A request for a promotion or rollback.
+#[derive(Debug)]
+pub struct Ending {
+    /// The deployment.
+    pub deployment: DeploymentRef,
+    /// The reason for the history.
+    pub reason: Option<String>,
+    /// Whether the resulting version takes over all timers.
+    pub adopts_timers: bool,
+}
+
+impl Ending {
+    fn cause(self) -> Cause {
+        Cause {
+            reason: self.reason,
+            adopts_timers: self.adopts_timers,
+            ..Cause::default()
+        }
+    }
 }
 
 /// The result of a deployment, promotion or rollback.
@@ -51,8 +69,8 @@ pub struct Deployed {
 }
 
 impl Rollout<'_> {
-    /// Gives a subscription or an admission another plugin, version or configuration, or a canary.
-    /// The rest of the configuration stays.
+    /// Gives a subscription or an admission another version, or a canary. The rest of the
+    /// configuration stays.
     ///
     /// # Errors
     /// As for a `PUT` of the subscription or topic; `subscription_not_found`, `consent_needed`,
@@ -67,22 +85,21 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Put, target.resource())
             .await?;
-        let candidates = wanted.candidates();
-        self.catalog()
-            .authorize_candidates(principal, &candidates)
-            .await?;
-        let share = wanted
-            .share()
-            .map_err(|problem| ServiceError::Problems(vec![problem]))?;
-        let guard = guard(&wanted)?;
+        let named = wanted.wanted();
+        self.catalog().authorize_wanted(principal, &named).await?;
+        let terms = Terms::of(&wanted)?;
         let present = self.changeable(principal, target).await?;
-        let proposed = present.propose_deployment(&candidates, wanted.to.as_ref())?;
-        let is_moved = proposed.to.as_ref() != present.destinations();
-        if is_moved {
-            check_destinations_format(&self.context.log().catalog())?;
+        let catalog = self.context.log().catalog();
+        let proposed = present.propose_deployment(&catalog, &named)?;
+        if !named.names_stages() {
+            let stages = &proposed.pipeline;
+            self.catalog().authorize_stages(principal, stages).await?;
         }
-        check_can_replace(&present, &proposed.pipeline)?;
-        let (share, guard) = continued(&wanted, present.phase(), (share, guard));
+        let routing = proposed.routing();
+        check_format(&catalog, &present, &routing)?;
+        check_can_replace(&catalog, &present, &routing, &wanted)?;
+        drop(catalog);
+        let terms = terms.continued(&wanted, present.phase());
         let to = present.destinations();
         let permissions = self
             .catalog()
@@ -95,34 +112,25 @@ impl Rollout<'_> {
         self.catalog()
             .check_purity_of_stages(principal, target.topic, to, &proposed)
             .await?;
-        let pipeline = proposed.pipeline;
         // A repeated request must not convert the state a second time.
         let has_migrated = |last: &Deployment| {
-            last.old_state == OldState::Migrate && last.canary.is_none() && before == pipeline
+            last.old_state == OldState::Migrate && last.canary.is_none() && before == routing.stages
         };
         let is_repeat = present.history().last().is_some_and(has_migrated);
         let migrates = wanted.state == OldState::Migrate && !is_repeat;
-        let next = match share.or(migrates.then_some(0)) {
-            None => present.with((pipeline, proposed.to.as_ref()), None),
-            Some(share_percent) => {
-                let canary = Canary::new(pipeline, share_percent, guard);
-                check_guard(&before, &canary, "")?;
-                let to = proposed.to;
-                present.with(
-                    (before, None),
-                    Some(Canary {
-                        to,
-                        migrates,
-                        ..canary
-                    }),
-                )
-            }
-        };
         let cause = Cause {
             reason: wanted.reason,
             old_state: wanted.state,
             score: None,
-            deploys_destinations: is_moved,
+            deploys_routing: present.has_other_ends(&routing),
+            adopts_timers: wanted.adopt_timers,
+        };
+        let next = match terms.canary(&routing, migrates) {
+            None => present.with(routing, None),
+            Some(canary) => {
+                check_guard(&before, &canary, "")?;
+                present.with(present.routing(), Some(canary))
+            }
         };
         let deployed = self.change_plugins(principal, &next, cause, precondition);
         Ok(Deployed {
@@ -140,70 +148,22 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        (which, reason): (DeploymentRef, Option<String>),
+        ending: Ending,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         let present = self.changeable(principal, target).await?;
         let all = present.history();
-        let place = history::place(&all, which)?;
+        let place = history::place(&all, ending.deployment)?;
         if let Some(subscription) = &present.subscription {
             check_not_migrating(&subscription.settings.config)?;
         }
-        let Some(canary) = present.canary().filter(|_| place + 1 == all.len()) else {
+        let Some(tried) = present.tried().filter(|_| place + 1 == all.len()) else {
             let detail = format!("deployment {} is no longer active", all[place].number);
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
-        let next = present.with((canary.stages().into(), canary.to.as_ref()), None);
-        self.change_plugins(principal, &next, because(reason), precondition)
+        let next = present.with(tried, None);
+        self.change_plugins(principal, &next, ending.cause(), precondition)
             .await
-    }
-
-    /// Restores the version from before a deployment, with its destinations. A canary ends.
-    ///
-    /// # Errors
-    /// As [`Self::deploy`], and `deployment_not_found`.
-    pub async fn roll_back(
-        self,
-        principal: Principal,
-        target: PluginTarget<'_>,
-        (which, reason): (DeploymentRef, Option<String>),
-        precondition: &Precondition,
-    ) -> Result<Deployed, ServiceError> {
-        let present = self.changeable(principal, target).await?;
-        let all = present.history();
-        let (pipeline, to) = before(&all, which)?;
-        let now = undeployed(&all[history::place(&all, which)?..]).or(present.destinations());
-        let mut next = present.with((pipeline.clone(), to), None);
-        // What an update removed stays removed, unless the restored version needs it.
-        for keeps_removed in [false, true] {
-            let Some(to) = updated(to, now, keeps_removed) else {
-                continue;
-            };
-            next = present.with((pipeline.clone(), Some(&to)), None);
-            if self
-                .catalog()
-                .check_deployable(principal, &next)
-                .await
-                .is_ok()
-            {
-                break;
-            }
-        }
-        let cause = Cause {
-            deploys_destinations: next.destinations() != present.destinations(),
-            ..because(reason.or_else(|| Some("rollback".to_owned())))
-        };
-        let mut done = self
-            .change_plugins(principal, &next, cause, precondition)
-            .await?;
-        // After a trial was rolled back, the latest deployment has nothing to undo. After an update
-        // of destinations, a repeat must not pass for the first request.
-        let is_updated = all
-            .last()
-            .is_some_and(|it| it.to.is_some() && it.to.as_ref() != present.destinations());
-        done.is_unchanged |= done.version == present.revision()
-            && (matches!(which, DeploymentRef::Latest) || is_updated);
-        Ok(done)
     }
 
     /// Looks up a target whose plugins the caller may change.
@@ -235,10 +195,14 @@ impl Rollout<'_> {
         let most = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
         ServiceError::check_range("/reason", bytes, 0, most)?;
         precondition.check(next.revision())?;
+        if cause.adopts_timers {
+            check_can_adopt(&*self.context.fresh_with_shipped().await?, next)?;
+        }
         let catalog = self.catalog();
         catalog.check_deployable(principal, next).await?;
         if let Some(own) = &next.subscription
             && cause.old_state != OldState::Reset
+            && !cause.adopts_timers
         {
             let names = (next.topic.name.as_str(), own.name.as_str());
             catalog
@@ -262,12 +226,37 @@ impl Rollout<'_> {
     }
 }
 
-/// A change for a reason, which leaves the state of the plugin as it is.
-fn because(reason: Option<String>) -> Cause {
-    Cause {
-        reason,
-        ..Cause::default()
+/// Refuses a version whose filter or destinations the format of the cluster cannot record.
+fn check_format(
+    catalog: &Catalog,
+    present: &Deployable,
+    new: &Routing,
+) -> Result<(), ServiceError> {
+    let stored = present.routing();
+    if new.to != stored.to {
+        check_destinations_format(catalog)?;
     }
+    if new.filter != stored.filter {
+        let what = "a deployment with another filter";
+        check_feature(catalog, Feature::Versions, what)?;
+    }
+    Ok(())
+}
+
+fn check_can_adopt(catalog: &Catalog, next: &Deployable) -> Result<(), ServiceError> {
+    check_feature(catalog, Feature::Versions, "`adopt_timers`")?;
+    let detail = if next.canary().is_some() {
+        "a version on trial cannot adopt timers: adopt them with its promotion"
+    } else if !has_timers(catalog, next.stages()) {
+        "the version has no plugin with timers"
+    } else {
+        return Ok(());
+    };
+    Err(ServiceError::problem(
+        "/adopt_timers",
+        "conflicting_settings",
+        detail,
+    ))
 }
 
 /// Refuses to reset or migrate a state that the plugin does not have, or with a change of nothing.
@@ -279,7 +268,8 @@ fn check_state(
 ) -> Result<(), ServiceError> {
     let is_same = present == pipeline;
     let is_stateful = may.is_some_and(|may| may.world == World::Stateful);
-    let is_tried = wanted.mode != Mode::Switch || wanted.guard.is_some();
+    let is_tried =
+        wanted.mode != Mode::Switch || wanted.guard.is_some() || wanted.first_step().is_some();
     let detail = match wanted.state {
         OldState::Keep => return Ok(()),
         _ if !is_stateful => "the plugin has no state: it is not a stateful plugin",
@@ -315,122 +305,39 @@ fn check_state(
     ))
 }
 
-/// The guard of a deployment. The present version is compared with one that takes its place for a
-/// while only.
-fn guard(wanted: &Deploy) -> Result<Guard, ServiceError> {
-    let mut guard = wanted.guard.clone().unwrap_or_default();
-    ServiceError::check(problem::below("/guard", guard.problems()))?;
-    if wanted.mode == Mode::Switch && wanted.state != OldState::Migrate {
-        guard.seconds.get_or_insert(GUARDED_SECONDS);
-    }
-    Ok(guard)
-}
-
-/// The share and guard of a request, with those of the open trial where it names none.
-fn continued(
+/// Refuses a first deployment that changes nothing, and to try two versions at once.
+fn check_can_replace(
+    catalog: &Catalog,
+    present: &Deployable,
+    new: &Routing,
     wanted: &Deploy,
-    phase: Phase<'_>,
-    (share, guard): (Option<u8>, Guard),
-) -> (Option<u8>, Guard) {
-    let share = match (phase, wanted.mode, wanted.share_percent) {
-        (Phase::Canary(open), Mode::Canary, None) => Some(open.share_percent),
-        _ => share,
-    };
-    let open = phase
-        .trial()
-        .filter(|_| wanted.guard.is_none() && share.is_some());
-    let mut guard = open.map_or(guard, |it| it.guard.clone());
-    if open.is_some() && matches!(phase, Phase::GuardedSwitch(_)) {
-        // The default time of a switch must not promote a version that was taken back a step.
-        guard.seconds.take_if(|it| *it == GUARDED_SECONDS);
-    }
-    (share, guard)
-}
-
-/// Refuses to remove a plugin that was never there, and to try two versions at once.
-fn check_can_replace(present: &Deployable, pipeline: &[PluginBinding]) -> Result<(), ServiceError> {
-    if pipeline.is_empty() && present.history().is_empty() {
-        let detail = "no plugin has been deployed: there is nothing to remove";
+) -> Result<(), ServiceError> {
+    let names_stages = wanted.wanted().names_stages();
+    let changes_ends = catalog.has(Feature::Versions) && present.has_other_ends(new);
+    if new.stages.is_empty() && present.history().is_empty() && !changes_ends {
+        let detail = match names_stages {
+            true => "no plugin has been deployed: there is nothing to remove",
+            false => "this version is in force: there is nothing to deploy",
+        };
         let code = "conflicting_settings";
         return Err(ServiceError::problem("/plugins", code, detail));
     }
-    let other = present.canary().filter(|it| it.stages() != pipeline);
-    let Some(other) = other else {
+    // Only a request that names the plugins of the trial may change its other parts.
+    let is_other = |it: &Routing| it.stages != new.stages || (!names_stages && it != new);
+    let Some(other) = present.tried().filter(is_other) else {
         return Ok(());
     };
-    let version = label(other.stages());
-    let how = match version == label(pipeline) {
+    let version = label(&other.stages);
+    let how = match version == label(&new.stages) && other.stages != new.stages {
         true => " with another configuration",
         false => "",
     };
-    let detail = format!("{version} is being tried{how}: promote it or roll it back first");
-    Err(ServiceError::problem("", "deployment_open", detail))
-}
-
-/// The destinations from before those of these deployments that changed them. Changes and their
-/// rollback cancel out; `None` if all do, so that only updates remain.
-fn undeployed(since: &[Deployment]) -> Option<&Destinations> {
-    let mut in_force: Vec<&Deployment> = Vec::new();
-    for next in since.iter().filter(|it| it.to.is_some()) {
-        match in_force.iter().position(|it| it.previous_to == next.to) {
-            Some(undone) => in_force.truncate(undone),
-            None => in_force.push(next),
-        }
-    }
-    in_force.first()?.previous_to.as_ref()
-}
-
-/// The destinations with the `previous` names, and the queues that these names have `now`.
-fn updated(
-    previous: Option<&Destinations>,
-    now: Option<&Destinations>,
-    keeps_removed: bool,
-) -> Option<Destinations> {
-    let (previous, now) = (previous?, now?);
-    if let ([(name, _)], [(_, place)]) = (
-        &Vec::from_iter(previous.iter())[..],
-        &Vec::from_iter(now.iter())[..],
-    ) {
-        let (named, unnamed) = match *place {
-            DestinationRef::Queue(it) => (
-                Destination::Queue(it.clone()),
-                Destinations::Queue(it.clone()),
-            ),
-            DestinationRef::Topic(it) => (
-                Destination::Topic(it.clone()),
-                Destinations::Topic(it.clone()),
-            ),
-        };
-        return Some(name.map_or(unnamed, |it| {
-            Destinations::Destinations([(it.clone(), named)].into())
-        }));
-    }
-    let (Destinations::Destinations(previous), Destinations::Destinations(now)) = (previous, now)
-    else {
-        return None;
+    let versions = present.versions(catalog).ok();
+    let tried = match versions.and_then(|it| it.trial) {
+        Some(trial) if other.stages == new.stages => format!("version {}", trial.version),
+        _ => version,
     };
-    let kept = previous.iter().filter_map(|(name, before)| {
-        let place = now.get(name).or(keeps_removed.then_some(before))?;
-        Some((name.clone(), place.clone()))
-    });
-    Some(Destinations::Destinations(kept.collect()))
-}
-
-/// The version from before a deployment. A subscription that was created with a plugin never ran
-/// without one, so its first deployment has none: removing the plugin could leak what it redacts.
-fn before(
-    all: &[Deployment],
-    which: DeploymentRef,
-) -> Result<(Pipeline, Option<&Destinations>), ServiceError> {
-    let place = history::place(all, which)?;
-    let before = Deployment::previous(all, place).map(Pipeline::from);
-    let before = before.map(|it| (it, Deployment::previous_destinations(all, place)));
-    before.ok_or_else(|| {
-        let number = all[place].number;
-        let detail = format!(
-            "the history has no version from before deployment {number}: deploy the version that \
-             you want, or `plugins: []` for no plugin"
-        );
-        ServiceError::problem("/deployment", "deployment_not_found", detail)
-    })
+    Err(phase::open(format!(
+        "{tried} is being tried{how}: promote it or roll it back first"
+    )))
 }

@@ -8,6 +8,7 @@ mod index;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::command::Located;
@@ -32,6 +33,7 @@ const READ_AT_ONCE: usize = 128;
 pub(super) struct Wrong {
     /// The sequence of its event.
     pub(super) event: u64,
+    pub(super) event_id: Arc<str>,
     pub(super) message: Message,
     /// When it may have been sent.
     times: Vec<Timestamp>,
@@ -102,6 +104,7 @@ impl WrongMessages {
     ) {
         let original = Original::new(compared.event);
         let (before, id) = (self.all.len(), &compared.event.id);
+        let mut event_id = None;
         for message in compared.wrong().filter(|it| is_wanted(it)) {
             // It may be a surplus copy, or differ in the delay alone.
             let has_twin = compared.wanted.iter().any(|it| {
@@ -114,6 +117,7 @@ impl WrongMessages {
             };
             self.all.push(Wrong {
                 event: compared.kept.sequence,
+                event_id: Arc::clone(event_id.get_or_insert_with(|| id.as_str().into())),
                 message: *message,
                 times: [&[compared.kept.accepted_at], &compared.made.times[..]].concat(),
                 key: (message.is_current() || !has_twin).then_some(key),

@@ -46,6 +46,8 @@ pub(crate) struct Verdict {
     /// The index of the last stage that got the event: the one that failed on it or dropped it, if
     /// one did.
     pub(crate) stage: usize,
+    /// Whether the version's own filter does not take the event.
+    pub(crate) is_filtered: bool,
 }
 
 impl Verdict {
@@ -57,6 +59,7 @@ impl Verdict {
             time: Duration::ZERO,
             ran: Duration::ZERO,
             stage: 0,
+            is_filtered: false,
         }
     }
 }

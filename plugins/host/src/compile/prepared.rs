@@ -182,7 +182,7 @@ impl Prepared {
 fn bound(catalog: &Catalog) -> Versions<'_> {
     let bound = catalog.topics.values().flat_map(|route| {
         let subscriptions = route.subscriptions.values();
-        let plugins = subscriptions.flat_map(|one| one.settings.config.all_plugins());
+        let plugins = subscriptions.flat_map(|one| one.plugins_in_use());
         plugins.chain(route.topic.settings.config.all_plugins())
     });
     bound

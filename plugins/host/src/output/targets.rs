@@ -63,7 +63,8 @@ impl Targets {
         }
     }
 
-    fn new(
+    /// Resolves the destinations `to` of one version.
+    pub(crate) fn new(
         config: &SubscriptionConfig,
         to: &Destinations,
         topic: &Name,
@@ -98,6 +99,11 @@ impl Targets {
         let mut named: Vec<_> = named.collect();
         named.sort_by(|(one, _), (other, _)| one.cmp(other));
         Self(named)
+    }
+
+    /// Whether all of them are in the catalog.
+    pub(crate) fn exist(&self) -> bool {
+        !self.0.iter().any(|it| matches!(it.1, Target::Missing(_)))
     }
 
     /// The names that a plugin may use.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::event::Event;
+use millrace_model::filter::Filter;
 use millrace_model::messaging::decision::Verdict as Word;
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::timer::Timer;
@@ -34,6 +35,8 @@ pub(crate) struct Chain {
     site: Site,
     /// Whether it is a topic's admission, and has a transform.
     redacts: bool,
+    /// The version's filter, if another one can have let an event in.
+    filter: Option<Arc<Filter>>,
 }
 
 /// The parameters of one run of the stages.
@@ -75,6 +78,7 @@ impl Chain {
             label: label(stages),
             site,
             redacts: false,
+            filter: None,
         })
     }
 
@@ -82,6 +86,16 @@ impl Chain {
     pub(crate) fn at_admission(mut self, has_transform: bool) -> Self {
         self.redacts = has_transform;
         self
+    }
+
+    /// Makes it skip the events that `filter` does not take.
+    pub(crate) fn behind(self, filter: Option<Arc<Filter>>) -> Self {
+        Self { filter, ..self }
+    }
+
+    /// The filter that it applies itself.
+    pub(crate) fn filter(&self) -> Option<&Filter> {
+        self.filter.as_deref()
     }
 
     /// Runs a version without a stateful stage, as [`Binding::run`] does.
@@ -127,6 +141,44 @@ impl Chain {
     /// # Errors
     /// As [`Binding::handle`].
     pub(crate) async fn decide(
+        &self,
+        events: &[&Event],
+        run: Run<'_>,
+        budget: &PlanBudget<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        match self.filter().filter(|_| !run.are_timers) {
+            // Boxed: only a trial of a filter pays for it.
+            Some(filter) => Box::pin(self.decide_behind(filter, events, run, budget)).await,
+            None => self.decide_all(events, run, budget).await,
+        }
+    }
+
+    async fn decide_behind(
+        &self,
+        filter: &Filter,
+        events: &[&Event],
+        run: Run<'_>,
+        budget: &PlanBudget<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let (mut places, mut taken) = (Vec::new(), Vec::new());
+        for (place, event) in events.iter().enumerate() {
+            if filter.takes(event) {
+                places.push(place);
+                taken.push(*event);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        let mut all = vec![Verdict::filtered(); events.len()];
+        if !taken.is_empty() {
+            let verdicts = self.decide_all(&taken, run, budget).await?;
+            for (place, verdict) in places.into_iter().zip(verdicts) {
+                all[place] = verdict;
+            }
+        }
+        Ok(all)
+    }
+
+    async fn decide_all(
         &self,
         events: &[&Event],
         run: Run<'_>,
@@ -236,7 +288,16 @@ impl Chain {
             label: self.label.clone(),
             site: self.site.clone(),
             redacts: self.redacts,
+            filter: self.filter.clone(),
         }
+    }
+
+    /// Such a copy of the stages before the stateful one, if there are any.
+    pub(crate) fn before_state(&self) -> Option<Self> {
+        let count = self.stages.iter().position(|it| it.is_stateful())?;
+        let mut copy = self.for_audit().behind(None);
+        copy.stages.truncate(count);
+        (count > 0).then_some(copy)
     }
 
     /// Counts the outcome of an event for its last stage. The stages before passed it on.

@@ -8,4 +8,5 @@
 pub(crate) mod admitted;
 pub(crate) mod chain;
 pub(crate) mod comparison;
+pub(crate) mod numbered;
 pub(crate) mod versions;

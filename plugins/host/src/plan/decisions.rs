@@ -22,6 +22,7 @@ use crate::piece_id::{SubscriptionPath, piece_id};
 use crate::pipeline::chain::Chain;
 use crate::plan::matches::FilterInput;
 use crate::plan::planner::{EventAtSubscription, Planner};
+use crate::plan::ready::Slot;
 use crate::runtime::contract::Output;
 use crate::runtime::failure::{Failure, QUEUE_GONE};
 use crate::runtime::instance::Decision;
@@ -37,7 +38,8 @@ impl Planner<'_> {
             self.filtered(here, filter_result)
         } else if here.ready.subscription.settings.config.paused {
             let paused = Failure::new("paused", "the subscription is paused");
-            self.park(here, paused)
+            let slot = here.ready.draw(here.routed.event(&self.request.events));
+            self.park(EventAtSubscription { slot, ..here }, paused)
         } else if self.are_timers(here.route) {
             self.park(here, Failure::no_timers())
         } else {
@@ -73,6 +75,8 @@ impl Planner<'_> {
             ..here
         };
         match verdict.said {
+            _ if verdict.is_filtered && !self.request.explain => Ok(()),
+            _ if verdict.is_filtered => self.note(here, DecisionNote::of(Word::Filtered, None)),
             Ok(Decision::Keep(true)) => self.send(here, Vec::new()),
             Ok(Decision::To(names)) if !names.is_empty() => self.send(here, names),
             Ok(Decision::Outputs(outputs)) if !outputs.is_empty() => {
@@ -94,7 +98,7 @@ impl Planner<'_> {
                 Ok(())
             }
             Ok(_) => {
-                let chain = here.chain(&self.request.events);
+                let chain = here.chain();
                 let stage = chain.and_then(|chain| chain.stage_name(stage));
                 let reason = stage.map(|stage| format!("{stage} dropped it"));
                 self.note(here, DecisionNote::of(Word::Dropped, reason.as_deref()))
@@ -115,7 +119,7 @@ impl Planner<'_> {
         }
         // A plugin of an earlier topic can have delayed the event.
         let (delay_ms, due) = (here.routed.delay_ms, here.routed.due);
-        let targets = here.ready.targets_for(event).chosen(&names);
+        let targets = here.ready.targets_in(here.slot).chosen(&names);
         let targets =
             targets.and_then(|it| check_due(&it, delay_ms, due, self.request).map(|()| it));
         let targets = match targets {
@@ -211,7 +215,7 @@ impl Planner<'_> {
         let request = self.request;
         let event = here.routed.event(&request.events);
         let (hashes, draft) = (self.hashes(), &mut self.drafts[here.routed.index]);
-        let (is_split, targets) = (outputs.len() > 1, here.ready.targets_for(event));
+        let (is_split, targets) = (outputs.len() > 1, here.ready.targets_in(here.slot));
         let mut all = Vec::new();
         for (place, output) in (1..).zip(outputs) {
             let id = is_split.then(|| piece_id(event, here.path(), place));
@@ -251,7 +255,10 @@ impl Planner<'_> {
             delay_ms: delay_ms.or(routed.delay_ms),
             ..routed.clone()
         };
-        if let Some((event, stored)) = changed {
+        // A timer without its numbers is not stored yet.
+        let unstored = routed.changed.as_ref().filter(|_| routed.payload == 0);
+        let unstored = || unstored.map(|it| (Event::clone(it), it.stored()));
+        if let Some((event, stored)) = changed.or_else(unstored) {
             routed.payload = self.drafts[routed.index].body(stored);
             routed.changed = Some(Arc::new(event));
         }
@@ -309,7 +316,7 @@ impl Planner<'_> {
             return self.park(here, failure);
         }
         let counts = failure.code != QUEUE_GONE && !self.is_repeat();
-        if let Some(binding) = here.binding(&self.request.events).filter(|_| counts) {
+        if let Some(binding) = here.binding().filter(|_| counts) {
             binding.stats().failed(&failure.code);
         }
         self.fail(here, failure)
@@ -317,9 +324,13 @@ impl Planner<'_> {
 
     /// Handles a plugin's failure on an event according to the subscription's `on_failure`.
     fn fail(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
-        let failure = match here.chain(&self.request.events) {
+        let failure = match here.chain() {
             Some(chain) => chain.blame(here.stage, failure),
             None => failure,
+        };
+        let failure = match here.slot {
+            Slot::Earlier(number) => failure.in_earlier_version(number),
+            Slot::Present | Slot::Trial => failure,
         };
         // A failure at a later topic does not undo the state writes of the first plugin.
         let is_first = match &self.request.scope {
@@ -382,8 +393,7 @@ impl Planner<'_> {
             here.routed.payload,
             failure.code,
             failure.detail,
-            here.binding(&self.request.events)
-                .map(|it| it.plugin.clone()),
+            here.binding().map(|it| it.plugin.clone()),
         );
         park.fuel = here.fuel;
         let texts =
@@ -403,11 +413,7 @@ impl Planner<'_> {
         note: DecisionNote<'_>,
     ) -> Result<(), PlanError> {
         if !self.is_repeat() {
-            here.count(
-                &self.request.events,
-                note.outcome,
-                self.are_timers(here.route),
-            );
+            here.count(note.outcome, self.are_timers(here.route));
         }
         self.is_taken |= note.outcome != Word::Filtered;
         if self.counts() {
@@ -415,7 +421,11 @@ impl Planner<'_> {
         }
         let keeps = self.keeps && self.drafts[here.routed.index].keeps_more();
         if keeps && note.outcome != Word::Filtered {
-            let decision = note.decision(here, self.hashes().content);
+            let mut decision = note.decision(here, self.hashes().content);
+            if let Some(number) = here.unexpected_version(&self.request.events) {
+                let reason = decision::Decision::reason_of_version(number, note.reason);
+                decision.reason = Some(decision::Decision::reason(&reason));
+            }
             let texts = decision.reason.as_ref().map_or(0, String::len);
             let draft = &mut self.drafts[here.routed.index];
             if draft.hold(&self.budget, size_of::<decision::Decision>() + texts)? {
@@ -423,10 +433,9 @@ impl Planner<'_> {
             }
         }
         if self.request.explain {
-            let plugin = here.chain(&self.request.events).map(|it| it.label.clone());
+            let plugin = here.chain().map(|it| it.label.clone());
             let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
-            let config = &here.ready.subscription.settings.config;
-            let ran = config.stages_for(here.routed.event(&self.request.events));
+            let ran = here.ready.stages_in(here.slot);
             explained.config_digest = explained.plugin.as_ref().and_then(|_| digest::of(ran));
             let draft = &mut self.drafts[here.routed.index];
             if draft.hold(&self.budget, bytes(&explained))? {
@@ -443,22 +452,28 @@ impl<'h> EventAtSubscription<'h> {
     }
 
     /// The version that handles the event, unless it has no plugin.
-    fn chain(self, events: &[Event]) -> Option<&'h Chain> {
-        let chain = self.ready.chain_for(self.routed.event(events));
+    fn chain(self) -> Option<&'h Chain> {
+        let chain = self.ready.chain_in(self.slot);
         chain.map(|chain| &**chain).filter(|it| !it.is_empty())
     }
 
+    /// The number of that version, unless it follows from the share of the event.
+    fn unexpected_version(self, events: &[Event]) -> Option<u64> {
+        let is_drawn = self.slot == self.ready.draw(self.routed.event(events));
+        self.ready.number(self.slot).filter(|_| !is_drawn)
+    }
+
     /// The last stage that got the event.
-    fn binding(self, events: &[Event]) -> Option<&'h Binding> {
-        self.chain(events)?.stage(self.stage)
+    fn binding(self) -> Option<&'h Binding> {
+        self.chain()?.stage(self.stage)
     }
 
     /// Counts the outcome of an event that a plugin decided.
-    fn count(self, events: &[Event], outcome: Word, is_timer: bool) {
+    fn count(self, outcome: Word, is_timer: bool) {
         if outcome == Word::Filtered || !self.ready.runs_plugin() {
             return;
         }
-        if let Some(chain) = self.chain(events) {
+        if let Some(chain) = self.chain() {
             chain.count(self.stage, outcome, is_timer);
         }
     }

@@ -6,11 +6,12 @@ use std::sync::{Arc, LazyLock};
 use millrace_lane::Lane;
 use millrace_model::Account;
 use millrace_model::event::Event;
-use millrace_model::filter::{Budget, Exhausted, Values};
+use millrace_model::filter::{Budget, Exhausted, Filter, Values};
 use millrace_model::limit::{EVENT_FILTER_STEPS_MAX, REQUEST_FILTER_STEPS_MAX};
 use millrace_model::router::{PlanError, Rejection};
 
-use crate::plan::ready_route::{Ready, ReadyRoute};
+use crate::plan::ready::{Ready, Slot};
+use crate::plan::ready_route::ReadyRoute;
 use crate::plan::yielding::Yielder;
 
 /// Most filter steps for one event on a serving thread. An event that needs more starts over in
@@ -106,14 +107,24 @@ impl Matches {
             .copied()
         {
             let ready = &route.subscriptions[at];
-            let passes = match &ready.filter {
-                _ if ready.is_pending() => false,
-                Some(filter) => filter.takes_with(event, values, budget)?,
-                None => true,
+            let mut takes = |filter: Option<&Filter>| match filter {
+                Some(filter) => filter.takes_with(event, values, budget),
+                None => Ok(true),
             };
-            if passes {
+            if ready.is_pending() {
+                continue;
+            }
+            let (mut decides, mut is_compared) = (takes(ready.filter.as_deref())?, false);
+            if ready.has_two_filters {
+                let tried = takes(ready.trial_filter())?;
+                is_compared = (decides || tried) && ready.runs_plugin();
+                if ready.draw(event) == Slot::Trial {
+                    decides = tried;
+                }
+            }
+            if decides || is_compared {
                 matches.insert(at);
-                matches.is_matched |= !ready.is_for_unmatched();
+                matches.is_matched |= decides && !ready.is_for_unmatched();
             }
         }
         matches.unread = read.get().and_then(Values::unread);

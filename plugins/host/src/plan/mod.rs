@@ -9,9 +9,12 @@
 
 pub(crate) mod decisions;
 pub(crate) mod matches;
+pub(crate) mod one_by_one;
 pub(crate) mod planner;
+pub(crate) mod ready;
 pub(crate) mod ready_admission;
 pub(crate) mod ready_route;
+pub(crate) mod shares;
 pub(crate) mod side_by_side;
 pub(crate) mod throttle;
 pub(crate) mod yielding;

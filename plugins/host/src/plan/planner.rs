@@ -6,26 +6,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::vec;
 
-use crate::call::binding::Verdict;
-use crate::call::plan_budget::PlanBudget;
-use crate::call::shared::Shared;
-use crate::output::check::OutputCheck;
-use crate::output::draft::{Draft, RoutedEvent};
-use crate::pipeline::chain::{Chain, Run};
-use crate::pipeline::comparison::Check;
-use crate::plan::matches::{Matcher, Matches};
-use crate::plan::ready_route::{Ready, ReadyRoute, Routes};
-use crate::plan::side_by_side::SideBySide;
-use crate::plan::throttle::Throttle;
-use crate::plan::yielding::Yielder;
-use futures::future::{try_join, try_join_all};
+use futures::future::try_join_all;
 use millrace_model::Name;
 use millrace_model::event::Event;
 use millrace_model::limit::TOPIC_HOPS_MAX;
-use millrace_model::observe::trace::SPANS;
+use millrace_model::messaging::timer;
 use millrace_model::router::{Plan, PlanError, PlanRequest, Rejection, Scope};
-use tracing::field::Empty;
-use tracing::{Instrument as _, Span, info_span};
+
+use crate::call::binding::Verdict;
+use crate::call::plan_budget::PlanBudget;
+use crate::call::shared::Shared;
+use crate::output::draft::{Draft, RoutedEvent};
+use crate::pipeline::chain::Run;
+use crate::plan::matches::{Matcher, Matches};
+use crate::plan::one_by_one::OneByOne;
+use crate::plan::ready::{Ready, Slot};
+use crate::plan::ready_route::{ReadyRoute, Routes};
+use crate::plan::shares::{Decided, Shares};
+use crate::plan::throttle::Throttle;
+use crate::plan::yielding::Yielder;
 
 /// Plans all events of a request, topic by topic. Events that are forwarded to another topic are
 /// planned there in the next hop.
@@ -62,11 +61,13 @@ pub(crate) struct EventAtSubscription<'h> {
     pub(crate) fuel: u64,
     /// The last stage that got the event ([`Verdict::stage`]).
     pub(crate) stage: usize,
+    /// The version that handles the event.
+    pub(crate) slot: Slot,
 }
 
-/// The verdicts of the plugins at one topic, by index of the subscription. Each has the index of
-/// its event, in ascending order.
-type Verdicts = BTreeMap<usize, Peekable<vec::IntoIter<(usize, Verdict)>>>;
+/// The verdicts of the plugins at one topic, by index of the subscription, in the order of the
+/// events.
+type Verdicts = BTreeMap<usize, Peekable<vec::IntoIter<Decided>>>;
 
 impl<'p> Planner<'p> {
     pub(crate) fn new(
@@ -113,7 +114,14 @@ impl<'p> Planner<'p> {
     /// [`PlanError`] when one of them cannot be planned now.
     pub(crate) async fn plan(mut self) -> Result<Vec<Plan>, PlanError> {
         let published = (0..self.request.events.len()).map(RoutedEvent::published);
-        self.plan_first_topic(published.collect()).await?;
+        let mut published = Vec::from_iter(published);
+        if self.request.are_timers {
+            // Only a parked timer keeps the numbers of its setters.
+            for (routed, event) in published.iter_mut().zip(self.request.events.iter()) {
+                routed.changed = timer::unnumbered(event).map(Arc::new);
+            }
+        }
+        self.plan_first_topic(published).await?;
         for hop in 1.. {
             let onward = std::mem::take(&mut self.onward);
             if onward.is_empty() {
@@ -143,6 +151,7 @@ impl<'p> Planner<'p> {
             routed: &RoutedEvent::published(index),
             fuel: 0,
             stage: 0,
+            slot: Slot::Present,
         };
         self.follow(here, verdict)?;
         self.onward.clear();
@@ -236,6 +245,7 @@ impl<'p> Planner<'p> {
                     routed,
                     fuel: 0,
                     stage: 0,
+                    slot: Slot::Present,
                 };
                 if !here.ready.runs_plugin() {
                     self.forward(here, &filter_result)?;
@@ -243,7 +253,9 @@ impl<'p> Planner<'p> {
                 }
                 let results = verdicts.get_mut(&at);
                 match results.and_then(|results| verdict_at(results, place)) {
-                    Some(verdict) => self.follow(here, verdict)?,
+                    Some(Decided { slot, verdict, .. }) => {
+                        self.follow(EventAtSubscription { slot, ..here }, verdict)?;
+                    }
                     None => self.filtered(here, &filter_result)?,
                 }
             }
@@ -305,55 +317,30 @@ impl<'p> Planner<'p> {
             let ready = &route.subscriptions[*at];
             self.throttle.pass(ready, &request.scope, wait_max).await?;
         }
-        let event = |place: &usize| routed_events[*place].event(&request.events);
+        let events = Vec::from_iter(routed_events.iter().map(|it| it.event(&request.events)));
         let is_scored = !self.is_repeat();
-        let how = Run {
+        let run = Run {
             accepted_at: request.accepted_at,
             memory: request.memory.as_ref(),
             audits: true,
             are_timers: self.are_timers(route),
         };
         let runs = taken.into_iter().map(async |(at, places)| {
-            let ready = &route.subscriptions[at];
-            let check = || is_scored.then(|| output_check(request, route, ready));
-            if let Some(both) = SideBySide::of(ready, how, check) {
-                let events: Vec<&Event> = places.iter().map(event).collect();
-                let verdicts = decide_both(&both, &events, budget).await?;
-                let results: Vec<_> = places.into_iter().zip(verdicts).collect();
-                return Ok((at, results.into_iter().peekable()));
-            }
-            let (canary, own) = match &ready.canary {
-                None => (Vec::new(), places),
-                Some(_) => places
-                    .into_iter()
-                    .partition(|place| ready.is_for_canary(event(place))),
+            let shares = Shares {
+                request,
+                topic: route.topic(),
+                ready: &route.subscriptions[at],
+                events: &events,
+                run,
+                is_scored,
+                budget,
             };
-            let run = async |chain: &Option<Arc<Chain>>, places: Vec<usize>, is_shadowed| {
-                if places.is_empty() {
-                    return Ok(Vec::new());
-                }
-                let chain = chain.as_ref().expect("only who has a plugin is asked");
-                let events: Vec<&Event> = places.iter().map(event).collect();
-                let verdicts = decide(chain, &events, how, budget).await?;
-                let comparison = ready.comparison.as_ref();
-                if let Some(it) = comparison.filter(|it| it.is_shadow() == is_shadowed)
-                    && let Some(check) = check()
-                {
-                    match how.are_timers {
-                        true => it.count_unmatched_timers(&events, &verdicts, &check),
-                        false => it.add(chain, &events, &verdicts, Check::Subscription(check)),
-                    }
-                }
-                Ok::<Vec<_>, PlanError>(places.into_iter().zip(verdicts).collect())
+            let decided = match OneByOne::of(&shares) {
+                // Boxed: a stateless subscription pays nothing for it.
+                Some(it) => Box::pin(it.decide(places)).await?,
+                None => shares.decide(places).await?,
             };
-            let present = run(&ready.chain, own, true);
-            let (mut results, others) =
-                try_join(present, run(&ready.canary, canary, false)).await?;
-            if !others.is_empty() {
-                results.extend(others);
-                results.sort_by_key(|(place, _)| *place);
-            }
-            Ok::<_, PlanError>((at, results.into_iter().peekable()))
+            Ok::<_, PlanError>((at, decided.into_iter().peekable()))
         });
         Ok(try_join_all(runs).await?.into_iter().collect())
     }
@@ -393,82 +380,9 @@ impl<'p> Planner<'p> {
     }
 }
 
-/// Runs a version in a span of its own, and repeats the run now and then in the background as an
-/// audit, unless the plugin is stateful.
-pub(crate) async fn decide(
-    chain: &Chain,
-    events: &[&Event],
-    run: Run<'_>,
-    budget: &PlanBudget<'_>,
-) -> Result<Vec<Verdict>, PlanError> {
-    let span = begin(chain, events.len());
-    let run = chain.decide(events, run, budget);
-    let verdicts = run.instrument(span.clone()).await?;
-    end(&span, &verdicts);
-    Ok(verdicts)
-}
-
-/// The check that scores the decisions of a subscription's plugins.
-pub(crate) fn output_check(
-    request: &PlanRequest,
-    route: &ReadyRoute,
-    ready: &Ready,
-) -> OutputCheck {
-    OutputCheck {
-        catalog: Arc::clone(&request.catalog),
-        topic: route.topic().clone(),
-        subscription: Arc::clone(&ready.subscription),
-        targets: ready.targets.clone(),
-        accepted_at: request.accepted_at,
-    }
-}
-
-/// Runs both versions of a stateful trial in one span.
-async fn decide_both(
-    both: &SideBySide<'_>,
-    events: &[&Event],
-    budget: &PlanBudget<'_>,
-) -> Result<Vec<Verdict>, PlanError> {
-    let span = begin(both.present, events.len());
-    let run = both.handle(events, budget);
-    let verdicts = run.instrument(span.clone()).await?;
-    end(&span, &verdicts);
-    Ok(verdicts)
-}
-
-/// The span of a plugin that runs: see [`SPANS`].
-fn begin(chain: &Chain, events: usize) -> Span {
-    info_span!(
-        target: SPANS,
-        "run",
-        "otel.name" = format!("run {}", chain.label),
-        "messaging.batch.message_count" = events,
-        "millrace.plugin.fuel" = Empty,
-        "error.type" = Empty,
-    )
-}
-
-/// Records the fuel and the code of the first failure in the span.
-fn end(span: &Span, verdicts: &[Verdict]) {
-    if span.is_disabled() {
-        return;
-    }
-    let fuel: u64 = verdicts.iter().map(|verdict| verdict.fuel).sum();
-    span.record("millrace.plugin.fuel", fuel);
-    let mut failures = verdicts.iter().filter_map(|it| it.said.as_ref().err());
-    if let Some(failure) = failures.next() {
-        span.record("error.type", &*failure.code);
-    }
-}
-
 /// The verdict for the event at `place`; `None` if the filter did not take it.
-fn verdict_at(
-    results: &mut Peekable<vec::IntoIter<(usize, Verdict)>>,
-    place: usize,
-) -> Option<Verdict> {
+fn verdict_at(results: &mut Peekable<vec::IntoIter<Decided>>, place: usize) -> Option<Decided> {
     // Skips the verdicts of events that have exceeded a limit meanwhile.
-    while results.next_if(|(at, _)| *at < place).is_some() {}
-    results
-        .next_if(|(at, _)| *at == place)
-        .map(|(_, verdict)| verdict)
+    while results.next_if(|it| it.place < place).is_some() {}
+    results.next_if(|it| it.place == place)
 }

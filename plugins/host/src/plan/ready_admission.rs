@@ -75,6 +75,12 @@ impl ReadyAdmission {
         })))
     }
 
+    /// Whether the current version admits the events on which the one on trial fails.
+    pub(crate) fn has_fallback(&self) -> bool {
+        let canary = self.topic.settings.config.admission_canary.as_ref();
+        canary.is_some_and(|canary| canary.fallback)
+    }
+
     /// Whether the version on trial decides about an event.
     pub(crate) fn is_for_canary(&self, event: &Event) -> bool {
         let canary = self.topic.settings.config.admission_canary.as_ref();

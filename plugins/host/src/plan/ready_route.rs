@@ -6,42 +6,19 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::filter::{Absence, Filter, Index, Places};
-use millrace_model::rollout::deployment::Deployment;
+use millrace_model::filter::{Index, Places};
 use millrace_model::router::PlanError;
-use millrace_model::{Event, FormatVersion, Name, Notification};
+use millrace_model::{FormatVersion, Name};
 
 use crate::call::shared::Shared;
-use crate::observe::fuel_account::FuelAccount;
-use crate::observe::owner::Owner;
-use crate::observe::tally::{Arrivals, EventCount, Tally};
-use crate::output::targets::{BothTargets, Targets};
-use crate::pipeline::chain::{Chain, Site};
-use crate::pipeline::comparison::Comparison;
-use crate::pipeline::versions::Versions;
+use crate::observe::tally::{Arrivals, EventCount};
+use crate::plan::ready::Ready;
 use crate::plan::ready_admission::ReadyAdmission;
 
 /// A topic with more subscriptions is prepared in [`LANE`], since all its filters are reindexed.
 const INLINE_SUBSCRIPTIONS_MAX: usize = 16;
 
 static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
-
-/// A subscription with its filter compiled, its destinations resolved and its plugin bound.
-pub(crate) struct Ready {
-    pub(crate) subscription: Arc<Subscription>,
-    pub(crate) filter: Option<Arc<Filter>>,
-    pub(crate) targets: BothTargets,
-    /// The current version; `None` if neither it nor a canary has a plugin.
-    pub(crate) chain: Option<Arc<Chain>>,
-    /// The version that handles a share of the events, or none as a shadow.
-    pub(crate) canary: Option<Arc<Chain>>,
-    /// The plugin and its canary, side by side.
-    pub(crate) comparison: Option<Arc<Comparison>>,
-    /// The fuel of the versions that decide.
-    pub(crate) account: Arc<FuelAccount>,
-    /// Counts the decisions about published events.
-    pub(crate) tally: Arc<Tally>,
-}
 
 /// The subscriptions of a topic, by name.
 pub(crate) struct ReadyRoute {
@@ -187,13 +164,13 @@ impl ReadyRoute {
         let subscriptions = route.subscriptions.values().map(|subscription| {
             let before = before.and_then(|before| before.find(subscription));
             let topic = &route.topic.name;
-            let ready = Ready::new(shared, topic, Some(route), subscription, catalog, before)?;
+            let mut ready = Ready::new(shared, topic, Some(route), subscription, catalog, before)?;
             if subscription.is_follower() {
                 tallies.forget(subscription.id);
                 return Ok(ready);
             }
-            let tally = tallies.of(subscription.id, &seen);
-            Ok(Ready { tally, ..ready })
+            ready.tally = tallies.of(subscription.id, &seen);
+            Ok(ready)
         });
         let all = subscriptions.collect::<Result<Vec<_>, PlanError>>()?;
         let all = all.into_iter();
@@ -209,14 +186,14 @@ impl ReadyRoute {
     }
 
     fn of(route: &Arc<TopicRoute>, catalog: &Catalog, subscriptions: Vec<Ready>) -> Self {
-        let filters = subscriptions.iter().map(|one| one.filter.as_deref());
+        let filters = subscriptions.iter().flat_map(Ready::filters);
         Self {
             route: Arc::clone(route),
             revision: catalog.revision,
             format: catalog.version,
             all: (0..subscriptions.len()).collect(),
-            places: Places::of(filters.clone().flatten()),
-            index: Index::new(filters),
+            places: Places::of(filters),
+            index: Index::new(subscriptions.iter().map(Ready::only_filter)),
             admission: None,
             has_plugins: subscriptions.iter().any(Ready::runs_plugin),
             seen: EventCount::default(),
@@ -308,145 +285,4 @@ impl ReadyRoute {
             && ready.subscription.settings.version == subscription.settings.version;
         same.then_some(ready)
     }
-}
-
-impl Ready {
-    /// Prepares a subscription. With `route`, the plugin's log and metrics name the subscription.
-    /// `before` is its ready form at an older revision, if its configuration did not change.
-    ///
-    /// # Errors
-    /// [`PlanError::Unavailable`] when its plugin is not in the catalog, or its filter is invalid.
-    fn new(
-        shared: &Arc<Shared>,
-        topic: &Name,
-        route: Option<&TopicRoute>,
-        subscription: &Arc<Subscription>,
-        catalog: &Catalog,
-        before: Option<&Self>,
-    ) -> Result<Self, PlanError> {
-        let config = &subscription.settings.config;
-        let targets = Targets::of(config, topic, catalog);
-        let absence = subscription.absence(catalog.version);
-        if let Some(before) = before {
-            let filter = match &before.filter {
-                Some(it) if it.absence() != absence => filter(subscription, absence)?,
-                same => same.clone(),
-            };
-            return Ok(Self {
-                subscription: Arc::clone(subscription),
-                filter,
-                targets,
-                chain: before.chain.clone(),
-                canary: before.canary.clone(),
-                comparison: before.comparison.clone(),
-                account: Arc::clone(&before.account),
-                tally: Arc::default(),
-            });
-        }
-        let mut account = FuelAccount::new(config.fuel_per_second);
-        account.has_cursor = subscription.is_follower();
-        let account = Arc::new(account);
-        let bind = |stages, is_canary, account: &Arc<FuelAccount>| {
-            let owner = route.map(|route| Owner {
-                topic: route.topic.name.to_string(),
-                subscription: subscription.name.to_string(),
-                account: Arc::clone(account),
-            });
-            let site = Site {
-                topic: topic.clone(),
-                subscription: subscription.name.clone(),
-                destinations: targets.of(|| is_canary).names(),
-            };
-            Chain::new(shared, catalog, stages, site, owner.as_ref()).map(Arc::new)
-        };
-        let has_plugins = config.all_plugins().next().is_some();
-        let chain = has_plugins.then(|| bind(config.stages(), false, &account));
-        let canary = config.canary.as_ref().map(|canary| {
-            // A shadow has its own account, so that its fuel does not throttle publishes.
-            let own = (canary.share_percent == 0).then(|| Arc::new(FuelAccount::new(None)));
-            bind(canary.stages(), true, own.as_ref().unwrap_or(&account))
-        });
-        let (chain, canary) = (chain.transpose()?, canary.transpose()?);
-        Ok(Self {
-            subscription: Arc::clone(subscription),
-            filter: filter(subscription, absence)?,
-            comparison: comparison(subscription, chain.as_ref(), canary.as_ref()),
-            chain,
-            canary,
-            account,
-            targets,
-            tally: Arc::default(),
-        })
-    }
-
-    /// Whether the canary handles an event.
-    pub(crate) fn is_for_canary(&self, event: &Event) -> bool {
-        let canary = self.subscription.settings.config.canary.as_ref();
-        canary.is_some_and(|canary| canary.takes(event))
-    }
-
-    /// The destinations of the version that handles an event.
-    pub(crate) fn targets_for(&self, event: &Event) -> &Targets {
-        self.targets.of(|| self.is_for_canary(event))
-    }
-
-    /// The plugin version that handles an event.
-    pub(crate) fn chain_for(&self, event: &Event) -> Option<&Arc<Chain>> {
-        match self.is_for_canary(event) {
-            true => self.canary.as_ref(),
-            false => self.chain.as_ref(),
-        }
-    }
-
-    /// The form in which the subscription delivers events, if it has one of its own.
-    pub(crate) fn notification(&self) -> Option<&Notification> {
-        self.subscription.settings.config.notification.as_deref()
-    }
-
-    /// Whether the consumer has yet to confirm the subscription.
-    pub(crate) fn is_pending(&self) -> bool {
-        self.subscription.settings.config.is_pending()
-    }
-
-    /// Whether the subscription takes only events that no other one takes.
-    pub(crate) fn is_for_unmatched(&self) -> bool {
-        self.subscription.settings.config.unmatched
-    }
-
-    /// Whether a plugin decides for the subscription.
-    pub(crate) fn runs_plugin(&self) -> bool {
-        self.chain.is_some() && !self.subscription.settings.config.paused
-    }
-}
-
-fn filter(subscription: &Subscription, absence: Absence) -> Result<Option<Arc<Filter>>, PlanError> {
-    let Some(config) = &subscription.settings.config.filter else {
-        return Ok(None);
-    };
-    // The filter was validated before it was stored.
-    let bad = |_| {
-        PlanError::Unavailable(format!(
-            "the filter of subscription {} is invalid",
-            subscription.name
-        ))
-    };
-    Filter::compile(config)
-        .map(|filter| Some(Arc::new(filter.with_absence(absence))))
-        .map_err(bad)
-}
-
-/// The comparison of a subscription's plugin with its canary, for the open deployment.
-fn comparison(
-    subscription: &Subscription,
-    chain: Option<&Arc<Chain>>,
-    canary: Option<&Arc<Chain>>,
-) -> Option<Arc<Comparison>> {
-    let config = subscription.settings.config.canary.as_ref()?;
-    let deployment = Deployment::on_trial(subscription.id, &subscription.deployments)?;
-    let versions = Versions {
-        present: chain?,
-        new: canary?,
-    };
-    let comparison = Comparison::new(deployment, versions, config.is_shadow(), &config.guard);
-    Some(Arc::new(comparison))
 }

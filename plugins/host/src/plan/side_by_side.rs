@@ -3,31 +3,23 @@
 //! That version cannot run in the background, since it needs the state as each event found it. Only
 //! the version that decides an event changes the stored state.
 
-use std::slice;
 use std::sync::Arc;
 
 use millrace_model::event::Event;
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::timer::{Timer, TimerId};
-use millrace_model::router::PlanError;
 
 use crate::call::binding::{StateAt, Verdict};
-use crate::call::plan_budget::PlanBudget;
 use crate::output::check::OutputCheck;
-use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::Comparison;
-use crate::plan::ready_route::Ready;
-use crate::runtime::instance::Decision;
+use crate::plan::shares::Shares;
 
 /// Most timers of the compared version that fire before one event. It must not hold up the
 /// subscription.
 const OWN_TIMERS_MAX: usize = 256;
 
-/// Both versions, and the state of their subscription.
+/// The compared version, and the state of its subscription.
 pub(crate) struct SideBySide<'r> {
-    ready: &'r Ready,
-    pub(crate) present: &'r Chain,
-    new: &'r Chain,
     comparison: &'r Comparison,
     state: StateAt<'r>,
     /// The overlay of the compared version, if it decides no events.
@@ -37,72 +29,38 @@ pub(crate) struct SideBySide<'r> {
 }
 
 impl<'r> SideBySide<'r> {
-    /// The versions of a subscription, if it has such a trial.
-    pub(crate) fn of(
-        ready: &'r Ready,
-        run: Run<'r>,
-        check: impl FnOnce() -> Option<OutputCheck>,
-    ) -> Option<Self> {
-        let (memory, comparison) = (run.memory?, ready.comparison.as_deref());
+    /// The compared version of a subscription, if it has such a trial.
+    pub(crate) fn of(shares: &Shares<'r>) -> Option<Self> {
+        let (run, comparison) = (shares.run, shares.ready.comparison.as_deref());
+        let memory = run.memory?;
         Some(Self {
-            ready,
             comparison: comparison.filter(|it| it.other().is_stateful())?,
-            present: ready.chain.as_ref()?,
-            new: ready.canary.as_ref()?,
             state: StateAt::new(memory, run.accepted_at).for_timers(run.are_timers),
             copy: memory.beside(),
-            check: check(),
+            check: shares.is_scored.then(|| shares.check()),
         })
     }
 
-    /// Handles events up to the first one on which the deciding version fails. Later events get
-    /// [`Decision::NoRoom`].
-    ///
-    /// # Errors
-    /// As [`Chain::handle`].
-    pub(crate) async fn handle(
-        &self,
-        events: &[&Event],
-        budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
-        let mut verdicts = Vec::with_capacity(events.len());
-        for event in events {
-            let verdict = self.handle_one(event, budget).await?;
-            let stops = matches!(verdict.said, Ok(Decision::NoRoom) | Err(_));
-            verdicts.push(verdict);
-            if stops {
-                break;
-            }
-        }
-        verdicts.resize_with(events.len(), Verdict::over_budget);
-        Ok(verdicts)
-    }
-
-    async fn handle_one(
-        &self,
-        event: &Event,
-        budget: &PlanBudget<'_>,
-    ) -> Result<Verdict, PlanError> {
-        let is_for_new = self.ready.is_for_canary(event);
-        let decider = if is_for_new { self.new } else { self.present };
-        let is_compared = is_for_new || self.comparison.is_shadow();
-        let check = self.check.as_ref().filter(|_| is_compared);
-        let mut compared = None;
+    /// Runs it on an event, before the deciding version changes the state.
+    pub(crate) async fn run(&self, event: &Event, is_compared: bool) -> Option<Verdict> {
         // The overlay needs the writes of an event that is not scored, too.
         if let Some(copy) = &self.copy {
-            compared = self.run_on_copy(copy, event).await;
-        } else if check.is_some() {
-            self.state.memory.save();
-            compared = self.run_other(event, self.state).await;
-            self.state.memory.undo();
+            return self.run_on_copy(copy, event).await;
         }
-        let decided = decider.handle(slice::from_ref(&event), self.state, budget);
-        let decided = decided.await?.swap_remove(0);
-        if let Some(check) = check {
-            self.comparison
-                .count_both(event, &decided, compared.as_ref(), check);
+        if !is_compared {
+            return None;
         }
-        Ok(decided)
+        self.state.memory.save();
+        let verdict = self.run_other(event, self.state).await;
+        self.state.memory.undo();
+        verdict
+    }
+
+    /// Adds the verdicts of both versions to the score.
+    pub(crate) fn count(&self, event: &Event, decided: &Verdict, other: Option<&Verdict>) {
+        if let Some(check) = &self.check {
+            self.comparison.count_both(event, decided, other, check);
+        }
     }
 
     /// Runs the compared version on its overlay, where it has timers of its own. Those that are due
@@ -117,11 +75,7 @@ impl<'r> SideBySide<'r> {
                 break;
             };
             let (own, verdict) = self.fire_other(copy, &timer).await;
-            if let Some(check) = &self.check {
-                let decided = Verdict::not_fired();
-                self.comparison
-                    .count_both(&own, &decided, verdict.as_ref(), check);
-            }
+            self.count(&own, &Verdict::not_fired(), verdict.as_ref());
         }
         // If a failure undid these firings, they would be repeated and scored again.
         copy.keep();

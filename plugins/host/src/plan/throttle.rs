@@ -8,7 +8,7 @@ use std::time::Duration;
 use millrace_model::SubscriptionId;
 use millrace_model::router::{PlanError, Scope};
 
-use crate::plan::ready_route::Ready;
+use crate::plan::ready::Ready;
 
 /// The fuel-limited subscriptions that a plan has already checked.
 #[derive(Default)]

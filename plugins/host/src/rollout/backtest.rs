@@ -20,8 +20,9 @@ use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::check::OutputCheck;
 use crate::plan::matches::Matcher;
-use crate::plan::planner::{Planner, output_check};
+use crate::plan::planner::Planner;
 use crate::plan::ready_route::{ReadyRoute, Routes};
+use crate::plan::shares::output_check;
 use crate::runtime::instance::{Decision, writes_bytes};
 
 /// A call on stateful versions ends after writes of this many bytes, so that the caller can bound
@@ -38,11 +39,13 @@ struct Versions<'v> {
     routes: [&'v ReadyRoute; 2],
     /// The acceptance time of each event.
     times: &'v [Timestamp],
+    /// For each event, whether the filter of each version takes it.
+    taken: &'v [[bool; 2]],
     checks: [OutputCheck; 2],
     planner: Planner<'v>,
 }
 
-/// Runs both versions on the events that the filter takes.
+/// Runs both versions on the events that their filters take.
 ///
 /// # Errors
 /// [`PlanError`] when no instance or component is available.
@@ -53,32 +56,32 @@ pub(crate) async fn run(
 ) -> Result<Vec<Compared>, PlanError> {
     let [own, other] = &backtest.versions;
     let ready = |one| ReadyRoute::in_backtest(shared, &backtest.route, one, &backtest.catalog);
-    let (own, other) = (Arc::new(ready(own)?), ready(other)?);
+    let (own, other) = (Arc::new(ready(own)?), Arc::new(ready(other)?));
     let request = rehearsal(&backtest);
     let mut planner = Planner::new(shared, routes, &request);
     planner.keeps = false;
+    let taken = taken([&own, &other], &backtest.events).await?;
     let mut versions = Versions {
         shared,
         all_routes: routes,
         routes: [&own, &other],
         times: &backtest.accepted_at,
-        checks: [&*own, &other].map(|it| output_check(&request, it, &it.subscriptions[0])),
+        taken: &taken,
+        checks: [&own, &other].map(|it| output_check(&request, it.topic(), &it.subscriptions[0])),
         planner,
     };
-    let taken = taken(&own, &backtest.events).await?;
     if let Some(scratch) = &backtest.scratch {
-        return versions.run_in_order(&taken, scratch, backtest.until).await;
+        return versions.run_in_order(scratch, backtest.until).await;
     }
     let mut all = vec![Compared::default(); backtest.events.len()];
     // The events of one call share a clock.
+    let either = Vec::from_iter((0..taken.len()).filter(|at| taken[*at] != [false; 2]));
     let simultaneous =
-        taken.chunk_by(|one, next| backtest.accepted_at[*one] == backtest.accepted_at[*next]);
+        either.chunk_by(|one, next| backtest.accepted_at[*one] == backtest.accepted_at[*next]);
     for places in simultaneous.flat_map(|all| all.chunks(shared.sandbox.limits.batch_events_max)) {
-        let accepted_at = backtest.accepted_at[places[0]];
-        let events: Vec<&Event> = places.iter().map(|at| &backtest.events[*at]).collect();
         let budget = shared.plan_budget();
-        let verdicts = run_version(&own, &events, accepted_at, &budget).await?;
-        let others = run_version(&other, &events, accepted_at, &budget).await?;
+        let verdicts = versions.run_batch(0, places, &budget).await?;
+        let others = versions.run_batch(1, places, &budget).await?;
         for ((at, one), two) in places.iter().zip(verdicts).zip(others) {
             all[*at] = versions.compare(*at, [one, two])?;
         }
@@ -89,9 +92,33 @@ pub(crate) async fn run(
 }
 
 impl Versions<'_> {
+    /// The verdicts of a stateless version for the simultaneous events at these indexes.
+    async fn run_batch(
+        &mut self,
+        side: usize,
+        places: &[usize],
+        budget: &PlanBudget<'_>,
+    ) -> Result<Vec<Verdict>, PlanError> {
+        let (request, taken) = (self.planner.request, self.taken);
+        let own = places.iter().filter(|at| taken[**at][side]);
+        let events = Vec::from_iter(own.map(|at| &request.events[*at]));
+        let verdicts = match &self.routes[side].subscriptions[0].chain {
+            Some(chain) if !events.is_empty() => {
+                chain.run(&events, self.times[places[0]], budget).await?
+            }
+            _ => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
+        };
+        let mut verdicts = verdicts.into_iter();
+        let next = |at: &usize| taken[*at][side].then(|| verdicts.next()).flatten();
+        let all = places.iter().map(next);
+        Ok(all.map(|it| it.unwrap_or_else(Verdict::filtered)).collect())
+    }
+
     /// Compares the verdicts of both versions for the event at index `at`.
     fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
         let mut compared = costs(&one, &two);
+        (compared.is_included, compared.is_excluded) = (one.is_filtered, two.is_filtered);
+        let is_stored = is_stored(&one) || is_stored(&two);
         let event = &self.planner.request.events[at];
         for check in &mut self.checks {
             check.accepted_at = self.times[at];
@@ -103,6 +130,7 @@ impl Versions<'_> {
                 plans.map(|(route, verdict)| self.planner.rehearse(route, at, verdict));
             compared.plans = Some(Box::new([one?, two?]));
         }
+        compared.is_stored = is_stored && compared.plans.is_none();
         Ok(compared)
     }
 
@@ -110,7 +138,6 @@ impl Versions<'_> {
     /// before one that cannot be compared now, and fails only if that is the first one.
     async fn run_in_order(
         &mut self,
-        taken: &[usize],
         scratch: &[Arc<dyn Memory>; 2],
         until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, PlanError> {
@@ -119,9 +146,12 @@ impl Versions<'_> {
             let due = timers::due(scratch, self.times.get(at).copied().or(until));
             scratch.iter().for_each(|state| state.save());
             let compared = match due {
-                Some(timers) => self.compare_timers(timers, scratch, &mut written).await,
+                Some(mut timers) => {
+                    timers.is_last = at == self.times.len() && until == Some(Timestamp::MAX);
+                    self.compare_timers(timers, scratch, &mut written).await
+                }
                 None if at == self.times.len() => break,
-                None if taken.binary_search(&at).is_err() => Ok(Compared::default()),
+                None if self.taken[at] == [false; 2] => Ok(Compared::default()),
                 None => self.compare_with_state(at, scratch, &mut written).await,
             };
             match compared {
@@ -150,8 +180,9 @@ impl Versions<'_> {
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
         let (request, budget) = (self.planner.request, self.shared.plan_budget());
-        let mut verdicts = [(); 2].map(|()| Verdict::of(Ok(Decision::Keep(true))));
-        for (side, verdict) in verdicts.iter_mut().enumerate() {
+        let mut verdicts = [(); 2].map(|()| Verdict::filtered());
+        let taken = self.taken[at];
+        for (side, verdict) in verdicts.iter_mut().enumerate().filter(|it| taken[it.0]) {
             let state = StateAt::new(&scratch[side], self.times[at]);
             let handled = self.handle(side, (&request.events[at], state), &budget, written);
             *verdict = handled.await?;
@@ -214,33 +245,35 @@ fn rehearsal(backtest: &BacktestRequest) -> PlanRequest {
     }
 }
 
-/// Indexes of the events that the filter of the subscription takes. As in a publish, an event over
-/// the filter budget reaches no plugin.
-async fn taken(route: &Arc<ReadyRoute>, events: &[Event]) -> Result<Vec<usize>, PlanError> {
-    let ready = &route.subscriptions[0];
-    let mut taken = Vec::new();
-    for (at, event) in events.iter().enumerate() {
+/// For each event, whether the filter of each version takes it. As in a publish, an event over the
+/// filter budget reaches no plugin.
+async fn taken(
+    routes: [&Arc<ReadyRoute>; 2],
+    events: &[Event],
+) -> Result<Vec<[bool; 2]>, PlanError> {
+    let [one, other] = routes.map(|it| &it.subscriptions[0].subscription.settings.config.filter);
+    let takes = async |route: &Arc<ReadyRoute>, event| {
         let matches = Matcher::default().run(route, event, &mut 0).await?;
-        if matches.is_ok_and(|matches| matches.filter_result(0).is_taken_by(ready)) {
-            taken.push(at);
-        }
+        let ready = &route.subscriptions[0];
+        Ok::<_, PlanError>(matches.is_ok_and(|it| it.filter_result(0).is_taken_by(ready)))
+    };
+    let (mut all, is_same) = (Vec::with_capacity(events.len()), one == other);
+    for event in events {
+        let first = takes(routes[0], event).await?;
+        let second = match is_same {
+            true => first,
+            false => takes(routes[1], event).await?,
+        };
+        all.push([first, second]);
         tokio::task::coop::consume_budget().await;
     }
-    Ok(taken)
+    Ok(all)
 }
 
-/// The verdicts of a subscription's plugin. Without a plugin, all events pass.
-async fn run_version(
-    route: &ReadyRoute,
-    events: &[&Event],
-    accepted_at: Timestamp,
-    budget: &PlanBudget<'_>,
-) -> Result<Vec<Verdict>, PlanError> {
-    if let Some(chain) = &route.subscriptions[0].chain {
-        return chain.run(events, accepted_at, budget).await;
-    }
-    let goes_on = |_| Verdict::of(Ok(Decision::Keep(true)));
-    Ok(events.iter().map(goes_on).collect())
+/// Whether a version has only set or cancelled a timer.
+fn is_stored(verdict: &Verdict) -> bool {
+    matches!(&verdict.said, Ok(Decision::Handled(outputs, writes))
+        if outputs.is_empty() && !writes.timers.is_empty())
 }
 
 /// The outputs of a version; `None` if it failed.

@@ -50,6 +50,29 @@ impl Failure {
         Self::new("no_timers", detail)
     }
 
+    /// The failure of an event or timer whose window no version can finish.
+    pub(crate) fn no_version(setters: &[u64]) -> Self {
+        let setters = Vec::from_iter(setters.iter().map(u64::to_string)).join(" and ");
+        let detail = format!(
+            "no available version fits the timers of version {setters}: assign them to the \
+             current one with `millrace plugin deploy --adopt-timers`, and redrive the event"
+        );
+        Self::new("no_fitting_version", detail)
+    }
+
+    /// Says that an earlier version has failed, which a fix of the current one does not reach.
+    pub(crate) fn in_earlier_version(self, number: u64) -> Self {
+        let detail = format!(
+            "the window finishes in version {number}: deploy that version with only its failing \
+             part fixed, and redrive. {}",
+            self.detail
+        );
+        Self {
+            detail: Self::new("", detail).detail,
+            ..self
+        }
+    }
+
     /// A failure with one of the host's codes. The detail is truncated, since it may contain plugin
     /// output and is stored with each parked event.
     pub(crate) fn new(code: &str, detail: impl Into<String>) -> Self {

@@ -10,6 +10,7 @@ use millrace_model::catalog::{
     Catalog, Queue, SharedMap, Subscription, Topic, TopicRoute, Versioned,
 };
 use millrace_model::event::{Data, Event};
+use millrace_model::rollout::version::Versions;
 use millrace_model::router::{Plan, PlanError, PlanRequest, Scope};
 use millrace_model::{BoxFuture, Name, PluginVersion, Router, Timestamp};
 use millrace_plugin_host::{Compilation, Components, Host, Limits, LogRing, compile_plugin};
@@ -199,6 +200,7 @@ impl World {
             name: name(subscription),
             settings: versioned(revision, config),
             deployments: Vec::new(),
+            versions: Versions::default(),
             has_filter_of_format_3: false,
         };
         let route = self.catalog.topics.remove(&name(topic));
@@ -298,6 +300,7 @@ fn new_route(topic: &str, number: u32) -> TopicRoute {
         settings: versioned(Revision(u64::from(number)), config),
         policy: None,
         deployments: Vec::new(),
+        versions: Versions::default(),
     };
     TopicRoute {
         topic: Arc::new(topic),

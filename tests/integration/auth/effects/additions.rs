@@ -87,6 +87,16 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("import_parked", Needs("topic:publish", "POST", "/v1/topics/t/subscriptions/s/parked/import", |_| json!({"origin": "o", "items": []}))),
     ("PluginStateItem.due_at PluginStateItem.attributes", Needs("queue:send", "POST", "/v1/topics/t/subscriptions/cursor/state", |_| json!({"items": [{"key": "a", "due_at": "2030-01-01T00:00:00Z"}]}))),
     ("PluginStateBody.cancel_timers PluginStateBody.dry_run", Own("it does less than a reset")),
+    ("Deploy.use_version", Needs("queue:send", "POST", "/v1/topics/t/subscriptions/two/deployments", |_| json!({"use_version": 1, "mode": "shadow"}))),
+    ("Backtest.use_version", Needs("queue:send", "POST", "/v1/topics/t/subscriptions/two/backtests", |_| json!({"use_version": 1}))),
+    ("RedoBody.use_version", Needs("queue:send", "POST", "/v1/topics/t/subscriptions/two/redo", |_| json!({"from": {"sequence": 1}, "use_version": 1, "dry_run": true}))),
+    ("ReasonBody.use_version", Needs("queue:send", "POST", "/v1/topics/t/subscriptions/two/deployments/latest/rollback", |_| json!({"use_version": 1}))),
+    ("Deploy.filter Canary.filter Deploy.adopt_timers ReasonBody.adopt_timers", Own("they need what a `PUT` of the subscription does, which can have the same effect")),
+    ("Deploy.fallback Deploy.steps Canary.fallback Canary.steps", Own("they choose between two versions that their author may deploy")),
+    ("Backtest.filter Backtest.fire_pending list_redo_consumed", Own("they need `topic:peek`, and deliver nothing")),
+    ("RedoBody.to_time RedoBody.waiting_only", Own("they narrow a redo")),
+    ("list_versions list_admission_versions", Own("they show configurations, as the history does")),
+    ("PluginStateBody.import PluginStateImport.id PluginStateImport.part PluginStateImport.last PluginStateItem.set_by", Own("each part needs what the same items need without them")),
     ("ReceiveBody.ack", Needs("queue:ack", "POST", "/v1/queues/pay/receive", |_| json!({"ack": ["x"], "wait_seconds": 0}))),
     ("LinkRemote.urls LinkRemote.ca LinkRemote.endpoint Push.ca Push.headers", Own("stored secrets do not follow a change")),
     ("LinkRemote.kind LinkRemote.queue LinkRemote.topic", Own("they cannot be changed")),
@@ -173,6 +183,10 @@ fn set_up(operator: &Caller, url: &str) {
         "/v1/topics/t/subscriptions/cursor",
         &json!({"run": "from_events", "to": {"queue": "mine"}}),
     );
+    let two = "/v1/topics/t/subscriptions/two";
+    operator.create(two, &json!({"plugins": jq(), "to": {"queue": "mine"}}));
+    let second = json!({"plugins": jq(), "to": {"queue": "pay"}});
+    operator.put(two, &second).expect(200);
     operator
         .post("/v1/topics/t/messages", &json!(1))
         .expect(200);

@@ -98,7 +98,7 @@ fn every_change_is_in_the_history_and_can_be_rolled_back() {
     broker.restart();
     let client = broker.client();
     let back = said(&broker, &["plugin", "rollback", "t/@admission"]);
-    assert_eq!(back, "gate@1 is deployed (deployment 3)\n");
+    assert_eq!(back, "version 2 (gate@1) is deployed (deployment 3)\n");
     assert_eq!(publish(&client, "order", 3), 200);
     assert_eq!(get(&client, "deployments/2")["state"], "rolled_back");
     let history = said(&broker, &["plugin", "history", "t/@admission"]);

@@ -31,7 +31,7 @@ pub(super) fn commands_take_stages_in_order(broker: &Broker) {
     );
     user.run("subscription update cli s --on-failure skip");
     let deployed = user.run("plugin deploy field-redactor@1.0.0 splits@1 --on cli/s");
-    assert!(deployed.starts_with("field-redactor@1.0.0 | splits@1 is deployed"));
+    assert!(deployed.contains("(field-redactor@1.0.0 | splits@1) is deployed"));
     assert_eq!(scene.get("")["plugins"], json!([redact, splits()]));
     assert!(user.run("plugin history cli/s").contains(label));
 

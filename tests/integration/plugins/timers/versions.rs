@@ -1,11 +1,11 @@
 //! Timers in backtests, trials and changes of the version.
 
 use millrace_tests::eventually;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, jq, publish, read, running,
-    start, wait_for_timers,
+    start, start_with, wait_for_timers,
 };
 use crate::scene::{consume, get, queue, receive};
 
@@ -18,8 +18,8 @@ fn a_backtest_compares_timers_and_reports_the_pending_ones() {
     assert_eq!([&report["events"], &report["edited"]["count"]], [5, 2]);
     let report = backtest(&client, "s", &[debounce(LONG_SECONDS)]);
     assert_eq!(report["rerouted"]["count"], 2, "{report}");
-    let timers =
-        json!({"compared": 2, "fired": {"from": 2, "to": 0}, "pending": {"from": 0, "to": 2}});
+    let timers = json!({"compared": 2, "stored": 3, "fired": {"from": 2, "to": 0},
+        "pending": {"from": 0, "to": 2}});
     assert_eq!(report["state"]["timers"], timers);
 }
 
@@ -59,13 +59,13 @@ fn a_timer_that_fails_is_scored_once() {
 }
 
 #[test]
-fn an_event_passes_the_stages_of_one_version() {
+fn format_3_refuses_a_change_on_both_sides_of_the_timers() {
     let (redact, window) = (jq("del(.card?)"), debounce(LONG_SECONDS));
     let (late, early) = (
         [window.clone(), redact.clone()],
         [redact.clone(), window.clone()],
     );
-    let (_broker, client) = start(&running(&late));
+    let (_broker, client) = start_with(&["--format-version-max", "3"], &running(&late));
     let mut shared = running(&late);
     shared["canary"] = json!({"plugins": early, "share_percent": 50});
     client
@@ -101,6 +101,94 @@ fn an_event_passes_the_stages_of_one_version() {
     for one_side in [&[redact.clone(), window, redact][..], &late] {
         client.put(SUBSCRIPTION, &running(one_side)).expect(200);
     }
+}
+
+#[test]
+fn a_parked_timer_keeps_its_version_and_that_version_its_queue() {
+    let failing = [debounce(0.05), jq(r#"error("no")"#)];
+    let (_broker, client) = start(&running(&failing));
+    publish(&client, &[("a", 1)]);
+    let parked = || read(&client, "parked")["items"].as_array().unwrap().len();
+    eventually("the parked timer", PATIENCE, || parked() == 1);
+    queue(&client, "other");
+    let mut both_sides = running(&[jq("."), debounce(0.05)]);
+    both_sides["to"] = json!({"queue": "other"});
+    client.put(SUBSCRIPTION, &both_sides).expect(200);
+    let redrive = || {
+        client
+            .post(&format!("{SUBSCRIPTION}/parked/redrive"), &json!({}))
+            .json()
+    };
+    assert_eq!(redrive()["redriven"], 0, "version 1 fails on it again");
+    assert!(
+        read(&client, "parked")
+            .to_string()
+            .contains("finishes in version 1")
+    );
+    assert_eq!(read(&client, "versions")["items"][1]["timers"], 1);
+    assert_eq!(client.delete("/v1/queues/q").code(), "in_use");
+    let adopt = json!({"adopt_timers": true});
+    client
+        .post(&format!("{SUBSCRIPTION}/deployments"), &adopt)
+        .expect(201);
+    assert_eq!(redrive()["redriven"], 1);
+    assert_eq!(data(&consume(&client, "other", 1)), json!([1]));
+    client.delete("/v1/queues/q").expect(204);
+}
+
+#[test]
+fn a_version_is_released_when_its_last_timer_is_gone() {
+    let (_broker, client) = start(&running(&[debounce(LONG_SECONDS)]));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    queue(&client, "other");
+    let mut both_sides = running(&[jq("."), debounce(LONG_SECONDS)]);
+    both_sides["to"] = json!({"queue": "other"});
+    client.put(SUBSCRIPTION, &both_sides).expect(200);
+    assert_eq!(read(&client, "versions")["timers"]["behind"], 1);
+    assert_eq!(client.delete("/v1/queues/q").code(), "in_use");
+    let cancel = json!({"cancel_timers": [read(&client, "state?timers=true")["items"][0]["key"]]});
+    client
+        .post(&format!("{SUBSCRIPTION}/state"), &cancel)
+        .expect(200);
+    eventually("the release", PATIENCE, || {
+        client.delete("/v1/queues/q").status == 204
+    });
+}
+
+#[test]
+fn an_imported_timer_keeps_its_version_or_needs_one_that_fits() {
+    let (window, redact) = (debounce(LONG_SECONDS), jq("del(.card?)"));
+    let (_broker, client) = start(&running(&[window.clone(), redact.clone()]));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    let mut items = read(&client, "state?timers=true")["items"].take();
+    client
+        .put(SUBSCRIPTION, &running(&[redact, window]))
+        .expect(200);
+    let import = |items: &Value| {
+        client.post(
+            &format!("{SUBSCRIPTION}/state"),
+            &json!({"items": items, "reset": true}),
+        )
+    };
+    let owners = || {
+        let versions = read(&client, "versions");
+        json!([
+            versions["items"][1]["timers"],
+            versions["items"][0]["timers"]
+        ])
+    };
+    import(&items).expect(200);
+    assert_eq!(owners(), json!([1, 0]));
+    let adopt = json!({"adopt_timers": true});
+    client
+        .post(&format!("{SUBSCRIPTION}/deployments"), &adopt)
+        .expect(201);
+    import(&items).refused(422, "conflicting_settings");
+    items[0]["set_by"] = json!([]);
+    import(&items).expect(200);
+    assert_eq!(owners(), json!([0, 1]));
 }
 
 #[test]

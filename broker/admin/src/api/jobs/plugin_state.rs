@@ -8,7 +8,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_model::event::Event;
-use millrace_model::messaging::state::{Entry, Size, StateSelection, Value, Write};
+use millrace_model::messaging::state::{Entry, ImportPart, Size, StateSelection, Value, Write};
 use millrace_model::messaging::timer::{self, Attributes, Timer, TimerId};
 use millrace_model::{Timestamp, limit};
 use millrace_service::{ServiceError, StateChange};
@@ -60,6 +60,11 @@ pub(crate) struct PluginStateItem<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>, nullable = false)]
     attributes: Option<Attributes>,
+    /// Identifies the stages of the versions that have set a timer. An import refuses it unless one
+    /// of the subscription's versions fits them. Without it, the version in force takes the timer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    set_by: Vec<String>,
 }
 
 /// A page of plugin state.
@@ -101,6 +106,11 @@ pub(crate) struct PluginStateBody {
     #[serde(default)]
     #[schema(required = false)]
     dry_run: bool,
+    /// Makes the request a part of an import. The items of all parts replace the state together,
+    /// with the last part. A state that is not empty needs `reset` in each part.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    import: Option<ImportPart>,
 }
 
 /// The size of a plugin's state.
@@ -141,10 +151,18 @@ pub(crate) async fn list(call: Call) -> Reply {
         true => jobs.timers(call.principal, place, wanted).await?,
         false => jobs.state(call.principal, place, wanted).await?,
     };
-    let show = if are_timers { show_timer } else { show };
+    let items = match are_timers {
+        true => page
+            .entries
+            .iter()
+            .zip(&page.set_by)
+            .map(show_timer)
+            .collect(),
+        false => page.entries.iter().map(show).collect(),
+    };
     let Size { keys, bytes, .. } = page.size;
     let view = PluginStateView {
-        items: page.entries.iter().map(show).collect(),
+        items,
         next: page.next.as_deref(),
         keys,
         bytes,
@@ -163,10 +181,16 @@ pub(crate) async fn set(mut call: Call) -> Reply {
         timers: Vec::new(),
         cancelled: body.cancel_timers,
         is_dry: body.dry_run,
+        import: body.import,
     };
     for (at, mut item) in body.items.into_iter().enumerate() {
         match item.due_at.take() {
-            Some(due) => change.timers.push((at, read_timer(at, item, &due)?)),
+            Some(due) => {
+                let set_by = std::mem::take(&mut item.set_by);
+                change
+                    .timers
+                    .push((at, read_timer(at, item, &due)?, set_by));
+            }
             None => change.items.push((at, write(at, item)?)),
         }
     }
@@ -189,12 +213,14 @@ fn show((key, value): &Entry) -> PluginStateItem<'_> {
         expires_at: value.expires_at.map(rfc3339::text),
         due_at: None,
         attributes: None,
+        set_by: Vec::new(),
     }
 }
 
-fn show_timer(entry: &Entry) -> PluginStateItem<'_> {
+fn show_timer<'a>((entry, set_by): (&'a Entry, &Vec<String>)) -> PluginStateItem<'a> {
     let timer = Timer::from_entry(entry.clone());
-    let (attributes, data) = timer.parts();
+    let (mut attributes, data) = timer.parts();
+    attributes.remove(timer::VERSIONS);
     let text = str::from_utf8(&data).ok();
     PluginStateItem {
         key: entry.0.as_str().into(),
@@ -203,6 +229,7 @@ fn show_timer(entry: &Entry) -> PluginStateItem<'_> {
         expires_at: None,
         due_at: Some(rfc3339::text(timer.id.due)),
         attributes: Some(attributes).filter(|it| !it.is_empty()),
+        set_by: set_by.clone(),
     }
 }
 
@@ -253,7 +280,7 @@ fn read_timer(
 /// The change that an item asks for, which stands at this place of the list.
 fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceError> {
     let wrong = |field: &str, detail| wrong(at, field, detail);
-    if item.attributes.is_some() {
+    if item.attributes.is_some() || !item.set_by.is_empty() {
         return Err(wrong(
             "attributes",
             "only a timer has attributes: set `due_at`",

@@ -17,8 +17,8 @@ use millrace_model::rollout::deployment::{
 };
 use millrace_model::rollout::score::Figures;
 use millrace_service::{
-    Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, PluginTarget, Principal, Service,
-    ServiceError,
+    Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, Ending, PluginTarget, Principal,
+    Service, ServiceError,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -34,6 +34,12 @@ use crate::api::reply::{Reply, ok, single_page};
 pub(crate) struct ReasonBody {
     /// The reason, recorded in the history. At most 1,024 bytes.
     reason: Option<String>,
+    /// For a rollback: restores exactly this version. The deployment in the path must be `latest`.
+    #[serde(deserialize_with = "millrace_model::whole::optional")]
+    #[schema(minimum = 1)]
+    use_version: Option<u64>,
+    /// Assigns all pending timers to the resulting version, as in a deployment.
+    adopt_timers: bool,
 }
 
 /// The query of a request for a version's permissions in a subscription.
@@ -49,6 +55,14 @@ pub(crate) const PERMISSIONS: &[Param] = &[Param {
 pub(crate) struct DeploymentView<'a> {
     /// The id, counted from 1 for each subscription or admission.
     id: u64,
+    /// The number of the version that is deployed. Absent before format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    version: Option<u64>,
+    /// The number of the version that was in force before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    previous_version: Option<u64>,
     /// When it was created.
     #[schema(format = DateTime)]
     at: String,
@@ -97,6 +111,14 @@ pub(crate) struct DeploymentView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     guard: Option<&'a Guard>,
+    /// Set if the previous version handles the events on which this one fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    fallback: bool,
+    /// The shares through which the broker takes it. Each step is a deployment.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(value_type = Vec<u32>, required = false)]
+    steps: &'a [u8],
     /// Its current state.
     state: State,
     /// How it ended.
@@ -154,6 +176,10 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
         let (to, plugins) = fields(deployment.deployed());
         Self {
             id: deployment.number,
+            version: deployment.version,
+            previous_version: deployment.previous_version,
+            fallback: canary.is_some_and(|it| it.fallback),
+            steps: canary.map_or(&[], |it| &it.steps),
             at: rfc3339::text(deployment.at),
             by: name(deployment.by.as_ref()),
             reason: deployment.reason.as_deref(),
@@ -276,7 +302,11 @@ pub(crate) async fn permissions(mut call: Call) -> Reply {
 pub(crate) async fn promote(mut call: Call) -> Reply {
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let wanted = (which(&call)?, body.reason);
+    if body.use_version.is_some() {
+        let detail = "a promotion takes the version on trial: deploy another version instead";
+        return Err(ServiceError::problem("/use_version", "conflicting_settings", detail).into());
+    }
+    let wanted = ending(&call, body.reason, body.adopt_timers)?;
     let rollout = call.service().rollout();
     let promoted = rollout.promote(call.principal, target::of(&call), wanted, &precondition);
     newest(&call, StatusCode::OK, &promoted.await?).await
@@ -286,10 +316,21 @@ pub(crate) async fn promote(mut call: Call) -> Reply {
 pub(crate) async fn roll_back(mut call: Call) -> Reply {
     let body: ReasonBody = json::body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
-    let wanted = (which(&call)?, body.reason);
+    let wanted = (
+        ending(&call, body.reason, body.adopt_timers)?,
+        body.use_version,
+    );
     let rollout = call.service().rollout();
     let back = rollout.roll_back(call.principal, target::of(&call), wanted, &precondition);
     newest(&call, StatusCode::OK, &back.await?).await
+}
+
+fn ending(call: &Call, reason: Option<String>, adopts_timers: bool) -> Result<Ending, Failure> {
+    Ok(Ending {
+        deployment: which(call)?,
+        reason,
+        adopts_timers,
+    })
 }
 
 /// The deployment that the path names.

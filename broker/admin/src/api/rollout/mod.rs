@@ -5,3 +5,4 @@ pub(crate) mod deployment;
 pub(crate) mod redo;
 mod target;
 pub(crate) mod trial;
+pub(crate) mod version;

@@ -2,18 +2,30 @@
 //! put right by another version.
 
 use millrace_gateway::http::call::Call;
+use millrace_gateway::http::page::Page;
+use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::{json, rfc3339};
-use millrace_model::Name;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::jobs::job::JobState;
 use millrace_model::rollout::deployment::Candidate;
-use millrace_model::rollout::redo::Corrected;
+use millrace_model::rollout::redo::{Consumed, Corrected};
+use millrace_model::{Name, Timestamp};
 use millrace_service::{RedoOrder, RedoStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::jobs::cursor::{Ids, ObstacleView};
+use crate::api::param;
 use crate::api::reply::{Reply, accepted, ok};
+
+/// The parameters of the list of consumed events.
+pub(crate) const CONSUMED: &[Param] = &[
+    LIMIT,
+    param::sequence(
+        "after",
+        "Only events after this sequence; use `next` from the previous page, which can be empty.",
+    ),
+];
 
 /// Options of a redo.
 #[derive(Deserialize, ToSchema)]
@@ -25,6 +37,19 @@ pub(crate) struct RedoBody {
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     #[schema(minimum = 1, maximum = 9007199254740991_i64)]
     to: Option<u64>,
+    /// Instead of `to`, the last event that was accepted by this time.
+    #[serde(default, with = "millrace_model::time::text::optional")]
+    #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
+    to_time: Option<Timestamp>,
+    /// Instead of `with`, the plugins and destinations of this kept version.
+    #[serde(default, deserialize_with = "millrace_model::whole::optional")]
+    #[schema(minimum = 1)]
+    use_version: Option<u64>,
+    /// Leaves an event unchanged if a consumer has had one of its wrong messages, so that nothing is
+    /// processed twice.
+    #[serde(default)]
+    #[schema(required = false)]
+    waiting_only: bool,
     /// The plugin to run; defaults to the subscription's plugin.
     #[serde(default)]
     with: Option<Candidate>,
@@ -66,6 +91,18 @@ pub(crate) struct RedoView<'a> {
     may_reuse_ids: bool,
     /// The version that runs: `name@version`, `a@1 | b@2` for a pipeline, or `none`.
     plugin: String,
+    /// Its number, if it is a kept version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    version: Option<u64>,
+    /// Set if it leaves the `consumed` events unchanged.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    waiting_only: bool,
+    /// The events whose wrong messages a consumer had received. Absent before format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    consumed: Option<Consumed>,
     /// The sequence of the first event.
     from: u64,
     /// The sequence of the last event.
@@ -147,6 +184,9 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
             },
             may_reuse_ids: redone.may_reuse_ids(),
             plugin: task.pipeline.to_string(),
+            version: task.mode.options().version.number(),
+            waiting_only: task.mode.options().is_waiting_only,
+            consumed: task.mode.counts_consumed().then_some(found.consumed),
             from: task.from,
             to: task.to,
             processed: task.next - task.from,
@@ -172,6 +212,9 @@ pub(crate) async fn start(mut call: Call) -> Reply {
     let order = RedoOrder {
         from: body.from,
         to: body.to,
+        to_time: body.to_time,
+        version: body.use_version,
+        is_waiting_only: body.waiting_only,
         with: body.with,
         plugins: body.plugins,
         is_dry: body.dry_run,
@@ -192,6 +235,40 @@ pub(crate) async fn show(call: Call) -> Reply {
     let rollout = call.service().rollout();
     let redo = rollout.last_redo(call.principal, place).await?;
     Ok(ok(&RedoView::from(&redo)))
+}
+
+/// An event with wrong messages that a consumer has received.
+#[derive(Serialize, ToSchema)]
+#[schema(as = RedoConsumedEvent)]
+pub(crate) struct ConsumedView<'a> {
+    /// Its sequence in the topic.
+    sequence: u64,
+    /// Its `id`.
+    id: &'a str,
+    /// The queues from which those messages were received.
+    queues: Vec<&'a str>,
+}
+
+/// Lists the consumed events of the last redo.
+pub(crate) async fn consumed(call: Call) -> Reply {
+    let query = call.query()?;
+    let (after, most) = (query.number("after").unwrap_or(0), query.limit() as usize);
+    let rollout = call.service().rollout();
+    let found = rollout.redo_consumed(call.principal, call.subscription(), after);
+    let (mut events, mut next) = found.await?;
+    if events.len() > most {
+        events.truncate(most);
+        next = events.last().map(|it| it.sequence);
+    }
+    let items = events.iter().map(|it| ConsumedView {
+        sequence: it.sequence,
+        id: &it.id,
+        queues: it.queues.iter().map(Name::as_str).collect(),
+    });
+    Ok(ok(&Page {
+        items: items.collect(),
+        next: next.map(|it| it.to_string()),
+    }))
 }
 
 /// Cancels it.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::choice::Subscription;
 use crate::output::{self, Output, Verbatim};
-use crate::response::{Versions, decode, version_name};
+use crate::response::{Versions, decode, numbered_name};
 
 /// Most groups of changes in a report, and most examples of a group.
 const GROUPS_MAX: usize = 100;
@@ -16,15 +16,21 @@ const EXAMPLES_MAX: usize = 10;
 pub(super) struct Report {
     pub(super) from: Option<String>,
     to: String,
+    from_version: Option<u64>,
+    to_version: Option<u64>,
     from_sequence: u64,
     pub(super) to_sequence: u64,
     pub(super) events: u64,
     pub(super) filtered: u64,
+    #[serde(default)]
+    excluded: u64,
+    #[serde(default)]
+    included: u64,
     same: u64,
     pub(super) changed: u64,
     pub(super) gone: u64,
     pub(super) rerouted: Changes<Reroute>,
-    pub(super) edited: Changes<Edit>,
+    pub(super) edited: Edits,
     pub(super) newly_failing: Changes<Failure>,
     pub(super) newly_passing: Changes<Failure>,
     pub(super) fuel: Versions,
@@ -50,6 +56,19 @@ struct Timers {
     compared: u64,
     fired: Versions,
     pending: Versions,
+    #[serde(default)]
+    fired_pending: bool,
+    #[serde(default)]
+    stored: u64,
+}
+
+impl Report {
+    /// The events that both versions only add to a window, if every window was compared.
+    pub(super) fn stored(&self) -> u64 {
+        let timers = self.state.as_ref().and_then(|it| it.timers.as_ref());
+        let is_whole = |it: &&Timers| it.fired_pending || it.pending.from + it.pending.to == 0;
+        timers.filter(is_whole).map_or(0, |it| it.stored)
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -61,7 +80,7 @@ pub(super) struct Costs {
 #[derive(Default, Deserialize)]
 pub(super) struct Changes<T> {
     pub(super) count: u64,
-    #[serde(rename = "routes", alias = "reasons", alias = "examples")]
+    #[serde(rename = "routes", alias = "reasons")]
     groups: Vec<T>,
 }
 
@@ -69,20 +88,48 @@ pub(super) struct Changes<T> {
 pub(super) struct Reroute {
     from: Vec<String>,
     to: Vec<String>,
-    count: u64,
-    examples: Vec<u64>,
+    #[serde(flatten)]
+    events: Events,
 }
 
 #[derive(Default, Deserialize)]
 pub(super) struct Failure {
     code: String,
     detail: String,
+    #[serde(flatten)]
+    events: Events,
+}
+
+/// The events of a group.
+#[derive(Default, Deserialize)]
+struct Events {
     count: u64,
     examples: Vec<u64>,
+    /// The keys of the timers among the examples.
+    #[serde(default)]
+    timers: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
-pub(super) struct Edit {
+pub(super) struct Edits {
+    pub(super) count: u64,
+    examples: Vec<Edit>,
+    #[serde(default)]
+    paths: Vec<PathEdit>,
+    #[serde(default)]
+    other_paths: u64,
+}
+
+#[derive(Deserialize)]
+struct PathEdit {
+    op: String,
+    path: String,
+    #[serde(flatten)]
+    events: Events,
+}
+
+#[derive(Deserialize)]
+struct Edit {
     sequence: u64,
     /// A JSON Patch as text; see [`Verbatim::view`].
     changes: String,
@@ -101,10 +148,17 @@ pub(in crate::plugin) fn show(out: Output, on: &Subscription, view: &Value) -> R
 }
 
 fn summary(report: &Report) -> String {
+    let to = match (report.from_version, report.to_version, &*report.to) {
+        (Some(_), None, "none") => "a new version (no plugin)".to_owned(),
+        (Some(_), None, label) => format!("a new version ({label})"),
+        (_, number, label) => numbered_name(label, number),
+    };
+    let from = match (report.from.as_deref(), report.from_version) {
+        (None, None) => "no plugin".to_owned(),
+        (label, number) => numbered_name(label.unwrap_or("none"), number),
+    };
     let mut said = format!(
-        "{} compared with {} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
-        version_name(&report.to),
-        report.from.as_deref().unwrap_or("no plugin"),
+        "{to} compared with {from} on {} (sequence {} to {}):\n{} same, {} changed, {} filtered out",
         output::count(report.events, "event"),
         report.from_sequence,
         report.to_sequence,
@@ -120,6 +174,13 @@ fn summary(report: &Report) -> String {
     }
     if report.gone > 0 {
         said += &format!("; {} no longer retained", report.gone);
+    }
+    if report.excluded + report.included > 0 {
+        said += &format!(
+            "\nthe new filter rejects {} that the current one takes, and takes {} more",
+            output::count(report.excluded, "event"),
+            report.included
+        );
     }
     if let Some(redo) = report
         .redo
@@ -137,32 +198,46 @@ fn summary(report: &Report) -> String {
             output::count(keys.to, "key"),
             keys.from
         );
-        if let Some(Timers {
-            compared,
-            fired,
-            pending,
-        }) = timers
-        {
-            said += &format!(
-                "\nthe events include {}: {} fired in the new version (was {}), and {} are not \
-                 due yet (was {})",
-                output::count(*compared, "timer"),
-                fired.to,
-                fired.from,
-                pending.to,
-                pending.from
-            );
-        }
+        said.extend(timers.as_ref().map(Timers::summary));
     }
     said
+}
+
+impl Timers {
+    fn summary(&self) -> String {
+        let (fired, pending) = (&self.fired, &self.pending);
+        let rest = match self.fired_pending {
+            true => format!(
+                "{} of them early, as their windows were still open",
+                pending.to
+            ),
+            false => format!("and {} are not due yet", pending.to),
+        };
+        let stored = match self.stored {
+            0 => String::new(),
+            count => format!("; {count} of the same events only went into windows"),
+        };
+        format!(
+            "\nthe events include {}: {} fired in the new version (was {}), {rest} (was {}){stored}",
+            output::count(self.compared, "timer"),
+            fired.to,
+            fired.from,
+            pending.from
+        )
+    }
 }
 
 /// A row for each group of changes.
 fn changes(report: &Report) -> Vec<Value> {
     let mut rows = Vec::new();
-    let mut add = |change: String, count: u64, examples: &[u64]| {
-        let examples = Vec::from_iter(examples.iter().map(u64::to_string)).join(", ");
-        rows.push(json!({"change": change, "events": count, "examples": examples}));
+    let mut add = |change: String, events: &Events| {
+        let examples = match events.timers.len() == events.examples.len() {
+            true => Vec::from_iter(events.timers.iter().map(|key| format!("timer {key}"))),
+            false => Vec::from_iter(events.examples.iter().map(u64::to_string)),
+        };
+        rows.push(
+            json!({"change": change, "events": events.count, "examples": examples.join(", ")}),
+        );
     };
     let names = |names: &[String]| match names {
         [] => "nowhere".to_owned(),
@@ -170,17 +245,42 @@ fn changes(report: &Report) -> Vec<Value> {
     };
     for it in &report.rerouted.groups {
         let change = format!("from {} to {}", names(&it.from), names(&it.to));
-        add(change, it.count, &it.examples);
+        add(change, &it.events);
     }
     let (failing, passing) = (&report.newly_failing, &report.newly_passing);
     for (label, failures) in [("failing", failing), ("passing", passing)] {
         for it in &failures.groups {
-            let change = format!("newly {label}: {}: {}", it.code, it.detail);
-            add(change, it.count, &it.examples);
+            add(
+                format!("newly {label}: {}: {}", it.code, it.detail),
+                &it.events,
+            );
         }
     }
-    for it in &report.edited.groups {
-        add(format!("edited: {}", it.changes), 1, &[it.sequence]);
+    let edited = &report.edited;
+    for it in &edited.paths {
+        add(format!("edited: {} {}", it.op, it.path), &it.events);
+    }
+    let events = |count, examples| Events {
+        count,
+        examples,
+        timers: Vec::new(),
+    };
+    if edited.other_paths > 0 {
+        add(
+            "edited: further paths".to_owned(),
+            &events(edited.other_paths, Vec::new()),
+        );
+    }
+    // One example shows values. An older broker has no paths, so all its examples are shown.
+    let (label, most) = match edited.paths[..] {
+        [] => ("edited", usize::MAX),
+        _ => ("for example", 1),
+    };
+    for it in edited.examples.iter().take(most) {
+        add(
+            format!("{label}: {}", it.changes),
+            &events(1, vec![it.sequence]),
+        );
     }
     rows
 }
@@ -205,6 +305,7 @@ fn sum(total: &mut Value, more: Value) {
                 let total = total.entry(&name).or_insert(Value::Null);
                 match name.as_str() {
                     "costs" => raise(total, value),
+                    "from_version" | "to_version" => *total = value,
                     _ => sum(total, value),
                 }
             }

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Endpoint};
-use crate::failure::Problem;
+use crate::failure::{self, Problem};
 use crate::json_file;
 use crate::output::Output;
 use crate::response::decode;
@@ -24,6 +24,9 @@ const REQUEST_BYTES_MAX: usize = 384 * 1024;
 
 /// No valid item is this long, even if escaped, and a longer one would exceed a request.
 const KEY_BYTES_MAX: usize = 511 * 1024;
+
+const NOT_EMPTY: &str = "The import could overwrite the subscription's timers or their state, such \
+    as open windows: let it run until the state is empty, or delete the state with --reset.";
 
 #[derive(Deserialize)]
 struct State {
@@ -105,8 +108,40 @@ async fn check(
     Ok(state)
 }
 
-/// A timer reads the state when it fires, so an import must neither overwrite that state nor run
-/// while timers can fire.
+/// Has the broker replace the state at once. Returns its last response; `None` if it cannot stage
+/// an import yet.
+async fn stage(
+    client: &mut Client,
+    endpoint: &Endpoint,
+    (batches, count): (&[Batch], usize),
+    resets: bool,
+) -> Result<Option<Value>> {
+    let steps = Steps::new("importing", Some(count as u64));
+    // Small enough for any JSON reader.
+    let id = uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
+    let mut answer = None;
+    let importing = async {
+        for (part, batch) in batches.iter().enumerate() {
+            let import = json!({"id": id, "part": part, "last": part + 1 == batches.len()});
+            let body = json!({"items": batch.items, "reset": resets, "import": import});
+            match client.post(endpoint.clone(), &body).await {
+                Err(it)
+                    if failure::is_unknown(&it, "/import") || failure::is(&it, "upgrade_first") =>
+                {
+                    break;
+                }
+                response => answer = Some(response.map_err(|error| batch.locate(error))?),
+            }
+            steps.advance(batch.items.len() as u64);
+        }
+        Ok(())
+    };
+    let resumption = |_| "the state has either all keys of the file or none".to_owned();
+    steps.run(importing, resumption).await?;
+    Ok(answer)
+}
+
+/// Without staging, an import must neither overwrite the state of timers nor run while they can fire.
 async fn check_timers_are_safe(
     client: &mut Client,
     subscription: Endpoint,
@@ -130,27 +165,17 @@ async fn check_timers_are_safe(
     Ok(())
 }
 
-pub(super) async fn import(
+/// Sets the keys batch by batch, and returns the last response.
+async fn merge(
     client: &mut Client,
-    out: Output,
-    subscription: Endpoint,
-    (file, mut resets): (&Path, bool),
-) -> Result<()> {
-    let (name, text) = (file.display().to_string(), text::read(file)?);
-    let keys = json_file::values(&name, &text)?;
-    let batches = batches(&name, &keys)?;
-    let items = batches.iter().flat_map(|it| &it.items);
-    let timers = items.filter(|it| it.get("due_at").is_some()).count();
-    let endpoint = &subscription.clone().then("state");
-    let state = check(client, endpoint, &batches).await?;
-    let timed = state.filter(|it| timers > 0 || it.uses_timers);
-    if let Some(state) = &timed {
-        check_timers_are_safe(client, subscription, state, resets).await?;
-    }
-    let steps = Steps::new("importing", Some(keys.len() as u64));
+    endpoint: &Endpoint,
+    (batches, count): (&[Batch], usize),
+    (mut resets, has_timers): (bool, bool),
+) -> Result<Value> {
+    let steps = Steps::new("importing", Some(count as u64));
     let mut answer = Value::Null;
     let importing = async {
-        for batch in &batches {
+        for batch in batches {
             let body = json!({"items": batch.items, "reset": resets});
             let response = client.post(endpoint.clone(), &body).await;
             answer = response.map_err(|error| batch.locate(error))?;
@@ -159,15 +184,56 @@ pub(super) async fn import(
         }
         Ok(())
     };
-    let count = keys.len();
     let resumption = |done| {
-        let option = timed.as_ref().map_or("", |_| " with --reset");
+        let option = if has_timers { " with --reset" } else { "" };
         format!(
             "{done} of {count} keys were imported, and perhaps more by the last request; repeat \
              the command{option} to finish"
         )
     };
     steps.run(importing, resumption).await?;
+    Ok(answer)
+}
+
+pub(super) async fn import(
+    client: &mut Client,
+    out: Output,
+    subscription: Endpoint,
+    (file, resets, adopts_timers): (&Path, bool, bool),
+) -> Result<()> {
+    let (name, text) = (file.display().to_string(), text::read(file)?);
+    let keys = json_file::values(&name, &text)?;
+    let mut batches = batches(&name, &keys)?;
+    if adopts_timers {
+        let items = batches.iter_mut().flat_map(|it| &mut it.items);
+        for item in items.filter_map(Value::as_object_mut) {
+            item.remove("set_by");
+        }
+    }
+    let items = batches.iter().flat_map(|it| &it.items);
+    let timers = items.filter(|it| it.get("due_at").is_some()).count();
+    let endpoint = &subscription.clone().then("state");
+    let state = check(client, endpoint, &batches).await?;
+    let is_empty = state.as_ref().is_some_and(|it| it.keys == 0);
+    let can_stage = state.is_some();
+    let timed = state.filter(|it| timers > 0 || it.uses_timers);
+    let all = (&batches[..], keys.len());
+    let mut answer = None;
+    if can_stage && (resets || is_empty || timed.is_some()) {
+        answer = match stage(client, endpoint, all, resets).await {
+            // The plugin has written a key meanwhile.
+            Err(it) if failure::is(&it, "state_not_empty") && timed.is_none() => None,
+            staged => staged.map_err(|it| failure::advised(it, "state_not_empty", NOT_EMPTY))?,
+        };
+    }
+    if let Some(state) = timed.as_ref().filter(|_| answer.is_none()) {
+        check_timers_are_safe(client, subscription, state, resets).await?;
+    }
+    let answer = match answer {
+        Some(answer) => answer,
+        None => merge(client, endpoint, all, (resets, timed.is_some())).await?,
+    };
+    let count = keys.len();
     let State { keys, .. } = decode(&answer)?;
     let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
     if timers > 0 {
@@ -186,7 +252,7 @@ mod tests {
     const OLDER: &str = r#"{"code": "unknown_field", "pointer": "/dry_run"}"#;
 
     #[tokio::test]
-    async fn a_large_file_goes_in_several_requests_of_which_the_first_resets() {
+    async fn without_staging_a_large_file_goes_in_several_requests_of_which_the_first_resets() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("state");
         let lines: String = (0..1_001)
@@ -194,11 +260,12 @@ mod tests {
             .collect();
         std::fs::write(&file, lines).expect("a file");
         let answer = || reply(200, r#"{"keys": 1, "bytes": 1}"#);
-        let broker = Scripted::start(vec![answer(), answer(), answer(), answer()]).await;
+        let older = reply(400, &OLDER.replace("dry_run", "import"));
+        let broker = Scripted::start(vec![answer(), answer(), older, answer(), answer()]).await;
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
         let endpoint = Endpoint::of(["s"]);
-        let import = import(&mut client, out, endpoint, (&file, true));
+        let import = import(&mut client, out, endpoint, (&file, true, false));
         import.await.expect("it is taken");
         let bodies: Vec<_> = broker.requests().iter().map(Asked::json).collect();
         let told = bodies.iter().map(|body| {
@@ -207,7 +274,7 @@ mod tests {
         });
         let told: Vec<_> = told.collect();
         let expected = [(Some(1_000), Some(true)), (Some(1), Some(false))];
-        assert_eq!(told[2..], expected);
+        assert_eq!(told[3..], expected);
         assert!(bodies[..2].iter().all(|it| it["dry_run"] == true));
     }
 
@@ -222,7 +289,7 @@ mod tests {
         let mut client = Client::new(&broker.url).expect("a client");
         let out = Output::new(OutputForm::Json);
         let endpoint = Endpoint::of(["s"]);
-        let import = import(&mut client, out, endpoint, (&file, false));
+        let import = import(&mut client, out, endpoint, (&file, false, false));
         import.await.expect("the file is taken");
         let requests = broker.requests();
         assert_eq!(requests.len(), 3);

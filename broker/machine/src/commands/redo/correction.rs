@@ -3,7 +3,7 @@
 use millrace_model::log::command::{Delivery, Redo, Replanned};
 use millrace_model::log::delivered::{Difference, Message};
 use millrace_model::messaging::decision::{Edited, EventOutputs, Status};
-use millrace_model::rollout::redo::RedoCounts;
+use millrace_model::rollout::redo::{RedoCounts, RedoMode};
 use millrace_model::{Decision, Decisions, PayloadRef, QueueId, limit};
 
 use crate::commands::publish::count;
@@ -42,7 +42,7 @@ pub(super) struct Correction<'r> {
     pub(super) fates: Vec<Fate>,
     /// Whether the group has [`millrace_model::Feature::DeliveryRecord`].
     pub(super) keeps_record: bool,
-    pub(super) is_dry: bool,
+    pub(super) mode: RedoMode,
 }
 
 impl Correction<'_> {
@@ -89,7 +89,7 @@ impl Correction<'_> {
 
     fn marks_messages(&self) -> bool {
         let mut fates = self.fates.iter();
-        !self.is_dry && fates.any(|fate| matches!(fate, Fate::WaitsAway(..)))
+        !self.mode.is_dry() && fates.any(|fate| matches!(fate, Fate::WaitsAway(..)))
     }
 
     fn is_settled(&self) -> bool {
@@ -101,6 +101,36 @@ impl Correction<'_> {
         wrong.zip(self.fates.iter().copied())
     }
 
+    /// The wrong messages that can no longer be retracted.
+    fn consumed(&self) -> impl Iterator<Item = Message> {
+        let wrong = self.wrong();
+        wrong.filter_map(|(it, fate)| matches!(fate, Fate::Leased | Fate::Gone).then_some(it))
+    }
+
+    /// Whether the correction has yet to begin, and a consumer has had a wrong message. One that has
+    /// begun must be completed: it has sent its messages, and may have retracted others.
+    pub(super) fn is_consumed(&self) -> bool {
+        let has_begun = self
+            .wrong()
+            .any(|it| it.0.detail.status == Status::Retracting);
+        self.difference.is_change && !has_begun && self.consumed().next().is_some()
+    }
+
+    fn count_consumed(&self, found: &mut RedoCounts) {
+        if self.mode.counts_consumed() && self.is_consumed() {
+            found.consumed.events += 1;
+            found.consumed.repeated += u64::from(!self.difference.missing.is_empty());
+        }
+    }
+
+    /// Counts an event that stays unchanged because it was consumed.
+    pub(super) fn count_left_out(&self, found: &mut RedoCounts) {
+        self.count_consumed(found);
+        for message in self.consumed() {
+            found.queue(message.queue).consumed += 1;
+        }
+    }
+
     /// Counts what changes. The event itself counts once nothing is left to do. So does a consumed
     /// message, unless the record notes that it was counted.
     pub(super) fn count(&self, found: &mut RedoCounts) {
@@ -108,11 +138,14 @@ impl Correction<'_> {
         if !is_left {
             found.change(self.event.sequence);
         }
+        self.count_consumed(found);
         found.unparked += u64::from(self.parked.is_some());
         for (message, fate) in self.wrong() {
             match fate {
                 Fate::Waits(queue, _) => found.queue(queue).recalled += 1,
-                Fate::WaitsAway(queue, _) => found.queue(queue).recalled += u64::from(self.is_dry),
+                Fate::WaitsAway(queue, _) => {
+                    found.queue(queue).recalled += u64::from(self.mode.is_dry());
+                }
                 Fate::Leased | Fate::Gone if !message.detail.status.is_uncounted() => {}
                 Fate::Leased | Fate::Gone | Fate::Away => {
                     let counts = fate != Fate::Away && (self.keeps_record || !is_left);

@@ -42,6 +42,7 @@ impl Machine<dyn Tables> {
             Command::Discard(it) => subscription(it.subscription),
             Command::Replay(it) => subscription(it.subscription),
             Command::SetState(it) => subscription(it.subscription),
+            Command::StageState(it) => subscription(it.subscription),
             Command::Migrate(it) => subscription(it.subscription),
             Command::StartRedo(it) => topic(it.topic),
             Command::StopRedo(it) => subscription(it.subscription),

@@ -62,6 +62,7 @@ impl CatalogCommand {
             | C::RaisePartitions { .. }
             | C::EndRaise { .. }
             | C::Hold { .. }
+            | C::ReleaseVersions { .. }
             | C::NoteAlarm(_)
             | C::EndTelling { .. }
             | C::Leave { .. }

@@ -420,4 +420,16 @@ pub enum CatalogCommand {
         /// Whether it is on hold from now on.
         is_on: bool,
     },
+    /// Notes that no timer needs these versions of a subscription any more. Its configuration and
+    /// its `ETag` stay.
+    ReleaseVersions {
+        /// The topic it belongs to.
+        topic: Name,
+        /// The subscription.
+        name: Name,
+        /// The numbers of the versions.
+        numbers: Vec<u64>,
+        /// The subscription whose timers were read.
+        expect: Expect,
+    },
 }

@@ -6,7 +6,7 @@ use super::{Elsewhere, Replanned};
 use crate::base::encoding;
 use crate::base::id::{Revision, SubscriptionId};
 use crate::jobs::cursor::Obstacle;
-use crate::messaging::state::Write;
+use crate::messaging::state::{ImportPart, Write};
 
 /// Advances a subscription: delivers the next events and moves the cursor atomically. The
 /// proposal's payloads are the changed forms, in event order.
@@ -69,5 +69,21 @@ pub struct SetState {
     pub writes: Vec<Write>,
     /// Timers to set or cancel. Needs [`crate::Feature::Timers`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub timers: Vec<Write>,
+}
+
+/// Adds a part to an import of a plugin's state. The last part replaces the state and the timers
+/// with those of all parts. Needs [`crate::Feature::StagedImports`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageState {
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// The place of this part.
+    pub part: ImportPart,
+    /// Whether a state that is not empty may be replaced.
+    pub clears: bool,
+    /// The values.
+    pub writes: Vec<Write>,
+    /// The timers.
     pub timers: Vec<Write>,
 }

@@ -4,8 +4,8 @@ use super::Confirm;
 use super::{
     Advance, Close, Command, Conclude, Deliver, Delivered, Discard, Import, Migrate, Publish,
     Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected, RedriveStep,
-    Replay, Rewind, Send, SetState, Settle, StartRedo, StartRedrive, StopRedo, StopRedrive,
-    TakeOver,
+    Replay, Rewind, Send, SetState, Settle, StageState, StartRedo, StartRedrive, StopRedo,
+    StopRedrive, TakeOver,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
@@ -71,6 +71,7 @@ paired! {
     Advance => Cursor(Cursor),
     Replay => Cursor(Cursor),
     SetState => Cursor(Cursor),
+    StageState => Cursor(Cursor),
     Migrate => Cursor(Cursor),
     StartRedo => Redo(Box<RedoTask>),
     StopRedo => Redo(Box<RedoTask>),

@@ -4,9 +4,10 @@ use std::slice;
 
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::Cursor;
-use millrace_model::log::command::SetState;
-use millrace_model::messaging::state::{Entry, Size, StateSelection, Write};
+use millrace_model::log::command::{SetState, StageState};
+use millrace_model::messaging::state::{Entry, ImportPart, Size, StateSelection, Write};
 use millrace_model::messaging::timer::{self, Timer, TimerPage, TimerSelection};
+use millrace_model::rollout::version::Versions;
 use millrace_model::{Feature, Query, Timestamp, limit};
 
 use crate::auth::access::{Action, Resource};
@@ -24,6 +25,8 @@ const PAGE_BYTES: usize = 3 * 1024 * 1024;
 pub struct StatePage {
     /// Keys with their values, in order.
     pub entries: Vec<Entry>,
+    /// For each timer among them, the digests of the versions that have set it.
+    pub set_by: Vec<Vec<String>>,
     /// Where to go on, if there may be more.
     pub next: Option<String>,
     /// How much there is in all.
@@ -43,12 +46,14 @@ pub struct StateChange {
     pub clears: bool,
     /// The values, each with its index in the request.
     pub items: Vec<(usize, Write)>,
-    /// The timers to set, each with its index in the request.
-    pub timers: Vec<(usize, Timer)>,
+    /// The timers to set, each with its index in the request and its [`StatePage::set_by`].
+    pub timers: Vec<(usize, Timer, Vec<String>)>,
     /// The keys of the timers to cancel first.
     pub cancelled: Vec<String>,
     /// Whether the change is only checked.
     pub is_dry: bool,
+    /// Set if the change is a part of an import.
+    pub import: Option<ImportPart>,
 }
 
 /// The state after a change, or the present one after a dry run.
@@ -64,10 +69,18 @@ impl StateChange {
     fn check(&self, now: Timestamp) -> Result<(), ServiceError> {
         let most = limit::PAGE_ITEMS_MAX.into();
         ServiceError::check_range("/cancel_timers", self.cancelled.len() as u64, 0, most)?;
+        if self.import.is_some() && (self.is_dry || !self.cancelled.is_empty()) {
+            let detail = "a part of an import has no dry run, and cancels no timers";
+            return Err(ServiceError::problem(
+                "/import",
+                "conflicting_settings",
+                detail,
+            ));
+        }
         let count = self.items.len() + self.timers.len();
         ServiceError::check_range("/items", count as u64, 0, most)?;
         let latest = now.plus_ms(limit::DURATION_SECONDS_MAX * 1_000);
-        if let Some((at, _)) = self.timers.iter().find(|(_, it)| it.id.due > latest) {
+        if let Some((at, ..)) = self.timers.iter().find(|it| it.1.id.due > latest) {
             let place = format!("/items/{at}/due_at");
             let detail = "a timer must be due within 100 years";
             return Err(ServiceError::problem(&place, "out_of_range", detail));
@@ -81,6 +94,25 @@ impl StateChange {
         }
         Ok(())
     }
+}
+
+/// The writes of imported timers, with their setters.
+fn numbered(
+    versions: &Versions,
+    timers: Vec<(usize, Timer, Vec<String>)>,
+) -> Result<Vec<Write>, ServiceError> {
+    let writes = timers.into_iter().map(|(at, timer, set_by)| {
+        let (place, most) = (format!("/items/{at}/set_by"), limit::OTHER_VERSIONS_KEPT_MAX + limit::DEPLOYMENTS_KEPT_MAX);
+        ServiceError::check_range(&place, set_by.len() as u64, 0, most as u64)?;
+        let Some(setters) = versions.imported_setters(&set_by) else {
+            let detail = "the timer is from a version that differs from this one in several parts, \
+                          so its window could skip a redaction: deploy that version first, or import \
+                          with `--adopt-timers`";
+            return Err(ServiceError::problem(&place, "conflicting_settings", detail));
+        };
+        Ok(timer.set_by(&setters).into_write())
+    });
+    writes.collect()
 }
 
 impl Jobs<'_> {
@@ -170,7 +202,16 @@ impl Jobs<'_> {
         let bytes = bytes.sum();
         let is_cut = entries.len() >= most || bytes >= PAGE_BYTES;
         let last = entries.last().filter(|_| is_cut);
+        let timers = entries.iter().filter(|_| are_timers);
+        let set_by = timers.map(|entry| {
+            let event = Timer::from_entry(entry.clone()).event(&route.topic.name, &found.name);
+            let setters = found.versions.setters(&event).into_iter();
+            setters
+                .filter_map(|it| found.versions.get(it)?.digest())
+                .collect()
+        });
         Ok(StatePage {
+            set_by: set_by.collect(),
             next: last.map(|(key, _)| key.clone()),
             size: cursor.state,
             timers: self
@@ -210,7 +251,7 @@ impl Jobs<'_> {
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
         super::check_run(found)?;
         check_not_migrating(&found.settings.config)?;
-        let set = change.timers.into_iter().map(|(_, it)| it.into_write());
+        let set = numbered(&found.versions, change.timers)?;
         let timers = Vec::from_iter(cancelled.chain(set));
         let config = &found.settings.config;
         // A timer delivers without an event, and makes its message of the state.
@@ -223,6 +264,9 @@ impl Jobs<'_> {
         }
         if !timers.is_empty() {
             check_feature(&catalog, Feature::Timers, "a timer")?;
+        }
+        if change.import.is_some() {
+            check_feature(&catalog, Feature::StagedImports, "a staged import")?;
         }
         if change.is_dry {
             let read = self.messaging().cursor_of(route.topic.group, found.id);
@@ -238,12 +282,32 @@ impl Jobs<'_> {
             writes: change.items.into_iter().map(|(_, write)| write).collect(),
             timers,
         };
-        let changed = self.change(self.context.topic_target(&route.topic, None), set);
-        let cursor: Cursor = changed.await?.first()?;
+        let cursor = self.commit_state(route, set, change.import).await?;
         Ok(StateChanged {
             size: cursor.state,
             uses_timers: false,
         })
+    }
+
+    /// Commits a change, or stages it as a part of an import.
+    async fn commit_state(
+        self,
+        route: &TopicRoute,
+        set: SetState,
+        import: Option<ImportPart>,
+    ) -> Result<Cursor, ServiceError> {
+        let target = self.context.topic_target(&route.topic, None);
+        let Some(part) = import else {
+            return self.change(target, set).await?.first();
+        };
+        let stage = StageState {
+            subscription: set.subscription,
+            part,
+            clears: set.clears,
+            writes: set.writes,
+            timers: set.timers,
+        };
+        self.change(target, stage).await?.first()
     }
 
     /// Whether the plugin uses timers, or an earlier version has set any since the last reset.

@@ -11,14 +11,7 @@ use millrace_model::{depth, limit};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-/// Sequences, and changes of events, that are told of each group.
-const EXAMPLES_MAX: usize = 10;
-
-/// Groups that are told of each kind.
-const GROUPS_MAX: usize = 100;
-
-/// Most bytes of the names in all groups of one kind: a plugin may name hundreds of destinations.
-const NAMES_BYTES_MAX: usize = 64 << 10;
+use super::paths::{self, EXAMPLES_MAX, Example, GROUPS_MAX, NAMES_BYTES_MAX, Sent};
 
 /// Most bytes of the changes of one event.
 const CHANGES_BYTES_MAX: usize = 4 << 10;
@@ -30,14 +23,6 @@ enum Fate<'p> {
     Failed(&'p str, String),
     /// It went out, by destination.
     Sent(Vec<Sent<'p>>),
-}
-
-/// An event at one destination.
-#[derive(Debug, PartialEq)]
-struct Sent<'p> {
-    to: &'p str,
-    event: &'p Bytes,
-    delay_ms: Option<u64>,
 }
 
 /// What each version took for an event.
@@ -87,16 +72,23 @@ impl Spreads {
 }
 
 /// Adds what both versions made of an event to the report.
-pub(super) fn add(report: &mut BacktestReport, event: (u64, &Bytes), compared: &Compared) {
+pub(super) fn add(
+    report: &mut BacktestReport,
+    (sequence, stored): (u64, &Bytes),
+    compared: &Compared,
+) {
     report.events += 1;
     if !compared.is_taken {
         report.filtered += 1;
         return;
     }
+    report.excluded += u64::from(compared.is_excluded);
+    report.included += u64::from(compared.is_included);
     report.fuel.from += compared.fuel.from;
     report.fuel.to += compared.fuel.to;
     let plans = compared.plans.as_deref();
-    match plans.is_some_and(|plans| differ(report, event, plans)) {
+    let timer = compared.timer_key.as_deref();
+    match plans.is_some_and(|plans| differ(report, (Example { sequence, timer }, stored), plans)) {
         true => report.changed += 1,
         false => report.same += 1,
     }
@@ -105,21 +97,22 @@ pub(super) fn add(report: &mut BacktestReport, event: (u64, &Bytes), compared: &
 /// Adds how the plans of two versions with different outputs differ; `false` if both fail.
 fn differ(
     report: &mut BacktestReport,
-    (sequence, stored): (u64, &Bytes),
+    (event, stored): (Example<'_>, &Bytes),
     [present, candidate]: &[Plan; 2],
 ) -> bool {
     match (fate(present, stored), fate(candidate, stored)) {
         (Fate::Failed(..), Fate::Failed(..)) => false,
         (_, Fate::Failed(code, detail)) => {
-            fails(&mut report.newly_failing, sequence, code, detail);
+            fails(&mut report.newly_failing, event, code, detail);
             true
         }
         (Fate::Failed(code, detail), _) => {
-            fails(&mut report.newly_passing, sequence, code, detail);
+            fails(&mut report.newly_passing, event, code, detail);
             true
         }
         (Fate::Sent(from), Fate::Sent(to)) => {
-            sent(report, sequence, &from, &to);
+            paths::add(&mut report.edited, event, &from, &to);
+            sent(report, event, &from, &to);
             true
         }
     }
@@ -157,18 +150,18 @@ fn fate<'p>(plan: &'p Plan, stored: &'p Bytes) -> Fate<'p> {
 }
 
 /// Adds an event whose outputs differ.
-fn sent(report: &mut BacktestReport, sequence: u64, from: &[Sent<'_>], to: &[Sent<'_>]) {
+fn sent(report: &mut BacktestReport, event: Example<'_>, from: &[Sent<'_>], to: &[Sent<'_>]) {
     if !from
         .iter()
         .map(|one| one.to)
         .eq(to.iter().map(|one| one.to))
     {
-        return reroutes(&mut report.rerouted, sequence, &names(from), &names(to));
+        return reroutes(&mut report.rerouted, event, &names(from), &names(to));
     }
     let edited = &mut report.edited;
     edited.count += 1;
     if edited.examples.len() < EXAMPLES_MAX {
-        let changes = changes(from, to);
+        let (sequence, changes) = (event.sequence, changes(from, to));
         edited.examples.push(Edit { sequence, changes });
     }
 }
@@ -207,7 +200,7 @@ fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
     fitting.collect()
 }
 
-fn reroutes(all: &mut Reroutes, sequence: u64, from: &[String], to: &[String]) {
+fn reroutes(all: &mut Reroutes, event: Example<'_>, from: &[String], to: &[String]) {
     all.count += 1;
     let routes = &mut all.routes;
     let known = routes
@@ -227,10 +220,10 @@ fn reroutes(all: &mut Reroutes, sequence: u64, from: &[String], to: &[String]) {
         });
     }
     let group = &mut routes[at];
-    count(sequence, &mut group.count, &mut group.examples);
+    event.count(&mut group.count, &mut group.examples, &mut group.timers);
 }
 
-fn fails(all: &mut Failures, sequence: u64, code: &str, detail: String) {
+fn fails(all: &mut Failures, event: Example<'_>, code: &str, detail: String) {
     all.count += 1;
     let reasons = &mut all.reasons;
     let known = reasons.iter().position(|one| one.code == code);
@@ -246,14 +239,7 @@ fn fails(all: &mut Failures, sequence: u64, code: &str, detail: String) {
         });
     }
     let group = &mut reasons[at];
-    count(sequence, &mut group.count, &mut group.examples);
-}
-
-fn count(sequence: u64, count: &mut u64, examples: &mut Vec<u64>) {
-    *count += 1;
-    if examples.len() < EXAMPLES_MAX {
-        examples.push(sequence);
-    }
+    event.count(&mut group.count, &mut group.examples, &mut group.timers);
 }
 
 #[cfg(test)]
@@ -379,6 +365,28 @@ mod tests {
         assert_eq!(json!(report.edited.examples[0].changes), json!([change]));
         assert_eq!(report.newly_failing.reasons[0].examples, [5]);
         assert_eq!(report.newly_passing.reasons[0].examples, [6]);
+    }
+
+    #[test]
+    fn edits_are_grouped_by_path_also_for_rerouted_events() {
+        let before = r#"{"data":{"card":"4","7":1,"items":[{"p":1},{"p":2}]}}"#;
+        let after = r#"{"data":{"7":2,"items":[{"p":3},{"p":4}],"a/b":0}}"#;
+        let old = || plan(&[("eu", Some(before))]);
+        let report = compared(&[
+            (old(), plan(&[("eu", Some(after))])),
+            (old(), plan(&[("us", Some(after))])),
+            (old(), plan(&[("us", Some(before))])),
+            (old(), plan(&[])),
+        ]);
+        let paths = report.edited.paths.iter();
+        let found = Vec::from_iter(paths.map(|it| format!("{} {} {}", it.op, it.path, it.count)));
+        let expected = [
+            "add /data/a~1b 2",
+            "remove /data/card 2",
+            "replace /data/7 2",
+            "replace /data/items/*/p 2",
+        ];
+        assert_eq!(found, expected);
     }
 
     #[test]

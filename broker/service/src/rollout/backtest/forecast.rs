@@ -136,7 +136,8 @@ impl Rollout<'_> {
         (kept, event): (&KeptEvent, &Event),
         compared: &Compared,
     ) -> Result<(), ServiceError> {
-        if compared.is_taken || !forecast.records.contains_key(&kept.sequence) {
+        let has_run = compared.is_taken && !compared.is_excluded;
+        if has_run || !forecast.records.contains_key(&kept.sequence) {
             forecast.add(kept.sequence, event, compared.outputs.as_deref());
             return Ok(());
         }

@@ -10,7 +10,8 @@ use millrace_model::config::pipeline::NO_PLUGIN;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::log::query::{EventsWanted, KeptEvent};
 use millrace_model::rollout::backtest::{
-    Backtest, BacktestReport, BacktestTask, BacktestTimers, BacktestsWanted, LocalBacktests as _,
+    Backtest, BacktestReport, BacktestState, BacktestTask, BacktestTimers, BacktestsWanted,
+    LocalBacktests as _,
 };
 use millrace_model::rollout::score::Both;
 use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
@@ -67,6 +68,8 @@ struct Found {
     until: Option<Timestamp>,
     /// Whether they have.
     has_fired_all: bool,
+    /// The states at that time, while the timers that were not due fire too.
+    at_end: Option<BacktestState>,
 }
 
 impl Found {
@@ -78,6 +81,23 @@ impl Found {
     fn is_done(&self) -> bool {
         let has_timers = self.timers().pending != Both::default() && !self.has_fired_all;
         self.next > self.report.to_sequence && !has_timers
+    }
+
+    /// Goes on with the timers that are not due, or ends that phase. The report shows the states
+    /// from before it.
+    fn fire_pending(&mut self) {
+        let now = self.timers();
+        if let Some(mut state) = self.at_end.take() {
+            state.timers = state.timers.map(|then| BacktestTimers {
+                pending: then.pending,
+                fired_pending: true,
+                ..now
+            });
+            (self.report.state, self.has_fired_all) = (Some(state), true);
+        } else if now.pending != Both::default() {
+            self.at_end.clone_from(&self.report.state);
+            (self.until, self.has_fired_all) = (Some(Timestamp::MAX), false);
+        }
     }
 
     /// Adds the results for timers among `compared`, and returns those for events. The first event
@@ -92,6 +112,7 @@ impl Found {
         compared.retain(|compared| {
             let Some(fired) = compared.fired else {
                 next += 1;
+                timers.stored += u64::from(compared.is_stored);
                 return true;
             };
             timers.compared += 1;
@@ -272,6 +293,9 @@ impl Rollout<'_> {
         let compared = self.rehearse(run, &[], Arc::new([]), found.until).await?;
         found.has_fired_all = compared.is_empty();
         found.add_timers(states, found.next, compared);
+        if run.wanted.fire_pending && found.is_done() {
+            found.fire_pending();
+        }
         found.report.costs = found.spent.costs();
         Ok(found)
     }

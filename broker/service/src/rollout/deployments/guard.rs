@@ -1,4 +1,4 @@
-//! Promotes or rolls back deployments automatically, according to their guards.
+//! Raises, promotes or rolls back deployments automatically, according to their guards.
 //!
 //! This runs on the leader of the catalog, using the scores that all nodes have counted since they
 //! started. The command names the version of the subscription or topic, so a deployment ends only
@@ -24,7 +24,7 @@ const JUDGE_EVERY: Duration = Duration::from_secs(1);
 /// What is to become of a deployment, and why.
 #[derive(Debug, PartialEq)]
 pub(crate) enum GuardDecision {
-    /// The version takes over.
+    /// The version takes its next step, or takes over.
     Promote(String),
     /// The version is rolled back.
     RollBack(String),
@@ -75,7 +75,6 @@ impl Rollout<'_> {
             GuardDecision::Promote(reason) => (open.canary(), reason),
             GuardDecision::RollBack(reason) => (None, reason),
         };
-        let stages = promoted.map_or(open.stages(), Canary::stages);
         let cause = Cause {
             reason: Some(reason.clone()),
             score,
@@ -83,17 +82,29 @@ impl Rollout<'_> {
                 Some(canary) if canary.migrates => OldState::Migrate,
                 _ => OldState::Keep,
             },
-            deploys_destinations: false,
+            ..Cause::default()
         };
-        let next = open.with(
-            (stages.into(), promoted.and_then(|it| it.to.as_ref())),
-            None,
-        );
+        let raised = promoted.and_then(|it| {
+            Some(Canary {
+                share_percent: it.next_step()?,
+                ..it.clone()
+            })
+        });
+        let share = raised.as_ref().map(|it| it.share_percent);
+        let next = match open
+            .tried()
+            .filter(|_| promoted.is_some() && raised.is_none())
+        {
+            Some(tried) => open.with(tried, None),
+            None => open.with(open.routing(), raised),
+        };
         self.catalog()
             .store_deployable(Principal::BROKER, &next, cause)
             .await?;
         let (topic, subscription) = log_names(open.target());
-        if promoted.is_some() {
+        if let Some(share) = share {
+            tracing::info!(%topic, %subscription, reason, share, "a canary took its next step");
+        } else if promoted.is_some() {
             tracing::info!(%topic, %subscription, reason, "a deployment was promoted");
         } else {
             tracing::warn!(%topic, %subscription, reason, "a deployment was rolled back");

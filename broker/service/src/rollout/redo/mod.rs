@@ -4,26 +4,31 @@ mod compare;
 mod remote;
 mod run;
 
+use std::sync::Arc;
+
 use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{StartRedo, StopRedo};
 use millrace_model::log::query::EventsWanted;
 use millrace_model::messaging::timer::TimerSelection;
-use millrace_model::rollout::deployment::{Candidate, Candidates};
-use millrace_model::rollout::redo::{Corrected, RedoMode, RedoTask};
-use millrace_model::{
-    Catalog, Feature, Name, Pipeline, Proposal, Query, Refusal, SubscriptionId, Timestamp,
-};
+use millrace_model::rollout::deployment::{Candidate, Candidates, Wanted};
+use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask, RedoVersion};
+use millrace_model::{Catalog, Feature, Name, Proposal, Query, Refusal, SubscriptionId, Timestamp};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
-use crate::catalog::phase::{Phase, destinations_of};
+use crate::catalog::deployable::Deployable;
+use crate::catalog::phase::{Phase, routing_of};
 use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::{has_timers, is_stateful};
+use crate::rollout::backtest::{check_exist, with_routing};
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError};
+
+pub use run::consumed::ConsumedEvent;
 
 /// What is asked of a redo.
 #[derive(Clone, Debug)]
@@ -32,6 +37,12 @@ pub struct RedoOrder {
     pub from: Start,
     /// The last event; that of the topic when `None`.
     pub to: Option<u64>,
+    /// Instead of `to`, the time at which the last event was accepted at the latest.
+    pub to_time: Option<Timestamp>,
+    /// Instead of `with`, the number of a kept version.
+    pub version: Option<u64>,
+    /// Whether an event stays unchanged if a consumer has had one of its wrong messages.
+    pub is_waiting_only: bool,
     /// The plugin that is to decide; that of the subscription when `None`.
     pub with: Option<Candidate>,
     /// Instead of `with`, a pipeline; empty for no plugin.
@@ -46,9 +57,40 @@ pub struct RedoOrder {
 
 impl RedoOrder {
     /// The version that is to decide, unless it is that of the subscription.
-    fn candidates(&self) -> Option<Candidates<'_>> {
-        let candidates = Candidates::of(self.with.as_ref(), self.plugins.as_deref());
-        (self.with.is_some() || self.plugins.is_some()).then_some(candidates)
+    fn wanted(&self) -> Option<Wanted<'_>> {
+        let wanted = Wanted {
+            number: self.version,
+            ..Wanted::of(Candidates::of(self.with.as_ref(), self.plugins.as_deref()))
+        };
+        (wanted.names_stages() || wanted.number.is_some()).then_some(wanted)
+    }
+
+    /// The mode of a redo that runs `routing`, as the format of the cluster can store it.
+    fn mode(
+        &self,
+        catalog: &Catalog,
+        found: &Subscription,
+        routing: &Routing,
+    ) -> Result<RedoMode, ServiceError> {
+        if self.has_new_ids {
+            check_feature(catalog, Feature::RedoIds, "a redo with new ids")?;
+        }
+        if self.is_waiting_only {
+            check_feature(catalog, Feature::SelectiveRedos, "`waiting_only`")?;
+        }
+        if !catalog.has(Feature::SelectiveRedos) {
+            return Ok(RedoMode::new(self.is_dry, self.has_new_ids));
+        }
+        let matching = catalog.versions_of(found).number_of(routing);
+        let version = self.version.map(RedoVersion::Named);
+        Ok(RedoMode::Selective(RedoOptions {
+            is_dry: self.is_dry,
+            has_new_ids: self.has_new_ids,
+            is_waiting_only: self.is_waiting_only,
+            version: version
+                .or(matching.map(RedoVersion::Matching))
+                .unwrap_or_default(),
+        }))
     }
 }
 
@@ -65,7 +107,11 @@ impl RedoStatus {
     /// Whether a queue gets messages that can have the ids of wrong ones that were consumed.
     #[must_use]
     pub fn may_reuse_ids(&self) -> bool {
-        let mut queues = self.queues.iter();
+        let (mut queues, found) = (self.queues.iter(), &self.task.found);
+        // What it leaves out gets no correction.
+        if self.task.mode.options().is_waiting_only && found.consumed.events > 0 {
+            return false;
+        }
         !self.task.mode.has_new_ids() && queues.any(|(_, it)| it.consumed > 0 && it.sent > 0)
     }
 }
@@ -92,21 +138,18 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let with = order.candidates();
+        let with = order.wanted();
         if let Some(with) = &with {
             // What it says is delivered, as after a deployment.
             self.auth()
                 .authorize(principal, Action::Put, resource)
                 .await?;
-            self.catalog().authorize_candidates(principal, with).await?;
+            self.catalog().authorize_wanted(principal, with).await?;
         }
         ServiceError::check(order.from.problem("/from").into_iter().collect())?;
         self.context.fresh_for_topic(topic).await?;
         let catalog = self.context.fresh_with_shipped().await?;
         let (route, found) = lookup::subscription(&catalog, topic, name)?;
-        if order.has_new_ids {
-            check_feature(&catalog, Feature::RedoIds, "a redo with new ids")?;
-        }
         if with.is_some() {
             self.auth()
                 .authorize_destinations(principal, topic, &found.settings.config)
@@ -117,9 +160,10 @@ impl Rollout<'_> {
                 .check_redo_effects(principal, &catalog, found)?;
             self.messaging().check_storage()?;
         }
-        let pipeline = self.redo_pipeline(principal, &catalog, (route, found), &order);
-        let mut pipeline = pipeline.await.map_err(|error| error.at_plugin("/with"))?;
-        let (from, to) = self.redo_range(route, order.from, order.to).await?;
+        let routing = self.redo_version(principal, &catalog, (route, found), &order);
+        let routing = routing.await.map_err(|error| error.at_plugin("/with"))?;
+        let (mode, mut pipeline) = (order.mode(&catalog, found, &routing)?, routing.stages);
+        let (from, to) = self.redo_range(route, &order).await?;
         self.check_no_timers(&catalog, (route, found), from).await?;
         self.auth().store_shipped(principal, &pipeline).await?;
         for stage in pipeline.iter_mut() {
@@ -132,7 +176,7 @@ impl Rollout<'_> {
             subscription: found.id,
             topic: route.topic.id,
             pipeline,
-            mode: RedoMode::new(order.is_dry, order.has_new_ids),
+            mode,
             from,
             to,
         };
@@ -242,18 +286,12 @@ impl Rollout<'_> {
         Err(ServiceError::problem("/from", "wrong_world", detail))
     }
 
-    /// The version that decides in a redo. One that was not asked for is that of the subscription.
-    async fn redo_pipeline(
-        self,
-        principal: Principal,
-        catalog: &Catalog,
-        (route, found): (&TopicRoute, &Subscription),
-        order: &RedoOrder,
-    ) -> Result<Pipeline, ServiceError> {
+    /// The version with the plugins of a request, or else with those of the subscription.
+    fn redo_plugins(found: &Subscription, order: &RedoOrder) -> Result<Proposed, ServiceError> {
         let config = &found.settings.config;
         let phase = Phase::of(config.canary.as_ref());
         phase.check_distinct(config.stages())?;
-        let mut version = match order.candidates() {
+        let mut version = match order.wanted().map(|it| it.stages) {
             Some(with) => Proposed::new(&with, phase.inherited_by_sole(config.stages(), &with)?)?,
             None if found.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
@@ -261,7 +299,47 @@ impl Rollout<'_> {
             }
             None => Proposed::of_stages(phase.sole(config.stages())?),
         };
-        version.to = Some(destinations_of(config, &version.pipeline).clone());
+        let routing = routing_of(config, &version.pipeline);
+        (version.filter, version.to) = (routing.filter, routing.to);
+        Ok(version)
+    }
+
+    /// A kept version, whose plugins and destinations the caller may use.
+    async fn redo_numbered(
+        self,
+        principal: Principal,
+        catalog: &Catalog,
+        (route, found): (&TopicRoute, &Arc<Subscription>),
+        number: u64,
+    ) -> Result<Proposed, ServiceError> {
+        let routing = Deployable::new(&route.topic, Some(found)).version(catalog, number)?;
+        let config = &with_routing(found, routing.clone()).settings.config;
+        let api = self.catalog();
+        api.authorize_stages(principal, &routing.stages).await?;
+        self.auth()
+            .authorize_destinations(principal, route.topic.name.as_str(), config)
+            .await?;
+        check_exist(catalog, &config.to)?;
+        Ok(Proposed::of_routing(routing))
+    }
+
+    /// The version that decides in a redo, checked.
+    async fn redo_version(
+        self,
+        principal: Principal,
+        catalog: &Catalog,
+        (route, found): (&TopicRoute, &Arc<Subscription>),
+        order: &RedoOrder,
+    ) -> Result<Routing, ServiceError> {
+        let config = &found.settings.config;
+        let phase = Phase::of(config.canary.as_ref());
+        let version = match order.version {
+            Some(number) => {
+                self.redo_numbered(principal, catalog, (route, found), number)
+                    .await?
+            }
+            None => Self::redo_plugins(found, order)?,
+        };
         check_version_format(catalog, &version.pipeline)?;
         self.catalog()
             .check_stages(catalog, &version, Some(&config.to))
@@ -286,27 +364,50 @@ impl Rollout<'_> {
         self.catalog()
             .check_purity_of_stages(principal, topic, Some(&config.to), &version)
             .await?;
-        Ok(version.pipeline)
+        Ok(version.routing())
     }
 
     /// The first and the last event of a redo. All of them must be there when it begins.
     async fn redo_range(
         self,
         route: &TopicRoute,
-        from: Start,
-        to: Option<u64>,
+        order: &RedoOrder,
     ) -> Result<(u64, u64), ServiceError> {
         let (first, last) = self.messaging().retained_range(&route.topic).await?;
-        let (from, _) = self.messaging().beginning(route, from).await?;
+        let (from, _) = self.messaging().beginning(route, order.from).await?;
         if !(first..=last).contains(&from) {
             let name = &route.topic.name;
             let detail = match first <= last {
+                true if order.from.time.is_some() => {
+                    format!("topic {name} has accepted no event since that time")
+                }
                 true => format!("topic {name} retains events {first} to {last}"),
                 false => format!("topic {name} retains no events"),
             };
             return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }
-        let to = to.unwrap_or(last);
+        let wrong = |code, detail| Err(ServiceError::problem("/to_time", code, detail));
+        let to = match (order.to, order.to_time) {
+            (to, None) => to.unwrap_or(last),
+            (Some(_), Some(_)) => {
+                return wrong("invalid_value", "specify either `to` or `to_time`");
+            }
+            (None, Some(time)) => {
+                let after = Start {
+                    sequence: None,
+                    time: Some(time.plus_ms(1)),
+                };
+                match self.messaging().beginning(route, after).await?.0 {
+                    next if next > from => (next - 1).min(last),
+                    _ => {
+                        return wrong(
+                            "out_of_range",
+                            "the first event was accepted after this time",
+                        );
+                    }
+                }
+            }
+        };
         ServiceError::check_range("/to", to, from, last)?;
         Ok((from, to))
     }

@@ -4,6 +4,7 @@
 //! the differences together with the redo's new position. The group rejects a step that was planned
 //! for another position, so a new leader resumes there and overlapping leaders cause no duplicates.
 
+pub(super) mod consumed;
 mod schedule;
 mod withdrawn;
 
@@ -25,13 +26,12 @@ use millrace_model::{
 };
 use tokio::time::Instant;
 
-use self::withdrawn::{missing_plugin, overtaken};
+use self::withdrawn::{missing_plugin, overtaken, redoing};
 use super::compare::compare;
 use super::remote::Recalled;
 use crate::limits::memory::{answer_bytes, cut};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{Slice, delay_until, readable, replanned, stays};
-use crate::rollout::backtest::with_pipeline;
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
 use crate::{Holder, Rollout, ServiceError};
 
@@ -95,14 +95,19 @@ impl Rollout<'_> {
             // It was deleted, and its group will hear of that.
             return Ok(false);
         };
-        if let Some(failure) = missing_plugin(&catalog, task).or_else(|| overtaken(present, task)) {
-            self.fail_redo(group, (id, task), failure).await?;
-            return Ok(false);
-        }
+        let failure = missing_plugin(&catalog, task).or_else(|| overtaken(present, task));
+        let redoing = || redoing(&catalog, (route, present), task).map_err(|it| obstacle(&it));
+        let subscription = match failure.map_or_else(redoing, Err) {
+            Ok(subscription) => subscription,
+            Err(failure) => {
+                self.fail_redo(group, (id, task), failure).await?;
+                return Ok(false);
+            }
+        };
         let here = Here {
             catalog: &catalog,
             route,
-            subscription: &redoing(present, task),
+            subscription: &subscription,
             task,
             recalled,
         };
@@ -441,15 +446,4 @@ fn obstacle(denied: &ServiceError) -> Obstacle {
         detail: denied.to_string(),
         plugin: None,
     }
-}
-
-/// The subscription with the plugin of a redo. What its filter took is settled, so it has none.
-fn redoing(present: &Subscription, task: &RedoTask) -> Arc<Subscription> {
-    let mut one = with_pipeline(present, task.pipeline.clone());
-    let changed = Arc::make_mut(&mut one);
-    // No version of the catalog: what nodes have made ready for that runs the present plugin.
-    changed.settings.version = Revision(0);
-    let config = &mut changed.settings.config;
-    (config.filter, config.unmatched, config.fuel_per_second) = (None, false, None);
-    one
 }

@@ -240,6 +240,14 @@ impl Verdict {
         Self::of(Ok(Decision::Outputs(Vec::new())))
     }
 
+    /// The verdict of a version whose filter does not take the event.
+    pub(crate) fn filtered() -> Self {
+        Self {
+            is_filtered: true,
+            ..Self::of(Ok(Decision::Keep(false)))
+        }
+    }
+
     /// The verdict for an event that the plugin has not handled yet.
     pub(crate) fn over_budget() -> Self {
         Self::of(Ok(Decision::NoRoom))

@@ -13,12 +13,15 @@ use millrace_model::{Event, Timestamp};
 use super::{Versions, costs, outputs};
 use crate::call::binding::{StateAt, Verdict};
 use crate::plan::planner::Planner;
+use crate::runtime::instance::Decision;
 
 /// The next timer, as each version has it.
 pub(super) struct Due {
     timers: [Timer; 2],
     /// Whether it fires in each version. If not, `timers` has a copy of the other one.
     fires: [bool; 2],
+    /// Whether the timers that it sets are dropped, so that a backtest ends.
+    pub(super) is_last: bool,
 }
 
 /// The next timer of either version, if it is due by `until`.
@@ -27,6 +30,7 @@ pub(super) fn due(scratch: &[Arc<dyn Memory>; 2], until: Option<Timestamp>) -> O
     let first = next.iter().flatten().min_by_key(|it| &it.id)?.clone();
     let next = next.map(|timer| timer.filter(|it| it.id == first.id));
     (first.id.due <= until?).then(|| Due {
+        is_last: false,
         fires: next.each_ref().map(Option::is_some),
         timers: next.map(|timer| timer.unwrap_or_else(|| first.clone())),
     })
@@ -35,7 +39,11 @@ pub(super) fn due(scratch: &[Arc<dyn Memory>; 2], until: Option<Timestamp>) -> O
 impl Versions<'_> {
     pub(super) async fn compare_timers(
         &mut self,
-        Due { timers, fires }: Due,
+        Due {
+            timers,
+            fires,
+            is_last,
+        }: Due,
         scratch: &[Arc<dyn Memory>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
@@ -49,10 +57,15 @@ impl Versions<'_> {
             verdicts[side] = self
                 .handle(side, (&events[side], state), &budget, written)
                 .await?;
+            if let Ok(Decision::Handled(_, writes)) = &verdicts[side].said {
+                let set = writes.timers.iter().filter(|_| is_last);
+                set.for_each(|it| scratch[side].remove_timer(&it.key));
+            }
         }
         let [from, to] = fires.map(u64::from);
         let mut compared = Compared {
             fired: Some(Both { from, to }),
+            timer_key: Some(id.key.clone()),
             ..costs(&verdicts[0], &verdicts[1])
         };
         let is_alike = match [0, 1].map(|side| self.resolved(side, &events[side], &verdicts[side]))

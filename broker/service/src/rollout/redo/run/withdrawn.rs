@@ -1,14 +1,44 @@
-//! Ends a redo whose version was withdrawn while it ran.
+//! The version of a running redo, and the ways in which it can be withdrawn.
 
-use millrace_model::Refusal;
-use millrace_model::catalog::{Catalog, Subscription};
+use std::sync::Arc;
+
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::rollout::deployment::{Deployment, State};
-use millrace_model::rollout::redo::RedoTask;
+use millrace_model::rollout::redo::{RedoTask, RedoVersion};
+use millrace_model::{Refusal, Revision};
 
 use super::obstacle;
 use crate::ServiceError;
-use crate::catalog::phase::destinations_of;
+use crate::catalog::deployable::Deployable;
+use crate::catalog::phase::routing_of;
+use crate::rollout::backtest::{check_exist, with_routing};
+
+/// The subscription with the version of a redo. What its filter took is settled, so it has none.
+///
+/// # Errors
+/// A numbered version, or one of its destinations, no longer exists.
+pub(super) fn redoing(
+    catalog: &Catalog,
+    (route, present): (&TopicRoute, &Arc<Subscription>),
+    task: &RedoTask,
+) -> Result<Arc<Subscription>, ServiceError> {
+    let mut routing = routing_of(&present.settings.config, &task.pipeline);
+    if let RedoVersion::Named(number) = task.mode.options().version {
+        routing = Deployable::new(&route.topic, Some(present)).version(catalog, number)?;
+        routing
+            .to
+            .iter()
+            .try_for_each(|to| check_exist(catalog, to))?;
+    }
+    let mut one = with_routing(present, routing);
+    let changed = Arc::make_mut(&mut one);
+    // No version of the catalog: what nodes have made ready for that runs the present plugin.
+    changed.settings.version = Revision(0);
+    let config = &mut changed.settings.config;
+    (config.filter, config.unmatched, config.fuel_per_second) = (None, false, None);
+    Ok(one)
+}
 
 /// Why a redo cannot go on whose plugin was deleted.
 pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
@@ -29,6 +59,7 @@ pub(super) fn overtaken(subscription: &Subscription, task: &RedoTask) -> Option<
             "deployment {number} of this version was rolled back: redo the events again to \
              restore their messages"
         ),
+        None if matches!(task.mode.options().version, RedoVersion::Named(_)) => return None,
         None => format!(
             "deployment {} changed the destinations: redo the events again with a version that \
              may send to them",
@@ -64,7 +95,7 @@ fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
 }
 
 /// The last deployment, if those since the redo began gave its version other destinations.
-fn redirected(subscription: &Subscription, task: &RedoTask) -> Option<u64> {
+pub(super) fn redirected(subscription: &Subscription, task: &RedoTask) -> Option<u64> {
     let (all, now) = (&subscription.deployments, &subscription.settings.config);
     let (earlier, later) = all.split_at(all.partition_point(|it| it.at <= task.started_at));
     let number = later.last()?.number;
@@ -80,6 +111,6 @@ fn redirected(subscription: &Subscription, task: &RedoTask) -> Option<u64> {
     if let Some(to) = moved.and_then(|it| it.previous_to.as_ref()) {
         then.to = to.clone();
     }
-    let [then, now] = [&then, now].map(|it| destinations_of(it, &task.pipeline));
+    let [then, now] = [&then, now].map(|it| routing_of(it, &task.pipeline).to);
     (then != now).then_some(number)
 }

@@ -1,0 +1,139 @@
+//! `…/versions` of a subscription or of a topic's admission.
+
+use millrace_gateway::http::call::Call;
+use millrace_gateway::http::rfc3339;
+use millrace_model::config::subscription::{Destinations, PluginBinding};
+use millrace_model::filter::FilterConfig;
+use millrace_model::rollout::deployment::{Deployment, State};
+use millrace_model::rollout::version::Version;
+use millrace_service::VersionList;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::target;
+use crate::api::reply::{Reply, ok};
+
+/// The versions that a subscription or admission keeps.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Versions)]
+pub(crate) struct VersionsView<'a> {
+    /// The versions, newest first.
+    items: Vec<VersionView<'a>>,
+    /// The pending timers; absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    timers: Option<TimersView>,
+}
+
+/// An immutable combination of filter, plugins and destinations.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Version)]
+struct VersionView<'a> {
+    /// Its number, counted from 1 for each subscription or admission.
+    number: u64,
+    state: VersionState,
+    /// The share of new events that it handles.
+    share_percent: u8,
+    /// The filter; absent if it takes all events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    filter: Option<&'a FilterConfig>,
+    /// The stages, in order.
+    plugins: &'a [PluginBinding],
+    /// The destinations; absent for an admission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    to: Option<&'a Destinations>,
+    /// When it was last deployed; absent if no deployment in the history did that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
+    deployed_at: Option<String>,
+    /// Pending and parked timers that it will fire.
+    timers: u64,
+}
+
+/// The role of a version.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum VersionState {
+    /// It remains if a trial fails.
+    InForce,
+    /// It is a shadow, a canary or a guarded switch, or it migrates the state.
+    OnTrial,
+    /// Its last deployment was rolled back.
+    RolledBack,
+    /// Another version has replaced it.
+    Replaced,
+}
+
+/// The pending timers of a subscription.
+#[derive(Serialize, ToSchema)]
+#[schema(as = VersionTimers)]
+struct TimersView {
+    /// Their number.
+    pending: u64,
+    /// Parked timers; counted only while several versions have timers.
+    parked: u64,
+    /// Those of both kinds that finish in an earlier version, or wait for a version with timers.
+    behind: u64,
+    /// Those that were set behind another filter or other earlier stages than the newest version
+    /// has. New events may no longer reach them.
+    other_input: u64,
+    /// Set if there were too many to count them all by version.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    partial: bool,
+}
+
+fn view<'a>(
+    list: &VersionList,
+    Version {
+        number, routing, ..
+    }: &'a Version,
+) -> VersionView<'a> {
+    let (versions, history) = (&list.versions, &list.history);
+    let last = history.iter().rposition(|it| it.version == Some(*number));
+    let share = versions.trial.map_or(0, |it| it.share_percent);
+    let (state, share_percent) = match versions.trial.filter(|it| it.version == *number) {
+        Some(_) if versions.in_force == *number => (VersionState::InForce, 100),
+        Some(_) => (VersionState::OnTrial, share),
+        None if versions.in_force == *number => (VersionState::InForce, 100 - share),
+        None if last.is_some_and(|at| Deployment::fate(history, at).0 == State::RolledBack) => {
+            (VersionState::RolledBack, 0)
+        }
+        None => (VersionState::Replaced, 0),
+    };
+    VersionView {
+        number: *number,
+        state,
+        share_percent,
+        filter: routing.filter.as_ref(),
+        plugins: &routing.stages,
+        to: routing.to.as_ref(),
+        deployed_at: last.map(|at| rfc3339::text(history[at].at)),
+        timers: list.timers.by_version.get(number).copied().unwrap_or(0),
+    }
+}
+
+/// Lists the kept versions, newest first.
+pub(crate) async fn list(call: Call) -> Reply {
+    let catalog = call.service().catalog();
+    let list = catalog.versions(call.principal, target::of(&call)).await?;
+    let timers = &list.timers;
+    Ok(ok(&VersionsView {
+        items: list
+            .versions
+            .kept
+            .iter()
+            .rev()
+            .map(|it| view(&list, it))
+            .collect(),
+        timers: (timers.pending + timers.parked > 0).then_some(TimersView {
+            pending: timers.pending,
+            parked: timers.parked,
+            behind: timers.behind,
+            other_input: timers.other_input,
+            partial: timers.is_partial,
+        }),
+    }))
+}

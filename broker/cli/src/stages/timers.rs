@@ -1,0 +1,47 @@
+//! Warns of pending timers that a change of version has left behind.
+
+use serde::Deserialize;
+
+use crate::choice::Subscription;
+use crate::client::Client;
+use crate::failure;
+use crate::output::count;
+use crate::response::decode;
+
+#[derive(Deserialize)]
+struct Timers {
+    behind: u64,
+    other_input: u64,
+    #[serde(default)]
+    partial: bool,
+}
+
+/// The change has succeeded by then, so an error only omits the warning.
+pub(crate) async fn warn(client: &mut Client, on: &Subscription) {
+    let versions = client
+        .get(on.endpoint("versions"))
+        .await
+        .unwrap_or_default();
+    let Ok(timers) = decode::<Timers>(&versions["timers"]) else {
+        return;
+    };
+    let some = |number, thing| {
+        let at_least = if timers.partial { "at least " } else { "" };
+        format!("{at_least}{}", count(number, thing))
+    };
+    if timers.other_input > 0 {
+        failure::warn(&format!(
+            "the filter or a stage before the timers has changed, with {}. If new events get other \
+             keys or are filtered out, those windows end without them, and `absent` reports them \
+             as missing.",
+            some(timers.other_input, "pending timer")
+        ));
+    }
+    if timers.behind > 0 {
+        failure::note(&format!(
+            "an earlier version keeps {}, and fires or redrives them with its own stages: see \
+             `millrace plugin versions {on}`",
+            some(timers.behind, "timer")
+        ));
+    }
+}

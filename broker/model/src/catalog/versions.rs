@@ -1,0 +1,70 @@
+//! The versions of subscriptions and admissions, whether they are stored or not.
+
+use std::borrow::Cow;
+
+use super::{Catalog, Subscription, Topic};
+use crate::config::pipeline::PluginBinding;
+use crate::config::routing::{DestinationRef, Destinations};
+use crate::rollout::version::Versions;
+
+impl Catalog {
+    /// Whether a plugin imports the interface `timers`.
+    #[must_use]
+    pub fn has_timers(&self, plugin: &PluginBinding) -> bool {
+        let version = self.plugin(&plugin.name, &plugin.version);
+        version.is_some_and(|it| it.description.has_timers())
+    }
+
+    /// The versions of a subscription. It stores none before format 5, or while its only version has
+    /// no plugin. Before format 5, the numbers follow from the history, and so can change.
+    #[must_use]
+    pub fn versions_of<'s>(&self, subscription: &'s Subscription) -> Cow<'s, Versions> {
+        if !subscription.versions.is_empty() {
+            return Cow::Borrowed(&subscription.versions);
+        }
+        Cow::Owned(self.with_versions(subscription).versions)
+    }
+
+    /// As [`Self::versions_of`], for a topic's admission.
+    #[must_use]
+    pub fn versions_of_topic<'t>(&self, topic: &'t Topic) -> Cow<'t, Versions> {
+        if !topic.versions.is_empty() {
+            return Cow::Borrowed(&topic.versions);
+        }
+        Cow::Owned(self.topic_with_versions(topic).versions)
+    }
+
+    /// A subscription that has stored no versions, with those of its history.
+    #[must_use]
+    pub fn with_versions(&self, subscription: &Subscription) -> Subscription {
+        let (mut own, config) = (subscription.clone(), &subscription.settings.config);
+        let present = (config.routing(), config.canary.as_ref());
+        own.versions = Versions::derive(&mut own.deployments, present, &|it| self.has_timers(it));
+        own
+    }
+
+    /// As [`Self::with_versions`], for a topic's admission.
+    #[must_use]
+    pub fn topic_with_versions(&self, topic: &Topic) -> Topic {
+        let (mut own, config) = (topic.clone(), &topic.settings.config);
+        let present = (config.routing(), config.admission_canary.as_ref());
+        own.deployments = topic.history().into_owned();
+        own.versions = Versions::derive(&mut own.deployments, present, &|_| false);
+        own
+    }
+}
+
+impl Subscription {
+    /// The plugins of all versions that can run, possibly with duplicates.
+    pub fn plugins_in_use(&self) -> impl Iterator<Item = &PluginBinding> {
+        let held = self.versions.held().flat_map(|it| it.routing.stages.iter());
+        self.settings.config.all_plugins().chain(held)
+    }
+
+    /// The destinations of all versions that can run, possibly with duplicates.
+    pub fn destinations_in_use(&self) -> impl Iterator<Item = DestinationRef<'_>> {
+        let held = self.versions.held().flat_map(|it| &it.routing.to);
+        let held = held.flat_map(Destinations::iter).map(|(_, to)| to);
+        self.settings.config.all_destinations().chain(held)
+    }
+}

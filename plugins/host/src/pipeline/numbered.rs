@@ -1,0 +1,146 @@
+//! [`Numbered`]: the state as one version sees it. Each timer that it sets gets its number.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use millrace_model::catalog::Subscription;
+use millrace_model::messaging::memory::{Memory, Moved, Scanned};
+use millrace_model::messaging::state::{Refusal, Value, Write, Writes};
+use millrace_model::messaging::timer::Timer;
+use millrace_model::{BoxFuture, Name, Timestamp};
+
+/// A subscription's state, for one run of a version with timers.
+#[derive(Debug)]
+pub(crate) struct Numbered {
+    memory: Arc<dyn Memory>,
+    topic: Name,
+    subscription: Arc<Subscription>,
+    number: u64,
+    /// The setters of the timer that fires. The timers that it sets may hold its data.
+    inherited: Vec<u64>,
+    touched: Mutex<Touched>,
+}
+
+/// The earlier setters of the timers that a run has changed.
+#[derive(Debug, Default)]
+struct Touched {
+    set: Vec<u64>,
+    cancelled: Vec<u64>,
+}
+
+fn merge(all: &mut Vec<u64>, more: &[u64]) {
+    all.extend(more);
+    all.sort_unstable();
+    all.dedup();
+}
+
+impl Numbered {
+    pub(crate) fn new(
+        memory: &Arc<dyn Memory>,
+        (topic, subscription): (&Name, &Arc<Subscription>),
+        number: u64,
+        inherited: &[u64],
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            memory: Arc::clone(memory),
+            topic: topic.clone(),
+            subscription: Arc::clone(subscription),
+            number,
+            inherited: inherited.to_vec(),
+            touched: Mutex::default(),
+        })
+    }
+
+    /// The state, for the plugin.
+    pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn Memory> {
+        Arc::<Self>::clone(self)
+    }
+
+    /// The versions that the run must fit. A timer that it has cancelled counts if it `has_outputs`,
+    /// which may be the content of that timer's window.
+    pub(crate) fn setters(&self, has_outputs: bool) -> Vec<u64> {
+        let (mut all, touched) = (self.inherited.clone(), self.touched());
+        merge(&mut all, &touched.set);
+        if has_outputs {
+            merge(&mut all, &touched.cancelled);
+        }
+        all
+    }
+
+    fn touched(&self) -> MutexGuard<'_, Touched> {
+        self.touched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn earlier_setters(&self, key: &str) -> Result<Vec<u64>, Moved> {
+        let versions = &self.subscription.versions;
+        if versions.timed == [self.number] {
+            return Ok(Vec::new());
+        }
+        let pending = self.memory.timer(key.to_owned()).await?;
+        let event = pending.map(|it| it.event(&self.topic, &self.subscription.name));
+        Ok(event.map_or_else(Vec::new, |it| versions.setters(&it)))
+    }
+
+    async fn change(&self, Write { key, value }: Write) -> Result<Result<(), Refusal>, Moved> {
+        let mut setters = self.earlier_setters(&key).await?;
+        let Some(value) = value else {
+            merge(&mut self.touched().cancelled, &setters);
+            return self.memory.write_timer(Write { key, value: None }).await;
+        };
+        merge(&mut self.touched().set, &setters);
+        setters.push(self.number);
+        merge(&mut setters, &self.inherited);
+        let timer = Timer::from_entry((key, value)).set_by(&setters);
+        self.memory.write_timer(timer.into_write()).await
+    }
+}
+
+impl Memory for Numbered {
+    fn save(&self) {
+        self.memory.save();
+    }
+
+    fn undo(&self) {
+        self.memory.undo();
+    }
+
+    fn begin(&self, at: Timestamp) {
+        self.memory.begin(at);
+    }
+
+    fn end(&self, holds: bool) -> Writes {
+        self.memory.end(holds)
+    }
+
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
+        self.memory.get(keys)
+    }
+
+    fn scan(
+        &self,
+        prefix: String,
+        after: Option<String>,
+        limit: u32,
+    ) -> BoxFuture<'_, Result<Scanned, Moved>> {
+        self.memory.scan(prefix, after, limit)
+    }
+
+    fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+        self.memory.write(write)
+    }
+
+    fn write_timer(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+        Box::pin(self.change(write))
+    }
+
+    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>> {
+        self.memory.timer(key)
+    }
+
+    fn next_timer(&self) -> Option<Timer> {
+        self.memory.next_timer()
+    }
+
+    fn remove_timer(&self, key: &str) {
+        self.memory.remove_timer(key);
+    }
+}
