@@ -7,3 +7,4 @@ pub(crate) mod guards;
 pub(crate) mod ignored_parts;
 pub(crate) mod redos;
 pub(crate) mod trials;
+pub(crate) mod versions;
