@@ -2,6 +2,8 @@
 //!
 //! `tests/run --long upgrade` builds each release, and runs these tests with it.
 
+mod windows;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -31,6 +33,8 @@ const GATE_DELAY: Duration = Duration::from_secs(5);
 fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     let _alone = alone();
     let mut upgrade = Upgrade::begin("upgrade from the release");
+    let client = |upgrade: &Upgrade| Client::retrying(&upgrade.trial.cluster.url(2));
+    let windows = has_format_3().then(|| windows::open(&client(&upgrade)));
     upgrade.restart(1, Version::New);
     // The old leader gets every kind of command from a new node, and then the other way round.
     upgrade.lead(2);
@@ -41,6 +45,9 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     upgrade.lead(3);
     upgrade.assert_gate_closed();
     upgrade.assert_named_as_old(3);
+    if windows.is_some() {
+        windows::fill(&client(&upgrade), 4..5);
+    }
 
     upgrade.restart(3, Version::New);
     let newest = upgrade.status(3)["nodes"][2]["format_version_max"].clone();
@@ -50,6 +57,9 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
         (1..=3).all(is_raised).then_some(())
     });
     upgrade.trial.goes_on(DELIVERIES);
+    if let Some(versions) = windows {
+        windows::close(&client(&upgrade), &versions);
+    }
     upgrade.assert_release_refused(2);
     upgrade.end();
 }
