@@ -61,7 +61,7 @@
   async function backtest() {
     await test.run(async (show) => {
       const address = `${base}/backtests` as const
-      const body = { plugins: drafts.map(stageOf), to }
+      const body = { plugins: drafts.map(stageOf), to, fire_pending: true }
       let task = await call('post', address, { path, body, isQuestion: true, patience: COMPILING })
       const one = { path: { ...path, sequence: task.id } }
       while (task.state === 'running' && isOpen) {

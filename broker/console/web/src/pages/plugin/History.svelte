@@ -53,6 +53,7 @@
             <li class="row spread wrap small">
               <span class="row wrap">
                 <span class="muted number">{time(one.at)}</span>
+                {#if one.version}<b>{text.numbered(one.version)}</b>{/if}
                 <span>{label(deployed(one)) || text.noPlugin}</span>
                 <span class="mono muted cut config" title={configs(one)}>{configs(one)}</span>
                 {#if one.config_digest}<code class="muted">{one.config_digest}</code>{/if}

@@ -32,7 +32,7 @@
   const text = $derived(language.text.plugins)
   const { path } = $derived(routes(target))
   const deed = new Deed()
-  const test = new Preview<Schemas['RedoTask']>(() => [drafts, from, to, hasNewIds])
+  const test = new Preview<Schemas['RedoTask']>(() => [drafts, from, to, hasNewIds, isWaitingOnly])
   const end = new Deed()
 
   // svelte-ignore state_referenced_locally
@@ -41,6 +41,7 @@
   let from = $state<number>()
   let to = $state<number>()
   let hasNewIds = $state(false)
+  let isWaitingOnly = $state(false)
   let latest = $state.raw<Schemas['RedoTask']>()
   let isOpen = true
 
@@ -59,7 +60,8 @@
   async function redo(dry_run: boolean, show?: (task: Schemas['RedoTask']) => void) {
     const version = { plugins: drafts.map(stageOf), accept: added }
     const ids = hasNewIds ? ('new' as const) : undefined
-    const body = { from: { sequence: from }, to: to ?? undefined, ...version, ids, dry_run }
+    const options = { ids, dry_run, waiting_only: isWaitingOnly }
+    const body = { from: { sequence: from }, to: to ?? undefined, ...version, ...options }
     latest = await call('post', address, { path, body, isQuestion: dry_run, patience: COMPILING })
     while (isOpen && latest.state === 'running') {
       show?.(latest)
@@ -92,6 +94,9 @@
   </div>
   <label class="row">
     <input type="checkbox" bind:checked={hasNewIds} />{language.text.topics.newIds}
+  </label>
+  <label class="row">
+    <input type="checkbox" bind:checked={isWaitingOnly} />{text.waitingOnly}
   </label>
   <div class="row">
     <button
@@ -126,6 +131,11 @@
           {text.passedOver(whole(task.passed_over))}
         </span>{/if}
     </p>
+    {#if task.waiting_only && task.consumed?.events}
+      <p class="muted small">{text.leftOut(whole(task.consumed.events))}</p>
+    {:else if task.consumed?.repeated}
+      <p class="warn small">{text.repeated(whole(task.consumed.repeated))}</p>
+    {/if}
     {#if task.may_reuse_ids}<p class="warn small">{text.mayReuseIds}</p>{/if}
     {#if task.obstacle}<p class="warn small">{task.obstacle.detail}</p>{/if}
     {#if task.queues.length > 0}

@@ -47,7 +47,7 @@
 {#if report.redo}<p class="small muted">{text.redoWould(whole(report.redo.changed))}</p>{/if}
 {#if report.state}<p class="small muted">{text.emptyState}</p>{/if}
 
-{#if report.rerouted.count > 0 || report.newly_failing.count > 0}
+{#if report.rerouted.count + report.edited.count + report.newly_failing.count > 0}
   <table class="list">
     <tbody>
       {#each report.rerouted.routes as route, at (at)}
@@ -55,6 +55,13 @@
           <td class="right"><b>{whole(route.count)}</b></td>
           <td class="grow cut">{names(route.from)} → {names(route.to)}</td>
           <td><a class="link small" href={event(route.examples[0]!)}>{text.example}</a></td>
+        </tr>
+      {/each}
+      {#each report.edited.paths ?? [] as edit, at (at)}
+        <tr>
+          <td class="right"><b>{whole(edit.count)}</b></td>
+          <td class="grow cut"><code>{edit.op} {edit.path}</code></td>
+          <td><a class="link small" href={event(edit.examples[0]!)}>{text.example}</a></td>
         </tr>
       {/each}
       {#each report.newly_failing.reasons as reason, at (at)}

@@ -63,6 +63,10 @@ export const plugins = {
   undo: 'Roll back',
   redo: 'Redo events',
   redoTitle: (name: string) => `Redo events of ${name}`,
+  numbered: (number: number) => `Version ${number}`,
+  waitingOnly: 'Leave out events that a consumer has already received',
+  leftOut: (count: string) => `Events left out because they were already received: ${count}`,
+  repeated: (count: string) => `Events that consumers get a second time: ${count}`,
   mayReuseIds:
     'Corrections can have the IDs of consumed messages. A consumer that deduplicates drops them.',
   redoWhat:
