@@ -52,7 +52,8 @@ pub(crate) struct DeployArgs {
     /// Percentage of events that a canary handles, 1 to 100 [default: 10]
     #[arg(long, value_name = "PERCENT")]
     share: Option<u8>,
-    /// Start a canary, raise its share whenever the guard has held, and promote it, such as 10,50,100
+    /// Start a canary, raise its share whenever the guard has held, and promote it, such as
+    /// 10,50,100
     #[arg(
         long,
         value_name = "PERCENT,…",
@@ -63,7 +64,8 @@ pub(crate) struct DeployArgs {
     /// Let the version in force handle the events on which a canary or guarded switch fails
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     fallback: Option<bool>,
-    /// Let the version fire all pending timers, although they may then miss a redaction that has moved
+    /// Let the version fire all pending timers, although they may then miss a redaction that has
+    /// moved
     #[arg(long, group = "named")]
     adopt_timers: bool,
     /// Limits for automatic rollback, such as
@@ -157,7 +159,8 @@ pub(crate) struct EndArgs {
     /// Reason to record in the deployment history
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Let the version fire all pending timers, although they may then miss a redaction that has moved
+    /// Let the version fire all pending timers, although they may then miss a redaction that has
+    /// moved
     #[arg(long)]
     adopt_timers: bool,
 }

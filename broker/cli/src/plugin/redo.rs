@@ -168,7 +168,9 @@ async fn note_filters(client: &mut Client, on: &Subscription) {
     if all.iter().any(|it| it["filter"] != all[0]["filter"]) {
         failure::note(
             "the filter has changed before, and a redo skips the events that were filtered out. To \
-             deliver those, create a subscription with `--run from-events --start SEQUENCE`.",
+             deliver those, create a temporary subscription with the same stages and destinations, \
+             `--run from-events --start SEQUENCE`, and a filter for only those events. It also \
+             delivers new events until you delete it.",
         );
     }
 }

@@ -15,8 +15,8 @@ impl Catalog {
         version.is_some_and(|it| it.description.has_timers())
     }
 
-    /// The versions of a subscription. It stores none before format 5, or while its only version has
-    /// no plugin. Before format 5, the numbers follow from the history, and so can change.
+    /// The versions of a subscription. It stores none before format 5, or while its only version
+    /// has no plugin. Before format 5, the numbers follow from the history, and so can change.
     #[must_use]
     pub fn versions_of<'s>(&self, subscription: &'s Subscription) -> Cow<'s, Versions> {
         if !subscription.versions.is_empty() {

@@ -231,8 +231,8 @@ pub struct Edits {
     pub count: u64,
     /// The first ten.
     pub examples: Vec<Edit>,
-    /// The first 100 distinct edits. They include those of rerouted events, and an event counts once
-    /// for each of its edits.
+    /// The first 100 distinct edits. They include those of rerouted events, and an event counts
+    /// once for each of its edits.
     #[serde(default)]
     #[schema(required = false)]
     pub paths: Vec<PathEdit>,

@@ -67,7 +67,8 @@ pub struct Cause {
     pub score: Option<Figures>,
     /// The handling of the previous plugin's state.
     pub old_state: OldState,
-    /// Whether a change of the destinations or the filter is a deployment even with the same plugins.
+    /// Whether a change of the destinations or the filter is a deployment even with the same
+    /// plugins.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "deploys_destinations")]
     pub deploys_routing: bool,
@@ -277,7 +278,8 @@ pub struct Deploy {
     #[serde(default)]
     pub fallback: Option<bool>,
     /// Starts a canary at the first of these shares, raises it whenever the guard has held for its
-    /// `seconds` (600 by default), and promotes it after the last. Default: those of the open trial.
+    /// `seconds` (600 by default), and promotes it after the last. Default: those of the open
+    /// trial.
     #[serde(default)]
     #[schema(value_type = Option<Vec<u32>>, max_items = 10)]
     pub steps: Option<Vec<u8>>,

@@ -119,7 +119,8 @@ impl Versions {
         self.last
     }
 
-    /// Records in a new deployment which versions it has selected. `before` was in force until then.
+    /// Records in a new deployment which versions it has selected. `before` was in force until
+    /// then.
     pub fn describe(&self, deployment: &mut Deployment, before: Option<u64>) {
         (deployment.version, deployment.previous_version) = match self.trial {
             Some(trial) => (Some(trial.version), Some(self.in_force)),

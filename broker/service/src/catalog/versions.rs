@@ -50,7 +50,8 @@ pub struct PendingTimers {
     pub by_version: BTreeMap<u64, u64>,
     /// Those that finish in a version which handles no new events.
     pub behind: u64,
-    /// Those that were set behind another filter or other earlier stages than the newest version has.
+    /// Those that were set behind another filter or other earlier stages than the newest version
+    /// has.
     pub other_input: u64,
     /// Whether there were too many to count them all by version.
     pub is_partial: bool,

@@ -55,8 +55,8 @@ impl Numbered {
         Arc::<Self>::clone(self)
     }
 
-    /// The versions that the run must fit. A timer that it has cancelled counts if it `has_outputs`,
-    /// which may be the content of that timer's window.
+    /// The versions that the run must fit. A timer that it has cancelled counts if it
+    /// `has_outputs`, which may be the content of that timer's window.
     pub(crate) fn setters(&self, has_outputs: bool) -> Vec<u64> {
         let (mut all, touched) = (self.inherited.clone(), self.touched());
         merge(&mut all, &touched.set);

@@ -1,8 +1,8 @@
 //! [`OneByOne`]: runs a stateful subscription that has several versions, one event at a time.
 //!
 //! The versions share one state, and a timer must finish in a version that fits its setters
-//! (`millrace_model::rollout::version`). Which timers an event sets shows only when it has run, so a
-//! run in the wrong version is undone and repeated.
+//! (`millrace_model::rollout::version`). Which timers an event sets shows only when it has run, so
+//! a run in the wrong version is undone and repeated.
 
 use std::slice;
 use std::sync::Arc;

@@ -45,8 +45,8 @@ pub(crate) struct RedoBody {
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     #[schema(minimum = 1)]
     use_version: Option<u64>,
-    /// Leaves an event unchanged if a consumer has had one of its wrong messages, so that nothing is
-    /// processed twice.
+    /// Leaves an event unchanged if a consumer has had one of its wrong messages, so that nothing
+    /// is processed twice.
     #[serde(default)]
     #[schema(required = false)]
     waiting_only: bool,

@@ -215,7 +215,9 @@ impl Timers {
         };
         let stored = match self.stored {
             0 => String::new(),
-            count => format!("; {count} of the same events only went into windows"),
+            count => {
+                format!("; {count} events count as the same, and are compared by their windows")
+            }
         };
         format!(
             "\nthe events include {}: {} fired in the new version (was {}), {rest} (was {}){stored}",

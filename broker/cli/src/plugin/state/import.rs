@@ -141,7 +141,8 @@ async fn stage(
     Ok(answer)
 }
 
-/// Without staging, an import must neither overwrite the state of timers nor run while they can fire.
+/// Without staging, an import must neither overwrite the state of timers nor run while they can
+/// fire.
 async fn check_timers_are_safe(
     client: &mut Client,
     subscription: Endpoint,

@@ -107,8 +107,8 @@ impl Correction<'_> {
         wrong.filter_map(|(it, fate)| matches!(fate, Fate::Leased | Fate::Gone).then_some(it))
     }
 
-    /// Whether the correction has yet to begin, and a consumer has had a wrong message. One that has
-    /// begun must be completed: it has sent its messages, and may have retracted others.
+    /// Whether the correction has yet to begin, and a consumer has had a wrong message. One that
+    /// has begun must be completed: it has sent its messages, and may have retracted others.
     pub(super) fn is_consumed(&self) -> bool {
         let has_begun = self
             .wrong()

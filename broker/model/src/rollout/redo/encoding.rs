@@ -1,5 +1,5 @@
-//! The binary form of a [`RedoTask`]: its fields of format 2, followed by the consumed events if its
-//! mode counts them.
+//! The binary form of a [`RedoTask`]: its fields of format 2, followed by the consumed events if
+//! its mode counts them.
 
 use std::fmt;
 

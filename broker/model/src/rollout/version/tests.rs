@@ -53,6 +53,15 @@ fn equal_content_has_one_number() {
 }
 
 #[test]
+fn an_imported_timer_must_have_passed_the_same_first_part() {
+    let fits = |other| timers::digests_fit("a.b.c", other);
+    assert_eq!(
+        ["a.b.x", "a.x.c", "x.b.c", "a.x.x"].map(fits),
+        [true, true, false, false]
+    );
+}
+
+#[test]
 fn a_timer_finishes_in_the_newest_version_that_fits_all_its_setters() {
     let one_part = deployed(&[[0, 0, 0], [0, 0, 1]]);
     assert_eq!(finisher(&one_part, &[1]), Some(2));

@@ -25,10 +25,11 @@ pub struct Heir {
     pub canary: Option<Trial>,
 }
 
-/// Whether two results of [`Version::digest`] differ in at most one part.
-fn digests_fit(one: &str, other: &str) -> bool {
-    let same = one.split('.').zip(other.split('.')).filter(|(a, b)| a == b);
-    same.count() >= 2
+/// Whether one result of [`Version::digest`] can stand for another. The first parts must be equal:
+/// a later change would otherwise rely on a redaction that the timer has not passed.
+pub(super) fn digests_fit(one: &str, other: &str) -> bool {
+    let mut same = one.split('.').zip(other.split('.')).map(|(a, b)| a == b);
+    same.next() == Some(true) && same.any(|it| it)
 }
 
 impl Version {
@@ -148,8 +149,8 @@ impl Versions {
         trial.is_some_and(|it| setters.contains(&it.version) || self.takes(it, timer))
     }
 
-    /// Whether a stateful canary draws by the key that its stateful stage gets. One that was open at
-    /// the switch to format 5 keeps drawing by the published event.
+    /// Whether a stateful canary draws by the key that its stateful stage gets. One that was open
+    /// at the switch to format 5 keeps drawing by the published event.
     #[must_use]
     pub fn draws_by_stateful_key(&self) -> bool {
         self.trial.is_some() && self.heir.and_then(|it| it.canary) != self.trial

@@ -102,13 +102,19 @@ fn numbered(
     timers: Vec<(usize, Timer, Vec<String>)>,
 ) -> Result<Vec<Write>, ServiceError> {
     let writes = timers.into_iter().map(|(at, timer, set_by)| {
-        let (place, most) = (format!("/items/{at}/set_by"), limit::OTHER_VERSIONS_KEPT_MAX + limit::DEPLOYMENTS_KEPT_MAX);
+        let (place, most) = (
+            format!("/items/{at}/set_by"),
+            limit::OTHER_VERSIONS_KEPT_MAX + limit::DEPLOYMENTS_KEPT_MAX,
+        );
         ServiceError::check_range(&place, set_by.len() as u64, 0, most as u64)?;
         let Some(setters) = versions.imported_setters(&set_by) else {
-            let detail = "the timer is from a version that differs from this one in several parts, \
-                          so its window could skip a redaction: deploy that version first, or import \
-                          with `--adopt-timers`";
-            return Err(ServiceError::problem(&place, "conflicting_settings", detail));
+            let detail = "the timer is from a version with other stages, so its window could skip \
+                          a redaction: deploy that version first, or import with `--adopt-timers`";
+            return Err(ServiceError::problem(
+                &place,
+                "conflicting_settings",
+                detail,
+            ));
         };
         Ok(timer.set_by(&setters).into_write())
     });

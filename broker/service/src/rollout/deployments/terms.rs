@@ -66,7 +66,8 @@ impl Terms {
         if wanted.guard.is_none() {
             self.guard = open.guard.clone();
             if matches!(phase, Phase::GuardedSwitch(_)) {
-                // The default time of a switch must not promote a version that was taken back a step.
+                // The default time of a switch must not promote a version that was taken back a
+                // step.
                 self.guard.seconds.take_if(|it| *it == GUARDED_SECONDS);
             }
         }
