@@ -137,7 +137,7 @@ test('an inbound link appears in the topology and the audit log, and can be dele
   assert.ok((await left('to-west')) > (await left('orders')))
   assert.equal(await page.locator('.part.remote', { hasText: new URL(remote).host }).count(), 2)
   await go('access?tab=audit')
-  await page.getByRole('link', { name: 'link/from-west' }).click()
+  await page.getByRole('link', { name: 'link/from-west' }).first().click()
   await click('Edit')
   await click('Delete link')
   await fill('Type from-west', 'from-west')
