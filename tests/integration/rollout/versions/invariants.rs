@@ -65,7 +65,11 @@ fn random_changes_keep_the_invariants() {
 
 impl Run {
     fn start(seed: u64) -> Self {
-        let broker = Broker::start_with(|it| it.set("MILLRACE_FORMAT_VERSION_MAX", "3"));
+        let broker = Broker::start_with(|it| {
+            it.set("MILLRACE_FORMAT_VERSION_MAX", "3");
+            // A move of its topic ends an unfinished import.
+            it.stop_shuffling();
+        });
         let client = broker.client();
         for name in ["fallback", "redo", "import"] {
             topic(&client, name);
