@@ -5,7 +5,7 @@ use super::CONFIG_BYTES_MAX;
 /// Most versions that a subscription keeps besides those that its history or its timers name.
 pub const OTHER_VERSIONS_KEPT_MAX: usize = 20;
 
-/// Most bytes of the versions that a subscription keeps, unless it needs them to run.
+/// Maximum total size of the kept versions, in bytes. Versions that can still run are not dropped.
 pub const VERSIONS_BYTES_MAX: usize = 2 * CONFIG_BYTES_MAX;
 
 /// Most versions of a subscription that can have timers at one time.

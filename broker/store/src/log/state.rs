@@ -46,7 +46,7 @@ pub(crate) enum Work {
 pub(crate) struct State {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
     pub(crate) segments: BTreeMap<SegmentId, Live>,
-    /// The segments that the start did not read, and up to where each has been verified since.
+    /// Segments that were skipped at startup, with the offset up to which each is verified.
     pub(crate) unverified: BTreeMap<SegmentId, u32>,
     /// Who reads segments over a longer time.
     pub(crate) pins: Vec<Weak<PinnedSegments>>,
