@@ -133,11 +133,28 @@ fn each_fault_of_a_disk_comes_first() {
     cluster.disk(leader).fill();
     names(&cluster.url(other), &["disk_full"], leader);
     names(&cluster.url(leader), &["disk_full"], leader);
-    let own = cluster
-        .client(other)
-        .get("/v1/queues/crash-a/diagnosis")
-        .json();
-    assert_eq!(own["findings"][0]["code"], "disk_full", "{own}");
+    assert_eq!(full_disks(&cluster, leader), 1);
+    // A node with space takes over the queue, so the full disk stops being its problem.
+    cluster.wait("the queue to recover", |it| {
+        (full_disks(it, other) == 0).then_some(())
+    });
+    // With no such node left, each node names its own disk, and the followers the leader's too.
+    for node in (1..=3).filter(|it| *it != leader) {
+        cluster.disk(node).fill();
+    }
+    cluster.wait("the followers to name the leader's disk", |it| {
+        let mut counts = [1, 2, 3].map(|node| full_disks(it, node));
+        counts.sort_unstable();
+        (counts == [1, 2, 2]).then_some(())
+    });
+}
+
+/// The number of full disks with which a node's diagnosis of a queue begins.
+fn full_disks(cluster: &Cluster, node: u64) -> usize {
+    let diagnosis = cluster.client(node).get("/v1/queues/crash-a/diagnosis");
+    let findings = diagnosis.with(200).json()["findings"].take();
+    let findings = findings.as_array().unwrap().iter();
+    findings.take_while(|it| it["code"] == "disk_full").count()
 }
 
 #[test]
