@@ -60,7 +60,9 @@ fn document(routes: &[Route]) -> OpenApi {
     let info = InfoBuilder::new()
         .title("Millrace")
         .version(env!("CARGO_PKG_VERSION"))
-        .description(Some("An event broker that you program with WebAssembly."))
+        .description(Some(
+            "An event broker in which you change routing as safely as a database migration.",
+        ))
         .license(Some(license.build()));
     let mut paths = PathsBuilder::new();
     for route in routes {
