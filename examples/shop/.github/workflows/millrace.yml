@@ -1,0 +1,95 @@
+# Tests the project file, posts its plan on each pull request, and applies it after the merge.
+# README.md lists the variables and secrets that the repository needs.
+name: Millrace
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+env:
+  MILLRACE_SERVER: ${{ vars.MILLRACE_SERVER }}
+  MILLRACE_TARBALL: ${{ vars.MILLRACE_TARBALL }}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    # A plugin's version is its digest, so another compiler would make it a new version.
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - &install
+        name: Install Millrace
+        run: |
+          curl -fsSL "$MILLRACE_TARBALL" | tar -xz --strip-components 1 -C "$RUNNER_TEMP"
+          echo "$RUNNER_TEMP" >>"$GITHUB_PATH"
+      - name: Build the plugin
+        run: |
+          apt-get update
+          apt-get install --yes clang wasi-libc libclang-rt-dev-wasm32
+          millrace plugin build mask-card
+      - run: millrace test
+      - uses: actions/upload-artifact@v4
+        with:
+          name: mask-card
+          path: mask-card/*.wasm
+
+  plan:
+    # Not for forks: even the counts of a backtest reveal something about the orders.
+    if: github.event.pull_request.head.repo.full_name == github.repository
+    needs: test
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      pull-requests: write
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - *install
+      - &download
+        uses: actions/download-artifact@v4
+        with:
+          name: mask-card
+          path: mask-card
+      - run: millrace plan --env prod --output markdown >plan.md
+        env:
+          MILLRACE_TOKEN: ${{ secrets.MILLRACE_PLAN_TOKEN }}
+      - name: Post the plan
+        # Also if it has found a conflict or an exceeded guard, which fails the job.
+        if: ${{ !cancelled() }}
+        run: test ! -s plan.md || gh pr comment "$NUMBER" --body-file plan.md --edit-last --create-if-none
+        env:
+          GH_TOKEN: ${{ github.token }}
+          NUMBER: ${{ github.event.pull_request.number }}
+
+  apply:
+    if: github.event_name == 'push'
+    needs: test
+    runs-on: ubuntu-24.04
+    environment: prod
+    # One at a time. A later merge waits for the running rollout.
+    concurrency:
+      group: millrace-prod
+      cancel-in-progress: false
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - *install
+      - *download
+      - name: Apply, with the commit's subject as the reason
+        run: millrace apply --env prod --reason="${MESSAGE%%$'\n'*}"
+        env:
+          MILLRACE_TOKEN: ${{ secrets.MILLRACE_APPLY_TOKEN }}
+          # In the environment, because the shell would run a message that is pasted into the script.
+          MESSAGE: ${{ github.event.head_commit.message }}

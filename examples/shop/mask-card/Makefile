@@ -1,0 +1,4 @@
+KIND = admission
+
+# The SDK: the copy that `millrace plugin new` puts here, or else that of Millrace's repository.
+include $(firstword $(wildcard sdk-wit) ../../../sdk-wit)/c/plugin.mk
