@@ -297,6 +297,7 @@ fn shipped(all: &[(Name, AlarmConfig)], account: Account) -> impl Iterator<Item 
             version: Revision(0),
             created_at: Timestamp(0),
             updated_at: Timestamp(0),
+            project: None,
             config: config.clone(),
         };
         let name = name.full(account);

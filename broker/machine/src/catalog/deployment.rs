@@ -120,6 +120,7 @@ mod tests {
                 version: Revision(7),
                 created_at: Timestamp(7),
                 updated_at: Timestamp(7),
+                project: None,
                 config: serde_json::from_value(to).expect("a configuration"),
             };
             record(&all, (&settings, None), None, Cause::default())

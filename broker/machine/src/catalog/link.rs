@@ -101,6 +101,7 @@ impl Changing<'_> {
             news_from: &mut Revision(0),
             news: 0,
             actor: None,
+            project: self.project.clone(),
         })?;
         changes(self)
     }

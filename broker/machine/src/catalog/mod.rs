@@ -33,6 +33,7 @@ use std::sync::Arc;
 use millrace_model::auth::access::PolicyConfig;
 use millrace_model::auth::audit::Actor;
 use millrace_model::auth::user::{CollaboratorConfig, TeamConfig};
+use millrace_model::catalog::ProjectRecord;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
@@ -75,6 +76,8 @@ struct Changing<'a> {
     news: u32,
     /// Who asked for the change; `None` when the broker makes it by itself.
     actor: Option<Actor>,
+    /// The project record that the put stores, until it has.
+    project: Option<Arc<ProjectRecord>>,
 }
 
 /// The result of a change: refused, or done.
@@ -104,6 +107,7 @@ impl CatalogState {
             news_from: &mut self.news_from,
             news: 0,
             actor: None,
+            project: None,
         };
         let changed = change.run(command, places, body)?;
         assert_eq!(
@@ -274,6 +278,10 @@ impl Changing<'_> {
             C::DeleteKey { user, key } => self.delete_key(&user, key),
             C::Before { deadline, command } if self.at() > deadline => Err(self.too_late(&command)),
             C::Before { command, .. } => return self.run(*command, places, body),
+            C::ForProject { record, command } => {
+                self.project = Some(Arc::new(record));
+                return self.run(*command, places, body);
+            }
             C::By { actor, command } => return self.run_by(actor, *command, places, body),
             C::Note {
                 actor,
@@ -303,6 +311,14 @@ impl Changing<'_> {
         self.state.at
     }
 
+    /// Whether a put of `config` leaves a resource as it is.
+    fn is_unchanged<C: Eq>(&mut self, before: &Versioned<C>, config: &C) -> bool {
+        // A link's parts are put after the link, and must not get its record.
+        self.project
+            .take_if(|it| before.project.as_ref() == Some(it));
+        self.project.is_none() && before.config == *config
+    }
+
     /// Configuration at the revision that begins now, in place of `before`.
     fn versioned<C>(&mut self, before: Option<&Versioned<C>>, config: C) -> Versioned<C> {
         let at = self.at();
@@ -313,6 +329,7 @@ impl Changing<'_> {
             created_at: before.map_or(at, |before| before.created_at),
             updated_at: at,
             config,
+            project: self.project.take().or_else(|| before?.project.clone()),
         }
     }
 }

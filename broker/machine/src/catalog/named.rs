@@ -43,7 +43,10 @@ impl Changing<'_> {
         let settings = before.as_ref().map(|before| &before.settings);
         check(expect, settings.map(|settings| settings.version))?;
         let config = config.following(settings.map(|settings| &settings.config));
-        if let Some(thing) = before.as_ref().filter(|it| it.settings.config == config) {
+        if let Some(thing) = before
+            .as_ref()
+            .filter(|it| self.is_unchanged(&it.settings, &config))
+        {
             return Ok(C::outcome(Arc::clone(thing), false));
         }
         config.check(self.catalog)?;

@@ -31,7 +31,7 @@ impl Changing<'_> {
         };
         check(expect, present.map(|queue| queue.settings.version))?;
         if let Some(queue) = &before
-            && queue.settings.config == config
+            && self.is_unchanged(&queue.settings, &config)
         {
             let queue = queue.clone();
             return Ok(Outcome::Queue {

@@ -20,7 +20,10 @@ impl Changing<'_> {
         let before = self.resource_policy(of)?;
         let settings = before.as_ref().map(|before| &before.settings);
         check(expect, settings.map(|settings| settings.version))?;
-        if let Some(policy) = before.as_ref().filter(|it| it.settings.config == config) {
+        if let Some(policy) = before
+            .as_ref()
+            .filter(|it| self.is_unchanged(&it.settings, &config))
+        {
             return Ok(Outcome::ResourcePolicy {
                 policy: Arc::clone(policy),
                 created: false,

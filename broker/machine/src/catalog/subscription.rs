@@ -41,7 +41,7 @@ impl Changing<'_> {
             before.as_ref().map(|before| before.settings.version),
         )?;
         if let Some(subscription) = &before
-            && subscription.settings.config == config
+            && self.is_unchanged(&subscription.settings, &config)
             && !(cause.adopts_timers && subscription.versions.timed.len() > 1)
         {
             let subscription = subscription.clone();

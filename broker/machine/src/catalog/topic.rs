@@ -33,7 +33,7 @@ impl Changing<'_> {
             webhook.inherit_secrets(present.and_then(|it| it.settings.config.webhook.as_deref()));
         }
         if let Some(topic) = present
-            && topic.settings.config == config
+            && self.is_unchanged(&topic.settings, &config)
         {
             let topic = topic.clone();
             return Ok(Outcome::Topic {

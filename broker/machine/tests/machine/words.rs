@@ -33,6 +33,7 @@ pub(crate) struct Line<'a> {
 }
 
 const OPTIONS: &[&str] = &[
+    "project",
     "late",
     "after",
     "rejected",

@@ -367,6 +367,19 @@ impl<'a> AccessRequest<'a> {
         }
     }
 
+    /// A request that only reads the same resource.
+    #[must_use]
+    pub fn as_read(&self) -> Self {
+        let action = match self.action {
+            Action::List => Action::List,
+            _ => Action::Get,
+        };
+        Self {
+            action,
+            ..self.clone()
+        }
+    }
+
     /// The same request with a source address.
     #[must_use]
     pub fn from(self, from: Option<IpAddr>) -> Self {

@@ -167,6 +167,8 @@ pub enum Feature {
     SelectiveRedos,
     /// An import of a plugin's state is staged, and becomes visible at once.
     StagedImports,
+    /// A resource records the project that wrote it.
+    Projects,
 }
 
 impl Feature {
@@ -182,7 +184,8 @@ impl Feature {
             | Self::CompileQueries
             | Self::Versions
             | Self::SelectiveRedos
-            | Self::StagedImports => FormatVersion(5),
+            | Self::StagedImports
+            | Self::Projects => FormatVersion(5),
             // This list is final since release 0.3.0.
             Self::SafeRepairs
             | Self::StrictAbsence

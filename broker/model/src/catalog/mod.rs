@@ -8,6 +8,7 @@ mod movable;
 mod moves;
 mod named;
 mod placement;
+mod project;
 mod queue;
 mod sizes;
 mod ties;
@@ -18,6 +19,7 @@ pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
 pub use named::*;
 pub use placement::Placement;
+pub use project::ProjectRecord;
 pub use queue::{Moving, Partitioning, Queue};
 pub use sizes::{Size, Sizes};
 pub use uses::Uses;
@@ -62,6 +64,9 @@ pub struct Versioned<T> {
     pub updated_at: Timestamp,
     /// The configuration.
     pub config: T,
+    /// The project that manages it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<Arc<ProjectRecord>>,
 }
 
 /// A topic of the catalog.
@@ -242,6 +247,7 @@ impl FormerSubscription {
     pub fn new(topic: TopicId, until: Revision, before: &Subscription) -> Self {
         let mut subscription = before.clone();
         subscription.deployments.clear();
+        subscription.settings.project = None;
         subscription.versions = Versions::default();
         for plugin in subscription.settings.config.all_plugins_mut() {
             plugin.config = JsonDocument(serde_json::json!({}));

@@ -117,6 +117,7 @@ pub(crate) fn shipped_policies() -> impl Iterator<Item = (Name, Arc<Policy>)> {
             created_at: Timestamp::default(),
             updated_at: Timestamp::default(),
             config: config.clone(),
+            project: None,
         };
         let name = Name::new(name).ok()?;
         Some((name.clone(), Arc::new(Policy { name, settings })))

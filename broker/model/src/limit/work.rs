@@ -49,3 +49,9 @@ pub const REDO_SEARCH_MESSAGES_MAX: usize = 250_000;
 
 /// Most bytes that it reads of these messages.
 pub const REDO_SEARCH_BYTES_MAX: u64 = 2 << 30;
+
+/// Most digests in the project record of one resource.
+pub const PROJECT_DIGESTS_MAX: usize = 64;
+
+/// Longest field name or digest in a project record, in bytes.
+pub const PROJECT_WORD_BYTES_MAX: usize = 32;

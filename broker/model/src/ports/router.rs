@@ -138,8 +138,8 @@ pub struct AdmissionBacktest {
     pub events: Arc<[Event]>,
     /// When the broker accepted them.
     pub accepted_at: Timestamp,
-    /// The checks for the results of both versions.
-    pub rules: Arc<dyn TopicRules>,
+    /// The checks for the results of each version.
+    pub rules: [Arc<dyn TopicRules>; 2],
 }
 
 /// Events of one topic to be planned.

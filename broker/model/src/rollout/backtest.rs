@@ -20,7 +20,7 @@ pub use task::{BacktestTask, BacktestsWanted, LocalBacktests};
 
 /// The plugin version to compare with a subscription's current one, and the events to use. Default:
 /// the newest 10,000.
-#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Backtest {
     /// The candidate plugin version.

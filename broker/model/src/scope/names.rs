@@ -330,15 +330,15 @@ impl Names for PolicyOwner {
     }
 }
 
+/// Visits the names in a put.
+fn with_config(name: &mut Name, config: &mut impl Names, change: Change<'_>) {
+    change(Role::Own, name);
+    config.names(change);
+}
+
 impl Names for CatalogCommand {
     fn names(&mut self, change: Change<'_>) {
         use CatalogCommand as C;
-        macro_rules! both {
-            ($name:ident, $config:ident) => {{
-                change(Role::Own, $name);
-                $config.names(change);
-            }};
-        }
         match self {
             C::DeleteTopic { name, .. }
             | C::DeleteQueue { name, .. }
@@ -357,17 +357,17 @@ impl Names for CatalogCommand {
             | C::AddKey { user: name, .. }
             | C::DeleteKey { user: name, .. }
             | C::EndTelling { notifier: name, .. } => change(Role::Own, name),
-            C::PutTopic { name, config, .. } => both!(name, config),
-            C::PutQueue { name, config, .. } => both!(name, config),
-            C::PutSchedule { name, config, .. } => both!(name, config),
-            C::PutLink { name, config, .. } => both!(name, config),
-            C::PutAlarm { name, config, .. } => both!(name, config),
-            C::PutNotifier { name, config, .. } => both!(name, config),
-            C::PutSilence { name, config, .. } => both!(name, config),
-            C::PutUser { name, config, .. } => both!(name, config),
-            C::PutTeam { name, config, .. } => both!(name, config),
-            C::PutPolicy { name, config, .. } => both!(name, config),
-            C::PutCollaborator { name, config, .. } => both!(name, config),
+            C::PutTopic { name, config, .. } => with_config(name, config, change),
+            C::PutQueue { name, config, .. } => with_config(name, config, change),
+            C::PutSchedule { name, config, .. } => with_config(name, config, change),
+            C::PutLink { name, config, .. } => with_config(name, config, change),
+            C::PutAlarm { name, config, .. } => with_config(name, config, change),
+            C::PutNotifier { name, config, .. } => with_config(name, config, change),
+            C::PutSilence { name, config, .. } => with_config(name, config, change),
+            C::PutUser { name, config, .. } => with_config(name, config, change),
+            C::PutTeam { name, config, .. } => with_config(name, config, change),
+            C::PutPolicy { name, config, .. } => with_config(name, config, change),
+            C::PutCollaborator { name, config, .. } => with_config(name, config, change),
             C::PutSubscription {
                 topic,
                 name,
@@ -388,7 +388,9 @@ impl Names for CatalogCommand {
             }
             C::PutAccount { name, .. } | C::DeleteAccount { name, .. } => change(Role::Part, name),
             // An actor has a full name in every account.
-            C::By { command, .. } | C::Before { command, .. } => command.names(change),
+            C::By { command, .. } | C::Before { command, .. } | C::ForProject { command, .. } => {
+                command.names(change);
+            }
             C::Forget { .. }
             | C::RaiseVersion { .. }
             | C::StartAtVersion { .. }

@@ -7,6 +7,12 @@ use super::Line;
 use crate::rights;
 
 pub(super) fn wrap(line: &Line<'_>, mut command: CatalogCommand) -> CatalogCommand {
+    if let Some(record) = line.option("project") {
+        command = CatalogCommand::ForProject {
+            record: record.parse().unwrap(),
+            command: Box::new(command),
+        };
+    }
     if let Some(deadline) = line.number("before") {
         command = CatalogCommand::Before {
             deadline: Timestamp(deadline),

@@ -53,7 +53,9 @@ impl CatalogCommand {
             }
             C::AddKey { user, .. } => (Action::CreateKey, Resource::User(user.as_str())),
             C::DeleteKey { user, .. } => (Action::DeleteKey, Resource::User(user.as_str())),
-            C::Before { command, .. } => return command.access_request(),
+            C::Before { command, .. } | C::ForProject { command, .. } => {
+                return command.access_request();
+            }
             C::Forget { .. }
             | C::PutPart { .. }
             | C::RaiseVersion { .. }

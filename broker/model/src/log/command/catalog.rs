@@ -11,7 +11,7 @@ use crate::base::encoding::json_text;
 use crate::base::id::{GroupId, KeyId, Revision};
 use crate::base::name::Name;
 use crate::base::version::FormatVersion;
-use crate::catalog::Movable;
+use crate::catalog::{Movable, ProjectRecord};
 use crate::config::plugin::PluginVersion;
 use crate::config::queue::QueueConfig;
 use crate::config::schedule::ScheduleConfig;
@@ -431,5 +431,13 @@ pub enum CatalogCommand {
         numbers: Vec<u64>,
         /// The subscription whose timers were read.
         expect: Expect,
+    },
+    /// Runs a put, and stores a project's record with the resource. Another record is a change even
+    /// if the configuration stays.
+    ForProject {
+        /// The record.
+        record: ProjectRecord,
+        /// The put.
+        command: Box<CatalogCommand>,
     },
 }
