@@ -11,5 +11,5 @@ mod routes;
 mod tests;
 mod web;
 
-pub use crate::routes::router;
+pub use crate::routes::{openapi_text, router};
 pub use crate::web::bundle::DiagnosticBundle;

@@ -69,7 +69,7 @@ const REMOVE: &[u16] = &[400, 404, 409, 429, 500, 503];
 /// Refusals of a check of a component.
 const CHECK: &[u16] = &[400, 408, 413, 415, 422, 429, 500, 503];
 /// Refusals of a dry run as a whole.
-const DRY_RUN: &[u16] = &[400, 408, 409, 413, 415, 429, 500, 503];
+const DRY_RUN: &[u16] = &[400, 404, 408, 409, 413, 415, 422, 429, 500, 503];
 /// Refusals of readiness.
 const READY: &[u16] = &[400, 500, 503];
 
@@ -259,4 +259,10 @@ pub(crate) fn all() -> &'static [Route] {
 pub fn router() -> &'static Router {
     static ROUTER: LazyLock<Router> = LazyLock::new(|| Router::new(all()));
     &ROUTER
+}
+
+/// The OpenAPI document of this broker, as JSON text.
+#[must_use]
+pub fn openapi_text() -> bytes::Bytes {
+    openapi::text(all())
 }

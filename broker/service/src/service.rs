@@ -1,17 +1,20 @@
 //! [`Service`]: creates the parts of the service, and binds them to the context of a request.
 
-mod dry_run;
+pub(crate) mod dry_run;
 
 use std::fmt;
 use std::sync::Arc;
 
-use millrace_model::catalog::Link;
-use millrace_model::{Account, ClusterAdmin, NodeReports, ReplicatedLog, Router, Watch, limit};
+use millrace_model::catalog::{Link, ProjectRecord};
+use millrace_model::{
+    Account, ClusterAdmin, Feature, NodeReports, ReplicatedLog, Router, Watch, limit,
+};
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 
 use crate::admin::AdminState;
 use crate::auth::AuthState;
+use crate::base::feature::check_feature;
 use crate::catalog::CatalogState;
 use crate::jobs::JobsState;
 use crate::limits::memory::admission::Admission;
@@ -157,6 +160,15 @@ impl Service {
             .quotas
             .for_job(&self.context.full_catalog(), account);
         self.with(self.context.metered(job))
+    }
+
+    /// This service for a request whose put stores `record` with its resource.
+    ///
+    /// # Errors
+    /// `upgrade_first`.
+    pub fn for_project(&self, record: ProjectRecord) -> Result<Self, ServiceError> {
+        check_feature(&self.context.full_catalog(), Feature::Projects, "a project")?;
+        Ok(self.with(self.context.for_project(record)))
     }
 
     /// This service with a response budget of its own, so that its slow readers delay no others.

@@ -113,8 +113,8 @@ pub(crate) async fn backtest(
     let (topic, accepted_at) = (&request.route.topic, request.accepted_at);
     let bound = |at: usize| bind(shared, topic, &request.catalog, &request.versions[at], None);
     let (present, new) = (bound(0)?, bound(1)?);
-    let rules = Arc::clone(&request.rules);
-    let check = AdmissionCheck { rules, accepted_at };
+    let checks = request.rules.clone();
+    let checks = checks.map(|rules| AdmissionCheck { rules, accepted_at });
     let mut all = Vec::with_capacity(request.events.len());
     for batch in request
         .events
@@ -125,8 +125,8 @@ pub(crate) async fn backtest(
         let after = new.run(&events, accepted_at, &budget).await?;
         for ((event, one), other) in batch.iter().zip(before).zip(after) {
             let results = [
-                check.result(event, &one).await,
-                check.result(event, &other).await,
+                checks[0].result(event, &one).await,
+                checks[1].result(event, &other).await,
             ];
             let plans = differ(event, &results).then(|| results.map(|it| plan(&topic.name, it)));
             all.push(Compared {

@@ -18,6 +18,9 @@ use utoipa::openapi::{
 };
 use utoipa::{PartialSchema as _, ToSchema as _};
 
+use crate::api::catalog::dry_run::is_deployment;
+use crate::api::catalog::project;
+
 /// Errors of any request, beside 400: its head cannot be read, or its credentials are refused or
 /// cannot be checked.
 const COMMON: [u16; 5] = [401, 403, 414, 431, 503];
@@ -54,6 +57,14 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         let tags = || text().pattern(Some(r#"^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$"#));
         let about = "Entity tags of versions, or `*`.";
         parameters.extend(["If-Match", "If-None-Match"].map(|name| header(name, about, tags())));
+    }
+    if route.has_version && (route.method == Method::PUT || is_deployment(route)) {
+        let name = "[A-Za-z0-9_-][A-Za-z0-9._-]{0,255}";
+        let word = format!("[a-z0-9_.]{{1,{}}}", limit::PROJECT_WORD_BYTES_MAX);
+        let most = limit::PROJECT_DIGESTS_MAX;
+        let record = text().pattern(Some(format!("^{name}(; ?{word}={word}){{0,{most}}}$")));
+        let about = "Stores the resource's `project`: its name, and digests as `; FIELD=DIGEST`.";
+        parameters.push(header(project::HEADER, about, record));
     }
     if route.is_keyed {
         let about = "Runs the request once within the window.";

@@ -34,7 +34,8 @@ impl Auth<'_> {
         let mut stored = Vec::new();
         loop {
             Box::pin(self.await_compiled(&command)).await;
-            let put = self.put_with(principal, command.clone(), Vec::new()).await;
+            let recorded = self.with_project(command.clone());
+            let put = self.put_with(principal, recorded, Vec::new()).await;
             let Err(ServiceError::Refused(Refusal::PluginNotFound(missing))) = &put else {
                 return put;
             };
@@ -45,6 +46,16 @@ impl Auth<'_> {
                 _ => return put,
             }
             stored.push(missing);
+        }
+    }
+
+    fn with_project(self, command: CatalogCommand) -> CatalogCommand {
+        match self.context.project().cloned() {
+            Some(record) => CatalogCommand::ForProject {
+                record,
+                command: Box::new(command),
+            },
+            None => command,
         }
     }
 

@@ -12,7 +12,7 @@ pub(crate) mod users;
 
 use std::sync::{Arc, OnceLock};
 
-use millrace_model::{Account, NodeReports};
+use millrace_model::{Account, Catalog, NodeReports};
 
 use crate::Part;
 use access::{AuthLease, SharedSecrets};
@@ -31,6 +31,9 @@ pub struct AuthState {
     default_alias: OnceLock<Account>,
     /// The nodes that a change waits for; `None` in a dry run, which changes nothing for them.
     nodes: Option<Arc<dyn NodeReports>>,
+    /// In a plan, the catalog from before it. Every action then needs only `get`, under the
+    /// policies of this catalog: otherwise a plan could grant its author further rights.
+    plan_rights: Option<Arc<Catalog>>,
 }
 
 impl AuthState {
@@ -42,13 +45,21 @@ impl AuthState {
     }
 
     /// The state for a dry run: the same secrets and logins, with a lease of its own.
-    pub(crate) fn for_dry_run(&self) -> Self {
+    pub(crate) fn for_dry_run(&self, plan_rights: Option<Arc<Catalog>>) -> Self {
         Self {
             lease: AuthLease::default(),
             shared_secrets: Arc::clone(&self.shared_secrets),
             logins: Arc::clone(&self.logins),
             default_alias: self.default_alias.clone(),
             nodes: None,
+            plan_rights,
         }
+    }
+}
+
+impl Auth<'_> {
+    /// Whether the request is part of a plan, whose author may only be allowed to read.
+    pub(crate) fn is_plan(self) -> bool {
+        self.state.plan_rights.is_some()
     }
 }

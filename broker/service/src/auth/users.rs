@@ -190,7 +190,7 @@ impl Auth<'_> {
     ) -> Result<(), ServiceError> {
         self.authorize(principal, action, resource).await?;
         let key = self.me(principal).key;
-        if key.is_some_and(|key| key.config.restriction.is_some()) {
+        if key.is_some_and(|key| key.config.restriction.is_some()) && !self.is_plan() {
             let detail = "a restricted key cannot change users, keys or policies, because it \
                           could create an unrestricted key";
             return Err(ServiceError::problem("", "forbidden", detail));

@@ -128,7 +128,7 @@ impl CatalogApi<'_> {
     /// Returns the permissions of all stages of `wanted` together, or `None` if it has no stages.
     /// Those that new plugin versions add to the permissions of `present` need consent. `to` is
     /// `None` for an admission plugin.
-    async fn compare_permissions(
+    pub(crate) async fn compare_permissions(
         self,
         (present, to): (&[PluginBinding], Option<&Destinations>),
         wanted: &Proposed,
@@ -231,6 +231,10 @@ impl CatalogApi<'_> {
         to: Option<&Destinations>,
         plugin: &PluginBinding,
     ) -> Result<(), ServiceError> {
+        // The result depends on events, which the author of a plan may not be allowed to read.
+        if self.auth().is_plan() {
+            return Ok(());
+        }
         let catalog = self.context.fresh().await?;
         let kept = Resource::Topic(topic);
         let topic = &lookup::topic(&catalog, topic)?.topic;

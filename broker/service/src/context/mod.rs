@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use millrace_model::catalog::Topic;
+use millrace_model::catalog::{ProjectRecord, Topic};
 use millrace_model::config::link::ClusterTag;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::ports::ByNode;
@@ -51,11 +51,14 @@ enum Scope {
     Account(Arc<AccountScope>),
 }
 
-/// The limits that work in a context counts against. Users without quotas share one instance.
+/// The limits that work in a context counts against, and the project that its puts record. Most
+/// requests have no quota and no project, and share one instance.
 struct Budgets {
     node: Arc<Node>,
     responses: MemoryBudget,
     request: Option<InFlightRequest>,
+    /// With the budgets that it has replaced, which keep the request counted.
+    project: Option<(ProjectRecord, Arc<Budgets>)>,
 }
 
 /// Shared by all contexts of a node.
@@ -101,6 +104,7 @@ impl Context {
             node,
             responses,
             request: None,
+            project: None,
         });
         let scope = Scope::AllAccounts;
         Self { budgets, scope }
@@ -116,11 +120,29 @@ impl Context {
         self.with_budgets(self.responses().clone(), Some(request))
     }
 
+    /// This context for a request that writes a resource of a project.
+    pub(crate) fn for_project(&self, record: ProjectRecord) -> Self {
+        let budgets = Arc::new(Budgets {
+            node: Arc::clone(&self.budgets.node),
+            responses: self.responses().clone(),
+            request: None,
+            project: Some((record, Arc::clone(&self.budgets))),
+        });
+        let scope = self.scope.clone();
+        Self { budgets, scope }
+    }
+
+    /// The record that a put in this context stores.
+    pub(crate) fn project(&self) -> Option<&ProjectRecord> {
+        self.budgets.project.as_ref().map(|(record, _)| record)
+    }
+
     fn with_budgets(&self, responses: MemoryBudget, request: Option<InFlightRequest>) -> Self {
         let budgets = Arc::new(Budgets {
             node: Arc::clone(&self.budgets.node),
             responses,
             request,
+            project: None,
         });
         let scope = self.scope.clone();
         Self { budgets, scope }

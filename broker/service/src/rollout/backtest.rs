@@ -4,6 +4,7 @@
 
 mod comparison;
 mod forecast;
+pub(crate) mod impact;
 mod paths;
 pub(crate) mod registry;
 mod run;
@@ -32,6 +33,7 @@ use crate::base::lookup;
 use crate::catalog::deployable::Deployable;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
+use crate::schema::Schemas;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// How many events are compared when the request does not say it.
@@ -64,6 +66,38 @@ impl Versions {
     }
 }
 
+impl Run {
+    /// `stages` are those of the new version.
+    fn new(
+        (catalog, route): (Arc<Catalog>, Arc<TopicRoute>),
+        present: Deployable,
+        versions: Versions,
+        stages: &[PluginBinding],
+        wanted: Backtest,
+    ) -> Result<Self, ServiceError> {
+        Ok(Self {
+            scratch: scratch_states(&catalog, [present.in_force(), stages], &wanted)?,
+            schemas: Schemas::default(),
+            catalog,
+            route,
+            present,
+            versions,
+            wanted,
+        })
+    }
+
+    /// The report before the first event of `range`.
+    fn first_report(&self, stages: &[PluginBinding], range: BacktestReport) -> BacktestReport {
+        let in_force = self.present.in_force();
+        BacktestReport {
+            from: (!in_force.is_empty()).then(|| label(in_force)),
+            to: label(stages),
+            state: self.scratch.as_ref().map(|_| BacktestState::default()),
+            ..range
+        }
+    }
+}
+
 impl Rollout<'_> {
     /// Begins to compare a plugin version with the current one, on this node.
     ///
@@ -83,7 +117,6 @@ impl Rollout<'_> {
         let named = wanted.wanted();
         self.catalog().authorize_wanted(principal, &named).await?;
         let catalog = self.context.fresh_with_shipped().await?;
-        let route = lookup::topic(&catalog, target.topic)?;
         let present = Deployable::find(&catalog, target)?;
         let proposed = present.propose(&catalog, &named)?;
         let stages = &proposed.pipeline;
@@ -103,37 +136,35 @@ impl Rollout<'_> {
                 .await?;
             check_exist(&catalog, &config.to)?;
         }
-        let scratch = scratch_states(&catalog, [present.in_force(), stages], &wanted)?;
-        let has_redo = present.subscription.is_some()
-            && scratch.is_none()
-            && catalog.has(Feature::DeliveryRecord);
         let number = |it: Routing| present.versions(&catalog).ok()?.number_of(&it);
+        let from_version = number(present.baseline());
+        let to_version = named.number.or_else(|| number(proposed.routing()));
+        let route = Arc::clone(lookup::topic(&catalog, target.topic)?);
+        let mut run = Run::new((catalog, route), present, versions, stages, wanted)?;
+        let has_redo = target.subscription.is_some()
+            && run.scratch.is_none()
+            && run.catalog.has(Feature::DeliveryRecord);
+        let range = self.range(&run.route, &run.wanted).await?;
         let report = BacktestReport {
-            from_version: number(present.baseline()),
-            to_version: named.number.or_else(|| number(proposed.routing())),
+            from_version,
+            to_version,
             redo: has_redo.then(RedoForecast::default),
-            from: (!present.in_force().is_empty()).then(|| label(present.in_force())),
-            to: label(stages),
-            state: scratch.as_ref().map(|_| BacktestState::default()),
-            ..self.range(route, &wanted).await?
+            ..run.first_report(stages, range)
         };
-        let catalog = self.auth().store_shipped(principal, stages).await?;
-        let route = lookup::topic(&catalog, target.topic)?;
+        run.catalog = self.auth().store_shipped(principal, stages).await?;
+        run.route = Arc::clone(lookup::topic(&run.catalog, target.topic)?);
+        self.launch(run, report)
+    }
+
+    /// Registers a backtest on this node, and runs it in the background.
+    fn launch(self, run: Run, report: BacktestReport) -> Result<BacktestTask, ServiceError> {
         let begins = (self.context.log().status().node, self.context.clock().now());
         let tasks = &*self.state.backtests;
         let task = tasks
-            .begin(begins, (self.context.account(), present.id()), report)
+            .begin(begins, (self.context.account(), run.present.id()), report)
             .ok_or(ServiceError::Overloaded(
                 "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;
-        let run = Run {
-            catalog: Arc::clone(&catalog),
-            route: Arc::clone(route),
-            present,
-            versions,
-            wanted,
-            scratch,
-        };
         // Its own room for events: clients that read slowly hold up no backtest.
         let context = self.context.isolated(run::READ_BYTES);
         let (owned, started) = (self.with(&context).owned(), task.clone());

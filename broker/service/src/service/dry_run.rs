@@ -13,29 +13,43 @@ use millrace_model::ports::{
     CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
 };
 use millrace_model::{
-    Answer, BoxFuture, Catalog, ClusterAdmin, Command, GroupId, Outcome, PayloadRef, Proposal,
-    Query, QueueId, Refusal, ReplicatedLog, Unavailable,
+    Answer, BoxFuture, Catalog, ClusterAdmin, Command, Feature, GroupId, Outcome, PayloadRef,
+    Proposal, Query, QueueId, Refusal, ReplicatedLog, Unavailable,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Limits, Parts, Ports, Service, new_context};
-use crate::{Clock, Entropy, ServiceError};
+use crate::base::feature::check_feature;
+use crate::{Clock, Entropy, Impact, PluginTarget, Principal, ServiceError};
 
 /// The refusal of every write that does not go to the catalog.
 const CATALOG_ONLY: &str = "a dry run changes only its copy of the catalog";
+
+/// The permissions that the requests of a dry run need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DryRunRights {
+    /// Those of the real requests.
+    Write,
+    /// Only `get`, on each resource that the real request needs a permission for.
+    Read,
+}
 
 impl Service {
     /// A service whose catalog changes are visible only to itself, and which writes nothing else.
     /// It starts from the current catalog, once the node has a free turn for a dry run.
     ///
     /// # Errors
-    /// An availability error.
-    pub async fn dry_run(&self) -> Result<Self, ServiceError> {
+    /// `upgrade_first`, or an availability error.
+    pub async fn dry_run(&self, rights: DryRunRights) -> Result<Self, ServiceError> {
         let real = &self.parts;
         let clock = self.context.clock();
         let turn = Arc::clone(&real.dry_runs).acquire_owned().await;
         real.ports.log.fresh().await?;
+        let plan_rights = (rights == DryRunRights::Read).then(|| real.ports.log.catalog());
+        if let Some(catalog) = &plan_rights {
+            check_feature(catalog, Feature::Projects, "a plan")?;
+        }
         let dry_log = Arc::new(DryRunLog {
             real: real.ports.clone(),
             catalog: Mutex::new(real.ports.log.copy_catalog()),
@@ -48,11 +62,30 @@ impl Service {
             ..real.ports.clone()
         };
         let context = new_context(&ports, clock.clone(), Entropy::system(), Limits::default());
+        let auth = real.auth.for_dry_run(plan_rights);
         let parts = Arc::new(Parts {
             is_dry_run: true,
-            ..Parts::new(ports, real.auth.for_dry_run(), &mut Registry::default())
+            ..Parts::new(ports, auth, &mut Registry::default())
         });
         Ok(Self { context, parts })
+    }
+
+    /// Compares a subscription or topic with its form in `dry_run`, and starts a backtest of that.
+    ///
+    /// # Errors
+    /// `forbidden`, `*_not_found` if either side lacks the target, or an availability error.
+    pub async fn impact(
+        &self,
+        dry_run: &Self,
+        principal: Principal,
+        target: PluginTarget<'_>,
+        last: Option<u64>,
+    ) -> Result<Impact, ServiceError> {
+        let planned = dry_run.context.within(self.context.account());
+        let planned = planned.log().catalog();
+        self.rollout()
+            .impact(principal, target, planned, last)
+            .await
     }
 }
 

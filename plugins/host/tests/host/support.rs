@@ -75,6 +75,7 @@ fn versioned<T>(version: Revision, config: T) -> Versioned<T> {
         version,
         created_at: Timestamp(0),
         updated_at: Timestamp(0),
+        project: None,
         config,
     }
 }

@@ -113,6 +113,8 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("MessageImport.items MessageImport.origin ImportedMessage.deliver_at ImportedMessage.event ImportedMessage.leased_until ImportedMessage.sequence ImportedLetter.dead_at ImportedLetter.detail ImportedLetter.first_received_at ImportedLetter.reason ImportedLetter.receives ImportedLetter.sequence", Own("they describe imported messages")),
     ("ParkedImport.items ParkedImport.origin ImportedParked.code ImportedParked.event ImportedParked.parked_at ImportedParked.plugin ImportedParked.reason ImportedParked.sequence", Own("they describe imported events")),
     ("dry_run DryRunBody.requests DryRunRequest.account DryRunRequest.body DryRunRequest.method DryRunRequest.path", Own("each request keeps the caller's rights, and changes nothing")),
+    ("DryRunBody.plan", Own("it needs `get` on every resource that a request needs a right for, and reads no event")),
+    ("DryRunBody.impact ImpactRequest.topic ImpactRequest.subscription ImpactRequest.last", Own("its backtest needs `topic:peek` and `plugin:use`, as any does")),
     ("deploy_admission promote_admission roll_back_admission TopicConfig.admission_canary get_admission_deployment list_admission_deployments show_admission_permissions", Own("they are the topic's `put` and `get`, with `plugin:use`")),
     ("Admission.then", Own("they need `plugin:use`, as a single plugin does")),
     ("receive_webhook", Own("whoever set its secret may publish")),

@@ -5,6 +5,7 @@ use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
 use millrace_model::auth::access::{PolicyOwner, ResourcePolicyConfig};
 
+use crate::api::catalog::project;
 use crate::api::catalog::resource::read_config;
 use crate::api::catalog::view::{Kind, View};
 use crate::api::reply::{Reply, no_content};
@@ -34,6 +35,7 @@ pub(crate) async fn show(call: Call) -> Reply {
 
 /// Sets the policy.
 pub(crate) async fn put(mut call: Call) -> Reply {
+    project::enter(&mut call)?;
     let owner = owner(&call)?;
     let config = read_config(&mut call, owner.name()).await?;
     let precondition = etag::precondition(&call.head.headers)?;

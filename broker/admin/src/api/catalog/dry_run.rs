@@ -1,5 +1,6 @@
 //! `POST /v1/dry-run`: runs configuration requests against a copy of the catalog.
 
+use std::collections::BTreeMap;
 use std::iter::empty;
 use std::time::Duration;
 
@@ -13,15 +14,17 @@ use millrace_gateway::http::route::Route;
 use millrace_gateway::http::router::Router;
 use millrace_gateway::http::state::GatewayState;
 use millrace_gateway::problem::{Failure, ProblemDocument};
+use millrace_gateway::response::Response;
 use millrace_model::depth::Census;
 use millrace_model::limit;
-use millrace_service::ServiceError;
+use millrace_service::{DryRunRights, ServiceError};
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use super::impact::{Impact, ImpactRequest};
 use crate::api::reply::{Reply, ok};
 
 const ACCOUNT: &str = "millrace-account";
@@ -37,9 +40,17 @@ pub(crate) struct DryRunBody<'a> {
     #[schema(max_items = 20_000)]
     #[serde(borrow)]
     requests: Vec<DryRunRequest<'a>>,
+    /// Requires only `get` in place of each permission that a request needs. The checks that read
+    /// events are skipped, and no result shows whether a secret is the stored one.
+    #[serde(default)]
+    #[schema(required = false)]
+    plan: bool,
+    /// Starts a backtest of a subscription or topic as the requests leave it.
+    #[schema(nullable = false)]
+    impact: Option<ImpactRequest>,
 }
 
-/// A request that creates, changes or deletes a resource.
+/// A request that creates, changes or deletes a resource, or deploys a version.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DryRunRequest<'a> {
@@ -49,7 +60,7 @@ pub(crate) struct DryRunRequest<'a> {
     path: String,
     /// The account to work in; that of the dry run when absent.
     account: Option<String>,
-    /// The configuration, for `PUT`.
+    /// The configuration for `PUT`, or the deployment for `POST`.
     #[schema(value_type = Option<Object>)]
     #[serde(borrow)]
     body: Option<&'a RawValue>,
@@ -61,6 +72,7 @@ pub(crate) struct DryRunRequest<'a> {
 pub(crate) enum DryRunMethod {
     Put,
     Delete,
+    Post,
 }
 
 /// The results of a dry run.
@@ -68,25 +80,38 @@ pub(crate) enum DryRunMethod {
 pub(crate) struct DryRunResponse {
     /// One result for each request, in order.
     results: Vec<DryRunResult>,
+    /// The response to `impact`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    impact: Option<Impact>,
 }
 
 /// The effect that a request would have.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DryRunResult {
-    /// Whether it would change the configuration.
+    /// Whether it would change the configuration. In a plan, true for every accepted request.
     changed: bool,
+    /// The resource after an accepted `PUT`, with its defaults, and without version and times.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>, nullable = false)]
+    after: Option<Box<RawValue>>,
     /// The error that it would get.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     problem: Option<ProblemDocument>,
 }
 
-/// Checks configuration requests with the caller's rights, and changes nothing.
+/// Checks configuration requests, and changes nothing.
 pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
     let text = json::read_up_to(&mut call, limit::DRY_RUN_BYTES_MAX).await?;
     let tree = Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
-    call.permit.grow_to(text.len() + tree)?;
-    let DryRunBody { requests } = json::parse(&text)?;
+    let mut held = text.len() + tree;
+    call.permit.grow_to(held)?;
+    let DryRunBody {
+        requests,
+        plan,
+        impact,
+    } = json::parse(&text)?;
     if requests.len() > limit::DRY_RUN_REQUESTS_MAX {
         return Err(too_much(&format!(
             "a dry run may have {} requests",
@@ -94,7 +119,12 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
         )));
     }
     // Separate state, so that no handler can reach the real service.
-    let service = call.service().dry_run().await?;
+    let rights = if plan {
+        DryRunRights::Read
+    } else {
+        DryRunRights::Write
+    };
+    let service = call.service().dry_run(rights).await?;
     let metrics = Metrics::new(Registry::default(), empty(), empty(), None);
     let copy = GatewayState::new(service, GatewayConfig::default(), metrics);
     let deadline = Instant::now() + Duration::from_secs(limit::DRY_RUN_SECONDS_MAX);
@@ -115,19 +145,41 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
             }
             Err(failure) => Err(failure),
         };
+        let is_put = matches!(request.method, DryRunMethod::Put);
+        let after = result.as_ref().ok().filter(|_| is_put).and_then(resource);
+        held += after.as_ref().map_or(0, |it| it.get().len());
+        call.permit.grow_to(held)?;
         results.push(DryRunResult {
-            changed: copy.service().context().revision() != before,
+            changed: result.is_ok() && plan || copy.service().context().revision() != before,
+            after,
             problem: result.err().map(|failure| failure.document()),
         });
         // Most of these requests never wait, and would hold the thread until the end.
         tokio::task::yield_now().await;
     }
-    Ok(ok(&DryRunResponse { results }))
+    let impact = match impact {
+        Some(wanted) => Some(wanted.start(&call, copy.service()).await?),
+        None => None,
+    };
+    Ok(ok(&DryRunResponse { results, impact }))
 }
 
-/// Whether a `PUT` or `DELETE` of this route changes only the catalog.
+/// The resource in a response. Its version and time would show whether a secret has changed.
+fn resource(response: &Response) -> Option<Box<RawValue>> {
+    let mut fields: BTreeMap<String, &RawValue> =
+        serde_json::from_slice(response.body().whole()?).ok()?;
+    fields.retain(|name, _| !["version", "created_at", "updated_at"].contains(&name.as_str()));
+    serde_json::value::to_raw_value(&fields).ok()
+}
+
+/// Whether the route changes only the catalog.
 fn configures(route: &Route) -> bool {
-    route.has_version
+    route.has_version && (route.method != Method::POST || is_deployment(route))
+}
+
+/// Whether the route deploys a version of a subscription or admission.
+pub(crate) fn is_deployment(route: &Route) -> bool {
+    route.method == Method::POST && route.path.ends_with("/deployments")
 }
 
 fn too_much(limit: &str) -> Failure {
@@ -141,6 +193,7 @@ impl DryRunRequest<'_> {
         let method = match self.method {
             DryRunMethod::Put => Method::PUT,
             DryRunMethod::Delete => Method::DELETE,
+            DryRunMethod::Post => Method::POST,
         };
         let mut request = Request::builder().method(method).uri(self.path.as_str());
         if let Some(own) = &self.account {

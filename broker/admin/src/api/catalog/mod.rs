@@ -1,8 +1,10 @@
 //! Topics, queues, subscriptions, schedules and plugins.
 
 pub(crate) mod dry_run;
+mod impact;
 mod link;
 pub(crate) mod plugin;
+pub(crate) mod project;
 mod queue;
 pub(crate) mod resource;
 mod schedule;

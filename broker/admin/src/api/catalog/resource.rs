@@ -177,6 +177,7 @@ async fn show<R: Endpoint>(resource: &R, call: &Call) -> Reply {
 }
 
 async fn put<R: Endpoint>(mut call: Call) -> Reply {
+    super::project::enter(&mut call)?;
     let name = match R::RESERVED {
         Some(reserved) => call.name_other_than(R::KIND, reserved)?,
         None => call.name(R::KIND)?,

@@ -84,6 +84,7 @@ pub(crate) async fn show(call: Call) -> Reply {
 /// Creates or changes a subscription, once its plugin has accepted the configuration. A repeated
 /// request changes nothing.
 pub(crate) async fn put(mut call: Call) -> Reply {
+    super::project::enter(&mut call)?;
     let (topic, name) = (call.name("topic")?, call.name("subscription")?);
     let config = read_config(&mut call, &name).await?;
     let precondition = etag::precondition(&call.head.headers)?;

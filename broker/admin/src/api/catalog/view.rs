@@ -8,7 +8,7 @@ use millrace_gateway::http::json::deprecated::ShownQueueFields;
 use millrace_gateway::http::shape::Shape;
 use millrace_gateway::http::{etag, json, rfc3339};
 use millrace_gateway::response::Response;
-use millrace_model::catalog::{Queue, Topic};
+use millrace_model::catalog::{ProjectRecord, Queue, Topic};
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{
     Name, QueueConfig, Revision, SubscriptionConfig, Timestamp, TopicConfig, Versioned,
@@ -34,6 +34,8 @@ pub(crate) struct View<'a, T: Clone> {
     created_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     updated_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    project: Option<&'a ProjectRecord>,
     /// Of one queue, and where `?usage=true` asks for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     counters: Option<Counters>,
@@ -72,6 +74,7 @@ impl<'a, T: Kind> View<'a, T> {
             version: thing.version.0,
             created_at: time(thing.created_at),
             updated_at: time(thing.updated_at),
+            project: thing.project.as_deref(),
             counters: None,
             topic: None,
             group: None,
@@ -180,7 +183,10 @@ pub(crate) trait Kind: ToSchema + Clone {
     /// The fields that a response adds to the configuration. A `PUT` may repeat them.
     fn read_only() -> Vec<&'static str> {
         let fields: [(bool, &[&str]); 7] = [
-            (true, &["name", "version", "created_at", "updated_at"]),
+            (
+                true,
+                &["name", "version", "created_at", "updated_at", "project"],
+            ),
             (Self::counters().is_some(), &["counters"]),
             (Self::PLACED, &["group", "moving"]),
             (true, Self::OWN_FIELDS),
@@ -213,6 +219,8 @@ impl<T: Kind> PartialSchema for View<'_, T> {
         add("version", number(0).into(), true);
         add("created_at", time().into(), !T::BUILT_IN);
         add("updated_at", time().into(), !T::BUILT_IN);
+        let project = Ref::from_schema_name(ProjectRecord::name());
+        add("project", project.into(), false);
         if T::TIMED {
             add("next_at", time().into(), false);
         }
@@ -248,6 +256,7 @@ impl<T: Kind> ToSchema for View<'_, T> {
 
     fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
         T::schemas(schemas);
+        schemas.push((ProjectRecord::name().into_owned(), ProjectRecord::schema()));
         if let Some(counters) = T::counters() {
             let mut found = std::collections::BTreeMap::new();
             counters.collect(&mut found);

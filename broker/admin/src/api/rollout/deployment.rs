@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::target;
+use crate::api::catalog::project;
 use crate::api::jobs::progress::{self, Followed};
 use crate::api::observe::history::words;
 use crate::api::reply::{Reply, ok, single_page};
@@ -273,6 +274,7 @@ pub(crate) async fn show(call: Call) -> Reply {
 
 /// Deploys another plugin, or a canary.
 pub(crate) async fn deploy(mut call: Call) -> Reply {
+    project::enter(&mut call)?;
     let wanted: Deploy = json::exact_body(&mut call).await?;
     let precondition = etag::precondition(&call.head.headers)?;
     let rollout = call.service().rollout();

@@ -26,6 +26,7 @@ fn named<C>(text: &str, config: C) -> (Name, Arc<Named<C>>) {
         version: Revision::default(),
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
+        project: None,
         config,
     };
     let name = name(text);

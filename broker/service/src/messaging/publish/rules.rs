@@ -10,9 +10,11 @@ use millrace_model::{BoxFuture, Event, Problem};
 
 use crate::context::part::OwnedPart;
 use crate::messaging::MessagingState;
+use crate::schema::Schemas;
 use crate::{Incoming, Messaging};
 
 struct Rules {
+    schemas: Schemas,
     messaging: OwnedPart<MessagingState>,
     catalog: Arc<Catalog>,
     topic: Arc<Topic>,
@@ -25,7 +27,18 @@ impl Messaging<'_> {
         catalog: &Arc<Catalog>,
         topic: &Arc<Topic>,
     ) -> Arc<dyn TopicRules> {
+        self.rules_with(&self.state.schemas, catalog, topic)
+    }
+
+    /// As [`Self::topic_rules`], with another cache of compiled schemas.
+    pub(crate) fn rules_with(
+        self,
+        schemas: &Schemas,
+        catalog: &Arc<Catalog>,
+        topic: &Arc<Topic>,
+    ) -> Arc<dyn TopicRules> {
         Arc::new(Rules {
+            schemas: schemas.clone(),
             messaging: self.owned(),
             catalog: Arc::clone(catalog),
             topic: Arc::clone(topic),
@@ -40,7 +53,7 @@ impl TopicRules for Rules {
             let (messaging, config) = (self.messaging.part(), &self.topic.settings.config);
             let mut checked = Incoming::new(event).checked_for_topic(config);
             if checked.is_ok() && config.schema_mode == SchemaMode::Reject {
-                let schema = messaging.state.schemas.of(&self.catalog, &self.topic);
+                let schema = self.schemas.of(&self.catalog, &self.topic);
                 let schema = schema.await.ok()??;
                 let all = messaging.checked(&self.topic, schema, vec![checked]);
                 checked = all.await.ok()?.pop()?;

@@ -23,6 +23,7 @@ fn queue(config: QueueConfig) -> Queue {
             version: Revision::default(),
             created_at: Timestamp::default(),
             updated_at: Timestamp::default(),
+            project: None,
             config,
         },
         moving: None,

@@ -24,6 +24,7 @@ use super::scratch::{ScratchStates, check_size};
 use super::{LOOK_EVERY, Versions};
 use crate::catalog::deployable::Deployable;
 use crate::rollout::wrong_messages::Search;
+use crate::schema::Schemas;
 use crate::{Rollout, ServiceError};
 
 /// Bytes of events that a backtest has in memory at one time: a page, and what is around its
@@ -52,6 +53,8 @@ pub(super) struct Run {
     pub(super) wanted: Backtest,
     /// Set if a version is stateful.
     pub(super) scratch: Option<ScratchStates>,
+    /// For the topic of `route`. A planned schema must stay out of the cache that publishes use.
+    pub(super) schemas: Schemas,
 }
 
 /// What is known so far.
@@ -345,7 +348,11 @@ impl Rollout<'_> {
                 until,
             }),
             Versions::Admission(versions) => router.backtest_admission(AdmissionBacktest {
-                rules: self.messaging().topic_rules(&catalog, &route.topic),
+                rules: [
+                    self.messaging().topic_rules(&catalog, &run.present.topic),
+                    self.messaging()
+                        .rules_with(&run.schemas, &catalog, &route.topic),
+                ],
                 catalog,
                 route,
                 versions: versions.clone(),

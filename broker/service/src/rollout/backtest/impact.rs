@@ -1,0 +1,93 @@
+//! What a planned change of a subscription or topic would do to recent events.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::Topic;
+use millrace_model::log::query::EventsWanted;
+use millrace_model::rollout::backtest::{Backtest, BacktestTask};
+use millrace_model::{Catalog, Timestamp};
+
+use super::Versions;
+use crate::base::lookup;
+use crate::catalog::deployable::Deployable;
+use crate::catalog::pipeline::Proposed;
+use crate::messaging::plugin_state::is_stateful;
+use crate::{PluginTarget, Principal, Rollout, ServiceError};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// The facts by which a client decides how to roll a change out.
+#[derive(Debug)]
+pub struct Impact {
+    /// The retained events that the topic accepted in the last hour.
+    pub events_last_hour: u64,
+    /// Whether the present or the planned version keeps state.
+    pub is_stateful: bool,
+    /// The permissions that a deployment of the planned version would have to accept.
+    pub added_permissions: Vec<String>,
+    /// The backtest that has started, and when its first event was accepted.
+    pub backtest: Result<(BacktestTask, Option<Timestamp>), ServiceError>,
+}
+
+impl Rollout<'_> {
+    /// Compares a target with its form in `planned`, the catalog of a dry run. The backtest is an
+    /// ordinary one of this node, and shares the limits of the others.
+    pub(crate) async fn impact(
+        self,
+        principal: Principal,
+        target: PluginTarget<'_>,
+        planned: Arc<Catalog>,
+        last: Option<u64>,
+    ) -> Result<Impact, ServiceError> {
+        let present = self.catalog().deployable(principal, target).await?;
+        let proposed = Proposed::of_routing(Deployable::find(&planned, target)?.routing());
+        let stored = (present.stages(), present.destinations());
+        let permissions = self.catalog().compare_permissions(stored, &proposed);
+        let added_permissions = permissions.await?.map(|it| it.added).unwrap_or_default();
+        let versions = [present.in_force(), &proposed.pipeline];
+        let is_stateful = versions.iter().any(|it| is_stateful(&planned, it));
+        let events_last_hour = self.events_last_hour(&present.topic).await?;
+        let backtest = self.backtest_planned(principal, present, (planned, &proposed), last);
+        Ok(Impact {
+            events_last_hour,
+            is_stateful,
+            added_permissions,
+            backtest: backtest.await,
+        })
+    }
+
+    async fn events_last_hour(self, topic: &Topic) -> Result<u64, ServiceError> {
+        let since = Timestamp(self.context.clock().now().0.saturating_sub(HOUR_MS));
+        let wanted = EventsWanted::Since(since);
+        let page = self.messaging().retained_page(topic, wanted, 1).await?;
+        let first = page.events.first();
+        Ok(first.map_or(0, |it| (page.last + 1).saturating_sub(it.sequence)))
+    }
+
+    async fn backtest_planned(
+        self,
+        principal: Principal,
+        present: Deployable,
+        (planned, proposed): (Arc<Catalog>, &Proposed),
+        last: Option<u64>,
+    ) -> Result<(BacktestTask, Option<Timestamp>), ServiceError> {
+        let target = present.target();
+        self.authorize_backtest(principal, target).await?;
+        let stages = &proposed.pipeline;
+        self.catalog().authorize_stages(principal, stages).await?;
+        let wanted = Backtest {
+            last,
+            fire_pending: true,
+            ..Backtest::default()
+        };
+        let route = Arc::clone(lookup::topic(&planned, target.topic)?);
+        let versions = Versions::new(&present, proposed)?;
+        let range = self.range(&route, &wanted).await?;
+        let first = EventsWanted::From(range.from_sequence);
+        let first = self.messaging().retained_page(&route.topic, first, 1);
+        let since = first.await?.events.first().map(|it| it.accepted_at);
+        let run = super::Run::new((planned, route), present, versions, stages, wanted)?;
+        let report = run.first_report(stages, range);
+        Ok((self.launch(run, report)?, since))
+    }
+}
