@@ -186,12 +186,15 @@ impl Subscription {
         Self { topic, name }
     }
 
+    /// The admission of a topic.
+    pub(crate) fn admission(topic: String) -> Self {
+        Self::new(topic, ADMISSION.to_owned())
+    }
+
     /// Parses a subscription, or `TOPIC/@admission`.
     pub(crate) fn or_admission(text: &str) -> Result<Self, String> {
         match text.split_once('/') {
-            Some((topic, ADMISSION)) if !topic.is_empty() => {
-                Ok(Self::new(topic.to_owned(), ADMISSION.to_owned()))
-            }
+            Some((topic, ADMISSION)) if !topic.is_empty() => Ok(Self::admission(topic.to_owned())),
             _ => text
                 .parse()
                 .map_err(|why| format!("{why}, or TOPIC/{ADMISSION}")),

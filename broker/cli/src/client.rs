@@ -127,7 +127,7 @@ impl Client {
     }
 
     /// Where the broker is.
-    fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.authority)
     }

@@ -2,22 +2,33 @@
 
 mod apply;
 mod change;
+mod difference;
 mod document;
+mod dry_run;
 mod export;
+mod fields;
+mod key;
 pub(crate) mod listing;
+mod overwrite;
+mod project;
+mod rounds;
 mod startup;
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Subcommand;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub(crate) use apply::attempt;
-use apply::{DryRun, Refusals};
+use change::Verb;
 pub(crate) use change::{Change, changes};
-use document::Document;
+use difference::Difference;
 pub(crate) use listing::{Things, all, list, settings, shown};
+use overwrite::{Mode, Prepared, Source};
+pub(crate) use project::{ApplyArgs, PlanArgs, TestArgs};
+use rounds::Refusals;
 pub use startup::{ApplyError, StartupConfig};
 
 use crate::client::Client;
@@ -37,28 +48,36 @@ pub enum ConfigVerb {
         /// Which broker.
         #[command(flatten)]
         client: ClientArgs,
+        /// Print a project file of this name in YAML, for `millrace plan` and `millrace apply`
+        #[arg(long, value_name = "NAME", value_parser = project::check_name)]
+        project: Option<String>,
     },
-    /// Apply a configuration file
+    /// Overwrite the broker's resources with those of a file
     #[command(after_help = "\
 Examples:
   millrace config export > broker.json
   millrace config apply broker.json --dry-run
 
+The file wins over changes by hand, and versions switch at once, without a backtest or a guard.
+`millrace apply` is the safe way for a broker with traffic.
+
 Resources that are not in the file are kept, unless --prune is given. Settings that the
 file omits are reset to their defaults, except `paused`, a link's `drop_oldest`,
-and the `absence` of an unchanged filter. A resource is listed as
-`confirm` if it matches the file but has settings that the file omits: it is written
-again, and changes only if those settings are not at their defaults. Upload your own plugins first.")]
+and the `absence` of an unchanged filter. Each trial or pause that ends is named.")]
     Apply {
         /// Which broker.
         #[command(flatten)]
         client: ClientArgs,
-        /// Configuration file in the format of `config export`
+        /// File in the format of `config export`, or a project file; `-` for standard input
         file: PathBuf,
+        /// Environment of a project file whose values `$var` takes
+        #[arg(long, value_name = "NAME")]
+        env: Option<String>,
         /// Validate the file and list the changes without applying them
         #[arg(long)]
         dry_run: bool,
-        /// Delete resources that are not in the file, including queues and their messages
+        /// Delete resources that are not in the file, including queues and their messages; with a
+        /// project file, only those of its project
         #[arg(long)]
         prune: bool,
     },
@@ -74,32 +93,77 @@ impl ConfigVerb {
     }
 }
 
+/// Prints the JSON Schema of project files. `openapi` is the broker's OpenAPI document.
+///
+/// # Errors
+/// When the document lacks a kind of resource.
+pub fn print_project_schema(openapi: &[u8]) -> Result<()> {
+    output::write_json(&project::schema::of(&serde_json::from_slice(openapi)?)?)
+}
+
 async fn run(verb: ConfigVerb) -> Result<()> {
     match verb {
-        ConfigVerb::Export { client } => {
+        ConfigVerb::Export { client, project } => {
             let (mut client, _) = client.open()?;
-            let (document, notes) = export::export(&mut client).await?;
+            let (document, notes) = export::export(&mut client, project.as_deref()).await?;
             notes.iter().for_each(|note| failure::note(note));
-            output::write_json(&document)
+            match project {
+                Some(name) => output::write(
+                    project::export::text(&mut client, &name, &document)
+                        .await?
+                        .as_bytes(),
+                ),
+                None => output::write_json(&document),
+            }
         }
         ConfigVerb::Apply {
             client,
             file,
+            env,
             dry_run,
             prune,
         } => {
-            let (mut client, out) = client.open()?;
-            let changes = change::plan(&mut client, &Document::read(&file)?, prune).await?;
-            if dry_run {
-                check(&mut client, &changes).await?;
-            } else {
-                let refused = apply_all(&mut client, &changes).await?;
-                report(&changes, refused, "all other changes were applied")?;
-            }
-            changes.iter().for_each(note_missing_secrets);
-            tell(out, &changes, dry_run)
+            let mode = Mode {
+                prunes: prune,
+                is_dry_run: dry_run,
+            };
+            apply_file(&client, &file, env.as_deref(), mode).await
         }
     }
+}
+
+async fn apply_file(
+    client: &ClientArgs,
+    file: &Path,
+    environment: Option<&str>,
+    mode: Mode,
+) -> Result<()> {
+    let (mut client, out) = client.open()?;
+    let source = Source::read(file, environment)?;
+    let Prepared { changes, refused } = overwrite::prepare(&mut client, &source, mode).await?;
+    let changes = match refused {
+        Ok(refused) if mode.is_dry_run => {
+            report(described(&changes, refused), "nothing was changed")?;
+            changes
+        }
+        Err(why) if mode.is_dry_run => {
+            failure::note(&format!("the broker did not validate the changes: {why}"));
+            changes
+        }
+        refused => {
+            // The refusals of a project are final. Those of a document are found again.
+            let mut refused = refused.unwrap_or_default();
+            refused.retain(|(at, _)| matches!(changes[*at].verb, Verb::Refused(_)));
+            let mut errors = described(&changes, refused);
+            let mut changes = changes;
+            changes.retain(|it| !matches!(it.verb, Verb::Refused(_)));
+            errors.extend(described(&changes, apply_all(&mut client, &changes).await?));
+            report(errors, "all other changes were applied")?;
+            changes
+        }
+    };
+    changes.iter().for_each(note_missing_secrets);
+    tell(out, &changes, mode.is_dry_run)
 }
 
 async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
@@ -116,21 +180,17 @@ async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> 
         .await
 }
 
-/// Fails if the broker would refuse one of the changes.
-async fn check(client: &mut Client, changes: &[Change]) -> Result<()> {
-    match apply::dry_run(client, changes).await? {
-        DryRun::Checked { refused, .. } => report(changes, refused, "nothing was changed"),
-        DryRun::Unchecked(why) => {
-            failure::note(&format!("the broker did not validate the changes: {why}"));
-            Ok(())
-        }
-    }
+/// The errors of refusals, each with its change.
+fn described(changes: &[Change], refused: Refusals) -> Vec<anyhow::Error> {
+    refused
+        .into_iter()
+        .map(|(at, error)| changes[at].failed(error))
+        .collect()
 }
 
 /// Returns the first refusal as an error, after notes with the others and with `summary`.
-fn report(changes: &[Change], refused: Refusals, summary: &str) -> Result<()> {
-    let refused = refused.into_iter();
-    let mut refused = refused.map(|(at, error)| changes[at].failed(error));
+fn report(refused: Vec<anyhow::Error>, summary: &str) -> Result<()> {
+    let mut refused = refused.into_iter();
     let Some(first) = refused.next() else {
         return Ok(());
     };
@@ -160,23 +220,49 @@ fn note_missing_secrets(change: &Change) {
 }
 
 fn tell(out: Output, changes: &[Change], dry_run: bool) -> Result<()> {
-    let row = |change: &Change| {
-        let mut row = json!({ "change": change.word(), "kind": change.kind, "name": change.name });
-        if let Some(account) = &change.account {
-            row["account"] = json!(account);
+    let listed = Vec::from_iter(
+        changes
+            .iter()
+            .filter_map(|it| Some((it, it.listed.as_ref()?))),
+    );
+    let (mut rows, mut details) = (Vec::new(), String::new());
+    for (change, listed) in &listed {
+        let members = [
+            ("change", json!(change.word())),
+            ("kind", json!(change.kind)),
+            ("name", json!(change.name)),
+            ("account", json!(change.account)),
+            ("fields", json!(listed.differences)),
+            ("notes", json!(listed.notes)),
+        ];
+        let mut row = BTreeMap::from(members);
+        row.retain(|_, it: &mut Value| !it.is_null() && *it != json!([]));
+        rows.push(row);
+        let notes = listed.notes.iter().map(|it| format!("note: {it}"));
+        let lines = Vec::from_iter(
+            listed
+                .differences
+                .iter()
+                .flat_map(Difference::lines)
+                .chain(notes),
+        );
+        if !lines.is_empty() {
+            details += &format!("\n~ {}\n    {}\n", change.key(), lines.join("\n    "));
         }
-        row
-    };
+    }
     let mut columns = vec!["change", "kind", "name"];
-    if changes.iter().any(|change| change.account.is_some()) {
+    if listed.iter().any(|(change, _)| change.account.is_some()) {
         columns.push("account");
     }
-    let rows: Vec<_> = changes.iter().map(row).collect();
     let answer = json!({ "changes": rows, "done": !dry_run });
     out.rows(
         &answer,
         "changes",
         &columns,
         "no changes: the broker matches the file",
-    )
+    )?;
+    if out.is_json() {
+        return Ok(());
+    }
+    output::write(output::harmless(&details).as_bytes())
 }

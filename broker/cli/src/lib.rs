@@ -66,7 +66,7 @@ use clap::Subcommand;
 
 pub use choice::JsonArg;
 pub use client_args::ClientArgs;
-pub use config::{ApplyError, ConfigVerb, StartupConfig};
+pub use config::{ApplyError, ConfigVerb, StartupConfig, print_project_schema};
 
 use client_args::Group;
 use resource::ResourceArgs;
@@ -92,6 +92,12 @@ const KINDS: [&str; 12] = [
 #[derive(Debug, Subcommand)]
 #[expect(private_interfaces, reason = "other crates only parse and run it")]
 pub enum Command {
+    /// Show what a project file would change, and its impact on events
+    Plan(config::PlanArgs),
+    /// Apply a project file, and roll changes out with a guard
+    Apply(config::ApplyArgs),
+    /// Run the tests of a project file, without a running broker
+    Test(config::TestArgs),
     /// Manage topics, which events are published to
     Topic(ResourceArgs<topic::TopicConfig, topic::TopicVerb>),
     /// Manage queues, which hold events for consumers
@@ -175,6 +181,9 @@ impl Command {
 
     async fn dispatch(self) -> Result<()> {
         match self {
+            Self::Plan(args) => args.run().await,
+            Self::Apply(args) => args.run().await,
+            Self::Test(args) => args.run().await,
             Self::Topic(args) => args.run().await,
             Self::Queue(args) => args.run().await,
             Self::Subscription(args) => args.run().await,

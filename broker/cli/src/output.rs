@@ -30,6 +30,9 @@ pub enum OutputForm {
     Table,
     /// JSON
     Json,
+    /// Markdown, which only `plan` offers
+    #[value(skip)]
+    Markdown,
 }
 
 /// Prints results on standard output in one form; everything else that a command says goes to
@@ -48,6 +51,10 @@ impl Output {
     /// Whether programs read this output.
     pub fn is_json(self) -> bool {
         self.form == OutputForm::Json
+    }
+
+    pub(crate) fn is_markdown(self) -> bool {
+        self.form == OutputForm::Markdown
     }
 
     /// Prints one object: its fields line by line, in the order in which they are serialized.
@@ -88,7 +95,7 @@ impl Output {
     pub(crate) fn event_object(self, response: &Verbatim) -> Result<()> {
         match self.form {
             OutputForm::Json => write_json(response),
-            OutputForm::Table => self.object(&response.view()),
+            OutputForm::Table | OutputForm::Markdown => self.object(&response.view()),
         }
     }
 
@@ -115,7 +122,7 @@ impl Output {
     pub fn line(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
         let mut line = match self.form {
             OutputForm::Json => safe_json(&serde_json::to_string(json)?),
-            OutputForm::Table => harmless(&text()),
+            OutputForm::Table | OutputForm::Markdown => harmless(&text()),
         }
         .replace('\n', " ");
         line.push('\n');
@@ -125,7 +132,9 @@ impl Output {
     fn print(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
         match self.form {
             OutputForm::Json => write_json(json),
-            OutputForm::Table => write((harmless(&text()) + "\n").as_bytes()),
+            OutputForm::Table | OutputForm::Markdown => {
+                write((harmless(&text()) + "\n").as_bytes())
+            }
         }
     }
 }

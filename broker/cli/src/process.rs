@@ -42,10 +42,16 @@ impl Process {
     /// # Errors
     /// When it ends, or is not ready in time.
     pub async fn broker(data: &Path) -> Result<Self> {
+        Self::broker_with(data, &[]).await
+    }
+
+    /// As [`Process::broker`], with further flags of `serve`.
+    pub(crate) async fn broker_with(data: &Path, flags: &[&str]) -> Result<Self> {
+        let flags = Vec::from_iter(flags.iter().map(OsStr::new));
         let free = OsStr::new("127.0.0.1:0");
         let ports = ["--listen".as_ref(), free, "--peer-listen".as_ref(), free];
         let data = ["--data".as_ref(), data.as_os_str()];
-        Self::start(&[&["serve".as_ref()], &ports[..], &data].concat()).await
+        Self::start(&[&["serve".as_ref()], &ports[..], &data, &flags].concat()).await
     }
 
     /// This program with these arguments, which make it a server.

@@ -173,7 +173,7 @@ pub(crate) fn admission(stages: &[Value], present: &Value) -> Value {
 }
 
 /// As [`of`], with the later stages of an `admission`.
-fn with_later(holder: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn with_later(holder: &Value) -> impl Iterator<Item = &Value> {
     let later = holder["then"].as_array().into_iter().flatten();
     of(holder).iter().chain(later)
 }

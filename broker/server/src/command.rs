@@ -25,7 +25,7 @@ use crate::output::OutputArg;
 use crate::serve::{self, COMPILE_PLUGIN};
 use crate::{backup, check, code, files, runtime};
 
-/// An event broker that you program with WebAssembly
+/// An event broker in which you change routing as safely as a database migration
 #[derive(Debug, Parser)]
 #[command(name = "millrace", version, propagate_version = true)]
 struct Cli {
@@ -87,6 +87,11 @@ enum Command {
 enum ConfigCommand {
     #[command(flatten)]
     Client(millrace_cli::ConfigVerb),
+    /// Print the JSON Schema of project files, for completion in editors
+    ///
+    /// Save it as millrace.schema.json, and begin the project file with the comment
+    /// `# yaml-language-server: $schema=millrace.schema.json`.
+    Schema,
     /// Show the effective settings of `serve` for the given flags
     Show(ShowArgs),
 }
@@ -148,6 +153,9 @@ fn dispatch(command: Command) -> Result<ExitCode> {
         Command::CompilePlugin => return Ok(millrace_plugin_host::compile_plugin().into()),
         Command::Check { dir, output } => check::run(&dir, output.into())?,
         Command::Config(ConfigCommand::Client(command)) => command.run()?,
+        Command::Config(ConfigCommand::Schema) => {
+            millrace_cli::print_project_schema(&millrace_admin::openapi_text())?;
+        }
         Command::Config(ConfigCommand::Show(args)) => config::show(&args)?,
         Command::Backup(args) => backup::run(args)?,
         Command::Restore(args) => backup::restore(&args)?,

@@ -59,8 +59,10 @@ const PLUGIN_MEMORY_BYTES: RangeInclusive<usize> = 2 * limit::PLUGIN_MEMORY_BYTE
 pub(crate) struct Config {
     /// Directory that holds everything the broker keeps. Created when missing.
     pub(crate) data: PathBuf,
-    /// File in the format of `config export` that is applied before the node reports ready.
+    /// File of resources that is applied before the node reports ready.
     pub(crate) apply: Option<PathBuf>,
+    /// The environment of that file, if it is a project file.
+    pub(crate) apply_env: Option<String>,
     /// Seconds after SIGTERM in which the node reports that it is not ready, and still serves.
     pub(crate) drain_seconds: u64,
     /// Address for clients. Port 0 takes a free one.
@@ -209,6 +211,7 @@ impl Default for Config {
         Self {
             data: PathBuf::from("./millrace-data"),
             apply: None,
+            apply_env: None,
             drain_seconds: 0,
             listen: ListenAddress::local(7440),
             node: 1,

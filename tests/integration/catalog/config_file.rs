@@ -124,7 +124,7 @@ fn a_change_inside_a_setting_is_applied() {
     let file = folder.path().join("broker.json");
     fs::write(&file, whole.to_string()).expect("written");
     let done = changes(&config(&broker, &["apply", file.to_str().expect("text")]));
-    assert_eq!(done, ["change q", "confirm tx", "change t/s"]);
+    assert_eq!(done, ["change q", "change tx", "change t/s"]);
     let after = config(&broker, &["export"]);
     assert_eq!(after["subscriptions"]["t/s"]["filter"]["match"], policy);
     for name in ["q", "tx"] {

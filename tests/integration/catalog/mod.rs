@@ -6,6 +6,7 @@ pub(crate) mod config_file;
 pub(crate) mod configuration;
 mod named;
 pub(crate) mod patterns;
+mod projects;
 pub(crate) mod shipped_plugins;
 pub(crate) mod topics;
 pub(crate) mod updates;

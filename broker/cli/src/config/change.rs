@@ -3,46 +3,131 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use anyhow::{Context as _, Result};
-use serde_json::Value;
+use anyhow::{Context as _, Result, bail};
+use hyper::Method;
+use serde_json::{Value, json};
 
+use super::difference::Difference;
 use super::document::Document;
-use super::listing::{self, PAUSABLE, RESOURCE_POLICIES, SUBSCRIPTIONS, Things, kinds, policy_of};
-use crate::client::{Client, Endpoint};
+use super::key::{Key, in_account};
+use super::listing::{self, PAUSABLE, SUBSCRIPTIONS, Things, kinds};
+use crate::client::{Answer, Client, Endpoint, Payload};
 use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
 use crate::subscription::{BECOMES_STRICT, becomes_strict};
 use crate::{failure, output, stages};
 
-/// A difference between the file and the broker.
+/// Describes a change in which no visible field differs.
+pub(super) const SECRETS_CHANGE: &str = "its secrets change";
+
+/// A request that removes a difference between the file and the broker.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Change {
     pub(crate) kind: String,
     pub(crate) name: String,
     /// The account, unless it is the client's own.
     pub(super) account: Option<String>,
-    verb: Verb,
+    pub(super) verb: Verb,
+    /// The header `Millrace-Project`, for a resource of a project.
+    record: Option<String>,
+    /// `None` for a change that only stores that record.
+    pub(super) listed: Option<Listed>,
 }
 
 #[derive(Debug, PartialEq)]
-enum Verb {
+pub(super) enum Verb {
     Create(Value),
     Change(Value),
-    /// The file leaves out settings that the thing has: they may have their defaults already.
+    /// The file leaves out settings that the resource has. Only a dry run can tell whether they
+    /// have their defaults already.
     Confirm(Value),
+    Deploy(Value),
     Delete,
+    DeleteIfEmpty,
+    /// A change, named by this word, that is known to be refused and is not sent.
+    Refused(&'static str),
+}
+
+/// What people are told of a change, beside its resource.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Listed {
+    pub(super) differences: Vec<Difference>,
+    pub(super) notes: Vec<String>,
+    pub(super) has_new_version: bool,
+}
+
+/// The precondition of a request.
+pub(super) enum Condition {
+    Any,
+    Absent,
+    /// The resource has this entity tag.
+    Version(String),
 }
 
 impl Change {
-    pub(super) fn endpoint(&self) -> Endpoint {
-        let mut policies = RESOURCE_POLICIES.iter();
-        if let Some((_, of)) = policies.find(|(kind, _)| *kind == self.kind) {
-            return policy_of(of, &self.name);
+    pub(super) fn new(key: &Key, verb: Verb) -> Self {
+        Self {
+            kind: key.kind.clone(),
+            name: key.name.clone(),
+            account: key.account.clone(),
+            verb,
+            record: None,
+            listed: Some(Listed::default()),
         }
-        let parts = self.name.split_once('/');
-        match parts.filter(|_| self.kind == SUBSCRIPTIONS) {
-            Some((topic, name)) => Endpoint::of(["v1", "topics", topic, SUBSCRIPTIONS, name]),
-            None => Endpoint::of(["v1", &self.kind, &self.name]),
+    }
+
+    pub(super) fn recording(mut self, record: String) -> Self {
+        self.record = Some(record);
+        self
+    }
+
+    pub(super) fn key(&self) -> Key {
+        Key::new(self.account.as_deref(), &self.kind, &self.name)
+    }
+
+    fn request(&self) -> (Method, Endpoint, Option<&Value>) {
+        let key = self.key();
+        match (&self.verb, key.deployable(), self.config()) {
+            (Verb::Deploy(body), Some(on), _) => {
+                (Method::POST, on.endpoint("deployments"), Some(body))
+            }
+            (Verb::DeleteIfEmpty, ..) => (
+                Method::DELETE,
+                key.endpoint().query("if_empty", Some(true)),
+                None,
+            ),
+            (_, _, None) => (Method::DELETE, key.endpoint(), None),
+            (_, _, config) => (Method::PUT, key.endpoint(), config),
         }
+    }
+
+    pub(super) async fn send(&self, client: &mut Client, condition: &Condition) -> Result<Answer> {
+        if matches!(self.verb, Verb::Refused(_)) {
+            bail!("a refused change cannot be sent");
+        }
+        let (method, endpoint, body) = self.request();
+        let mut headers = Vec::from_iter(body.map(|_| ("content-type", "application/json")));
+        headers.extend(self.record.as_deref().map(|it| ("millrace-project", it)));
+        headers.extend(match condition {
+            Condition::Any => None,
+            Condition::Absent => Some(("if-none-match", "*")),
+            Condition::Version(tag) => Some(("if-match", tag.as_str())),
+        });
+        let body = body.map_or_else(Payload::empty, Payload::json);
+        let send = async |client: &mut Client| client.send(method, endpoint, &headers, body).await;
+        in_account(client, self.account.as_ref(), send).await
+    }
+
+    /// The request as an item of a dry run.
+    pub(super) fn in_dry_run(&self) -> Value {
+        let (method, endpoint, body) = self.request();
+        let mut request = json!({ "method": method.as_str(), "path": endpoint.as_str() });
+        if let Some(body) = body {
+            request["body"] = body.clone();
+        }
+        if let Some(account) = &self.account {
+            request["account"] = json!(account);
+        }
+        request
     }
 
     /// Whether the resource would use this plugin version, written `NAME@VERSION`.
@@ -51,11 +136,11 @@ impl Change {
         used.any(|it| it == plugin)
     }
 
-    /// The configuration to put; `None` for a deletion.
+    /// The configuration to put; `None` for other requests.
     pub(super) fn config(&self) -> Option<&Value> {
         match &self.verb {
             Verb::Create(config) | Verb::Change(config) | Verb::Confirm(config) => Some(config),
-            Verb::Delete => None,
+            _ => None,
         }
     }
 
@@ -75,9 +160,7 @@ impl Change {
 
     /// The position of the change among those of all accounts, as [`changes`] orders them.
     fn rank(&self) -> usize {
-        let kinds = kinds();
-        let at = kinds.iter().position(|kind| *kind == self.kind);
-        let at = at.unwrap_or_default();
+        let (kinds, at) = (kinds(), self.key().rank());
         match self.verb {
             Verb::Delete => 2 * kinds.len() - at,
             _ => at,
@@ -90,7 +173,9 @@ impl Change {
             Verb::Create(_) => "create",
             Verb::Change(_) => "change",
             Verb::Confirm(_) => "confirm",
-            Verb::Delete => "delete",
+            Verb::Deploy(_) => "deploy",
+            Verb::Delete | Verb::DeleteIfEmpty => "delete",
+            Verb::Refused(word) => word,
         }
     }
 }
@@ -105,24 +190,40 @@ impl fmt::Display for Change {
     }
 }
 
-/// Compares the broker with a file. Accounts for which the file has no section are left alone.
-pub(super) async fn plan(client: &mut Client, file: &Document, prune: bool) -> Result<Vec<Change>> {
-    let own = listing::shown_in_own(client).await?;
-    let read_only = ReadOnly::fetch(client).await;
-    let mut planned = changes(&listing::settings(own, &read_only), &file.own, prune);
+/// Compares the broker with a file, and also returns the settings of its resources. Accounts for
+/// which the file has no section are left alone.
+pub(super) async fn plan(
+    client: &mut Client,
+    file: &Document,
+    read_only: &ReadOnly,
+    prune: bool,
+) -> Result<(Vec<Change>, BTreeMap<Key, Value>)> {
+    let mut sections = vec![(None, listing::shown_in_own(client).await?, &file.own)];
     for (account, wanted) in &file.accounts {
         let present = match listing::shown_in(client, account).await {
             Err(error) if failure::is(&error, "account_not_found") => Things::new(),
             shown => shown.with_context(|| format!("account {account}"))?,
         };
-        for change in changes(&listing::settings(present, &read_only), wanted, prune) {
-            let account = Some(account.clone());
-            planned.push(Change { account, ..change });
+        sections.push((Some(account.as_str()), present, wanted));
+    }
+    let (mut planned, mut all) = (Vec::new(), BTreeMap::new());
+    for (account, present, wanted) in sections {
+        let present = listing::settings(present, read_only);
+        for mut change in changes(&present, wanted, prune) {
+            change.account = account.map(str::to_owned);
+            planned.push(change);
+        }
+        for (kind, configs) in present {
+            all.extend(
+                configs
+                    .into_iter()
+                    .map(|(name, it)| (Key::new(account, &kind, &name), it)),
+            );
         }
     }
     // A subscription may depend on a queue and its policy in another account.
     planned.sort_by_cached_key(Change::rank);
-    Ok(planned)
+    Ok((planned, all))
 }
 
 /// What there is to do, in the order of [`kinds`]; deletions come last, the other way round.
@@ -132,12 +233,7 @@ pub(crate) fn changes(present: &Things, wanted: &Things, prune: bool) -> Vec<Cha
     for kind in kinds() {
         let own = present.get(kind).unwrap_or(&none);
         let given = wanted.get(kind).unwrap_or(&none);
-        let change = |name: &String, verb| Change {
-            kind: kind.to_owned(),
-            name: name.clone(),
-            account: None,
-            verb,
-        };
+        let change = |name: &String, verb| Change::new(&Key::new(None, kind, name), verb);
         for (name, config) in given {
             let config = &with_pause(kind, config, own.get(name));
             let stored = [SUBSCRIPTIONS, "topics"]

@@ -2,18 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::Path;
 
-use anyhow::Result;
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::listing::{ACCOUNTS, SUBSCRIPTIONS, Things, kinds};
-use crate::failure::Usage;
+use crate::choice::Subscription;
 use crate::output;
 
 /// The member with the resources of other accounts.
-const SECTIONS: &str = "account_resources";
+pub(super) const SECTIONS: &str = "account_resources";
 
 /// The number of the default account.
 pub(super) const DEFAULT_ACCOUNT: &str = "000000000000";
@@ -33,29 +32,14 @@ pub(super) struct Document {
 }
 
 impl Document {
-    /// Reads a file, and checks all that can be checked without a broker.
-    pub(super) fn read(file: &Path) -> Result<Self> {
-        let text = millrace_trust::text::read(file)?;
-        let wrong = |why| Usage::new(format!("{}: {why}", file.display()));
-        Ok(Self::parse(&text).map_err(wrong)?)
-    }
-
-    fn parse(text: &str) -> Result<Self, String> {
-        let malformed = |error: serde_json::Error| {
-            format!(
-                "not in the format of `config export`: {}",
-                crate::json_error::explain(text, &error)
-            )
-        };
-        serde_json::from_str::<UniqueNames>(text).map_err(malformed)?;
-        let mut own: Things = serde_json::from_str(text).map_err(malformed)?;
-        // Parsing has rounded such a number, so the broker could not refuse it any more.
-        if let Some(number) = output::inexact_number(text) {
-            return Err(format!(
-                "the number {number} would be rounded: configuration stores 64-bit integers and \
-                 doubles; use a string for higher precision"
-            ));
-        }
+    /// Reads the text of a file, and checks all that can be checked without a broker.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let malformed = |why| format!("not in the format of `config export`: {why}");
+        let mut json = exact_json(text).map_err(malformed)?;
+        // Editors find their schema through this member.
+        json.as_object_mut().and_then(|it| it.remove("$schema"));
+        let mut own: Things =
+            serde_json::from_value(json).map_err(|it| malformed(it.to_string()))?;
         let mut accounts = BTreeMap::new();
         for (account, section) in own.remove(SECTIONS).unwrap_or_default() {
             let things = read_section(&account, section);
@@ -67,13 +51,43 @@ impl Document {
     }
 }
 
-fn read_section(account: &str, section: serde_json::Value) -> Result<Things, String> {
+/// Reads JSON that has no name twice in an object, and no number that would be rounded.
+pub(super) fn exact_json(text: &str) -> Result<Value, String> {
+    let explain = |error| crate::json_error::explain(text, &error);
+    serde_json::from_str::<UniqueNames>(text).map_err(explain)?;
+    // Parsing rounds such a number, so the broker could not refuse it any more.
+    if let Some(number) = output::inexact_number(text) {
+        return Err(format!(
+            "the number {number} would be rounded: configuration stores 64-bit integers and \
+             doubles; use a string for higher precision"
+        ));
+    }
+    serde_json::from_str(text).map_err(explain)
+}
+
+/// Checks the number of an account that has a section.
+pub(super) fn check_account(account: &str) -> Result<(), String> {
     if account.len() != DEFAULT_ACCOUNT.len() || !account.bytes().all(|it| it.is_ascii_digit()) {
         return Err("an account number must have 12 digits".to_owned());
     }
     if account == DEFAULT_ACCOUNT {
         return Err("the resources of the default account belong at the top level".to_owned());
     }
+    Ok(())
+}
+
+/// Checks as much of a name as the path of a request needs. The broker checks the rest.
+pub(super) fn check_name(kind: &str, name: &str) -> Result<(), String> {
+    if kind == SUBSCRIPTIONS && name.parse::<Subscription>().is_err() {
+        return Err(format!(
+            "subscription {name:?}: the name must be TOPIC/NAME"
+        ));
+    }
+    Ok(())
+}
+
+fn read_section(account: &str, section: Value) -> Result<Things, String> {
+    check_account(account)?;
     let things: Things = serde_json::from_value(section).map_err(|error| error.to_string())?;
     if things.contains_key(ACCOUNTS) {
         return Err(format!("{ACCOUNTS:?} belongs at the top level"));
@@ -91,11 +105,7 @@ fn check(things: &Things) -> Result<(), String> {
             ));
         }
         for (name, config) in configs {
-            if kind == SUBSCRIPTIONS && !name.contains('/') {
-                return Err(format!(
-                    "subscription {name:?}: the name must be TOPIC/NAME"
-                ));
-            }
+            check_name(kind, name)?;
             if !config.is_object() {
                 return Err(format!(
                     "{kind} {name:?}: the settings must be an object, such as {{}}"

@@ -15,8 +15,12 @@ use crate::{failure, shipped, stages};
 const PLUGINS: &str = "these plugins";
 
 /// Reads the configuration of every account that the client may read, or of the one that it has
-/// selected. Also returns a note for each kind of omission.
-pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>)> {
+/// selected. Also returns a note for each kind of omission. The export for a `project` leaves out
+/// the resources of other projects, and all trials.
+pub(super) async fn export(
+    client: &mut Client,
+    project: Option<&str>,
+) -> Result<(Document, Vec<String>)> {
     let mut notes = Vec::new();
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
         let is_hidden = kind == ACCOUNTS && failure::is(error, "forbidden");
@@ -33,7 +37,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
     client.replace_account(selected.clone());
     let selected = selected.filter(|account| account != DEFAULT_ACCOUNT);
     let mut omissions = Omissions::default();
-    omissions.add("", &mut own);
+    omissions.add("", &mut own, project);
     omissions.remove_shipped(client, "").await;
     let mut accounts = BTreeMap::new();
     for account in own[ACCOUNTS].keys() {
@@ -48,7 +52,7 @@ pub(super) async fn export(client: &mut Client) -> Result<(Document, Vec<String>
         match listing::shown_in(client, account).await {
             Ok(mut things) => {
                 let prefix = format!("{account}:");
-                omissions.add(&prefix, &mut things);
+                omissions.add(&prefix, &mut things, project);
                 let previous = client.replace_account(Some(account.clone()));
                 omissions.remove_shipped(client, &prefix).await;
                 client.replace_account(previous);
@@ -81,8 +85,9 @@ fn exported(shown: Things, read_only: &ReadOnly) -> Things {
     things
 }
 
-fn omitted_trial(trial: Trial) -> &'static str {
+fn omitted_trial(trial: Trial, is_project: bool) -> &'static str {
     match trial {
+        Trial::Partial if is_project => "the open trials of these, which `apply` leaves running",
         Trial::Partial => "the outcome of these open trials, which applying it later starts again",
         Trial::GuardedSwitch => "the guards of these switches, and has their new versions",
         Trial::Migration => "these running state migrations, and has their new versions",
@@ -96,11 +101,24 @@ struct Omissions(BTreeMap<&'static str, BTreeSet<String>>);
 impl Omissions {
     /// Adds the resources of one account, with `prefix` in front of their names, and gives those
     /// that are switching their new version: applying the file later must not restore the old one.
-    fn add(&mut self, prefix: &str, things: &mut Things) {
+    fn add(&mut self, prefix: &str, things: &mut Things, project: Option<&str>) {
         let mut add = |part, name: &str| {
             let names = self.0.entry(part).or_default();
             names.insert(format!("{prefix}{name}"));
         };
+        let is_foreign = |it: &Value| {
+            project
+                .zip(it["project"]["name"].as_str())
+                .is_some_and(|(own, it)| own != it)
+        };
+        for (kind, all) in things.iter_mut() {
+            for (name, _) in all.extract_if(.., |_, it| is_foreign(it)) {
+                add(
+                    "these resources of other projects",
+                    &format!("{kind}/{name}"),
+                );
+            }
+        }
         for kind in [SUBSCRIPTIONS, "topics"] {
             for (name, config) in things.get_mut(kind).into_iter().flatten() {
                 let Some(open) = Trial::of(config) else {
@@ -110,9 +128,18 @@ impl Omissions {
                 if open != Trial::Partial {
                     trial::end(config, true);
                 }
-                add(omitted_trial(open), name);
+                add(omitted_trial(open, project.is_some()), name);
             }
         }
+        self.add_secrets(prefix, things);
+    }
+
+    /// Adds the secrets and plugins of one account.
+    fn add_secrets(&mut self, prefix: &str, things: &Things) {
+        let mut add = |part, name: &str| {
+            let names = self.0.entry(part).or_default();
+            names.insert(format!("{prefix}{name}"));
+        };
         for (name, queue) in &things["queues"] {
             if queue["push"].is_object() {
                 add(

@@ -13,6 +13,8 @@ use crate::{KINDS, failure};
 /// The one kind that does not belong to an account.
 pub(super) const ACCOUNTS: &str = "accounts";
 
+pub(super) const TOPICS: &str = "topics";
+
 /// Subscriptions are keyed by topic and name, as in `orders/billing`.
 pub(super) const SUBSCRIPTIONS: &str = "subscriptions";
 
@@ -85,13 +87,7 @@ pub(crate) async fn shown(
         let things = things.entry(kind.to_owned()).or_default();
         things.retain(|_, thing| thing["version"] != 0);
     }
-    let mut subscriptions = BTreeMap::new();
-    for topic in things["topics"].keys() {
-        let endpoint = Endpoint::of(["v1", "topics", topic, SUBSCRIPTIONS]);
-        for (name, config) in list(client, &endpoint).await? {
-            subscriptions.insert(format!("{topic}/{name}"), config);
-        }
-    }
+    let subscriptions = subscriptions(client, &things[TOPICS]).await?;
     things.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
     for (kind, of) in RESOURCE_POLICIES {
         let mut policies = BTreeMap::new();
@@ -105,28 +101,70 @@ pub(crate) async fn shown(
     Ok(things)
 }
 
+/// The subscriptions of these topics, by topic and name.
+async fn subscriptions(
+    client: &mut Client,
+    topics: &BTreeMap<String, Value>,
+) -> Result<BTreeMap<String, Value>> {
+    let mut found = BTreeMap::new();
+    if topics.is_empty() {
+        return Ok(found);
+    }
+    let mut pages = Pages::new(Endpoint::of(["v1", SUBSCRIPTIONS]));
+    loop {
+        let items = match pages.next(client).await {
+            Ok(Some(items)) => items,
+            Ok(None) => return Ok(found),
+            // The list of all topics is newer, and a policy can allow only those of single ones.
+            Err(error) if ["not_found", "forbidden"].contains(&failure::code(&error)) => break,
+            Err(error) => return Err(error),
+        };
+        for mut item in items {
+            let topic = item
+                .as_object_mut()
+                .and_then(|it| it.remove("topic"))
+                .unwrap_or_default();
+            let name = decode::<Named>(&item)?.name;
+            found.insert(
+                format!("{}/{name}", topic.as_str().unwrap_or_default()),
+                item,
+            );
+        }
+    }
+    for topic in topics.keys() {
+        let endpoint = Endpoint::of(["v1", TOPICS, topic, SUBSCRIPTIONS]);
+        let own = list(client, &endpoint).await?.into_iter();
+        found.extend(own.map(|(name, config)| (format!("{topic}/{name}"), config)));
+    }
+    Ok(found)
+}
+
 /// The configurations without the read-only fields.
 pub(crate) fn settings(mut things: Things, read_only: &ReadOnly) -> Things {
     for (kind, configs) in &mut things {
-        let path = path_of(kind);
         for config in configs.values_mut() {
-            let mut fields = read_only.settings(&path, config);
-            fields.retain(|field, value| !is_shown_default(field, value));
-            *config = fields.into();
-        }
-    }
-    // Responses have only the names of these headers. Without the field, a `PUT` keeps them.
-    for (_, queue) in things.get_mut("queues").into_iter().flatten() {
-        if let Some(Value::Object(push)) = queue.get_mut("push") {
-            push.remove("headers");
-        }
-    }
-    for (_, link) in things.get_mut("links").into_iter().flatten() {
-        if let Some(Value::Object(remote)) = link.get_mut("remote") {
-            remote.remove("credentials");
+            *config = settings_of(kind, config, read_only);
         }
     }
     things
+}
+
+/// One configuration without the read-only fields.
+pub(super) fn settings_of(kind: &str, shown: &Value, read_only: &ReadOnly) -> Value {
+    let mut fields = read_only.settings(&path_of(kind), shown);
+    fields.retain(|field, value| !is_shown_default(field, value));
+    // Responses have only the names of these secrets. Without the member, a `PUT` keeps them.
+    let secrets = match kind {
+        "queues" => Some(("push", "headers")),
+        "links" => Some(("remote", "credentials")),
+        _ => None,
+    };
+    if let Some((field, member)) = secrets
+        && let Some(Value::Object(holder)) = fields.get_mut(field)
+    {
+        holder.remove(member);
+    }
+    fields.into()
 }
 
 /// The kinds that have `paused` or `push.paused`.

@@ -1,20 +1,20 @@
 //! `serve --apply`: a configuration file that a node applies when it starts.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::pin::Pin;
 
 use anyhow::{Result, anyhow};
 
-use super::apply::{self, DryRun, Refusals};
-use super::change::{self, Change};
-use super::document::Document;
+use super::apply;
+use super::change::Change;
+use super::overwrite::{self, Mode, Prepared, Source};
+use super::rounds::Refusals;
 use crate::client::Client;
 use crate::failure::{self, Problem};
 
 /// A configuration file that has been read.
 #[derive(Debug)]
-pub struct StartupConfig(Document);
+pub struct StartupConfig(Source);
 
 /// Why a [`StartupConfig`] was not applied.
 #[derive(Debug)]
@@ -36,16 +36,16 @@ impl From<anyhow::Error> for ApplyError {
 }
 
 impl StartupConfig {
-    /// Reads a file in the format of `config export`.
+    /// Reads a project file in an environment, or a file in the format of `config export`.
     ///
     /// # Errors
     /// When it cannot be read, or is malformed.
-    pub fn read(file: &Path) -> Result<Self> {
-        Document::read(file).map(Self)
+    pub fn read(file: &Path, environment: Option<&str>) -> Result<Self> {
+        Source::read(file, environment).map(Self)
     }
 
     /// Applies the file without deleting anything, and describes each change that it made. A dry
-    /// run comes first, so a file that is refused changes nothing.
+    /// run comes first, so a file that is refused changes nothing but its stored components.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -54,21 +54,25 @@ impl StartupConfig {
         client: &'a mut Client,
     ) -> Pin<Box<dyn Future<Output = Result<Vec<String>, ApplyError>> + 'a>> {
         Box::pin(async move {
-            let mut changes = change::plan(client, &self.0, false).await?;
-            if let DryRun::Checked { effective, refused } = apply::dry_run(client, &changes).await?
-            {
-                check(&changes, refused)?;
-                // In a cluster, even confirming a user or policy takes seconds.
-                let effective = BTreeSet::from_iter(effective);
-                let numbered = changes.into_iter().enumerate();
-                let kept = numbered.filter(|(at, _)| effective.contains(at));
-                changes = kept.map(|(_, change)| change).collect();
-            }
+            let Prepared { changes, refused } =
+                overwrite::prepare(client, &self.0, Mode::default()).await?;
+            check(&changes, refused.unwrap_or_default())?;
             let refused = apply::attempt(client, &changes, &|| ()).await?;
             check(&changes, refused)?;
-            Ok(changes.iter().map(Change::to_string).collect())
+            Ok(changes.iter().filter_map(describe).collect())
         })
     }
+}
+
+/// A change for the log, with its fields and with the trial or pause that it has ended.
+fn describe(change: &Change) -> Option<String> {
+    let listed = change.listed.as_ref()?;
+    let fields = listed.differences.iter().map(|it| it.field.as_str());
+    let details = Vec::from_iter(fields.chain(listed.notes.iter().map(String::as_str)));
+    Some(match details.is_empty() {
+        true => change.to_string(),
+        false => format!("{change} ({})", details.join("; ")),
+    })
 }
 
 /// Joins all refusals into one error. A transient one goes first: it may have caused the others.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::client::{Client, Endpoint};
 
 /// The read-only fields that this version knows.
-const KNOWN: [&str; 12] = [
+const KNOWN: [&str; 13] = [
     "name",
     "version",
     "created_at",
@@ -22,6 +22,7 @@ const KNOWN: [&str; 12] = [
     "next_at",
     "has_policy",
     "webhook_secrets",
+    "project",
 ];
 
 /// A response as the body of a `PUT`. The read-only fields of a newer broker may stay, because a

@@ -10,10 +10,25 @@ use crate::response::decode;
 
 #[derive(Deserialize)]
 struct Timers {
+    #[serde(default)]
+    pending: u64,
     behind: u64,
     other_input: u64,
     #[serde(default)]
     partial: bool,
+}
+
+/// A warning for a change that is still to be made, if timers are pending. No backtest shows this.
+pub(crate) async fn before_change(client: &mut Client, on: &Subscription) -> Option<String> {
+    let versions = client.get(on.endpoint("versions")).await.ok()?;
+    let timers = decode::<Timers>(&versions["timers"])
+        .ok()
+        .filter(|it| it.pending > 0)?;
+    Some(format!(
+        "it has {}; if the change gives events other keys or filters them out, they miss those \
+         open windows",
+        count(timers.pending, "pending timer")
+    ))
 }
 
 /// The change has succeeded by then, so an error only omits the warning.

@@ -251,7 +251,9 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["new"], "init scaffold generate template"),
     (&["push"], "upload install store register publish"),
     (&["build"], "compile"),
-    (&["check"], "validate lint inspect"),
+    (&["plan", "check"], "validate lint"),
+    (&["plan"], "diff preview"),
+    (&["check"], "inspect"),
     (
         &["show"],
         "get describe info inspect stat stats count counts get-attributes status",
@@ -273,7 +275,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
         &["queue purge", "purge"],
         "clear empty flush truncate purge purge-queue",
     ),
-    (&["queue peek", "peek"], "browse peek look tail"),
+    (&["queue peek", "peek", "events"], "browse peek look tail"),
     (
         &["queue redrive", "redrive"],
         "replay retry redrive start-message-move-task",

@@ -34,14 +34,18 @@ pub(crate) struct ServeArgs {
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
 
-    /// File of queues, topics and other resources to apply at startup, in the format of `config
-    /// export`
+    /// File of queues, topics and other resources to apply at startup: a project file, or one in
+    /// the format of `config export`
     ///
     /// The node applies the file at every start, before it reports ready. It creates and updates
     /// resources but never deletes any. If any part of the file is rejected, the node changes
     /// nothing and exits. All nodes of a cluster can use the same file.
     #[arg(long, value_name = "FILE", setting())]
     pub(crate) apply: Option<PathBuf>,
+
+    /// Environment of the project file in `--apply`, whose values `$var` takes
+    #[arg(long, value_name = "NAME", setting())]
+    pub(crate) apply_env: Option<String>,
 
     /// Time to keep serving after SIGTERM, 0 to 600 seconds [default: 0]
     ///

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use millrace_cli::client::Client;
 use millrace_cli::{ApplyError, StartupConfig};
 use millrace_cluster::Cluster;
@@ -35,9 +35,10 @@ pub(super) struct Startup {
 /// When the file cannot be read, or is malformed.
 pub(super) fn read(config: &Config) -> Result<Option<Startup>> {
     let Some(file) = config.apply.clone() else {
+        ensure!(config.apply_env.is_none(), "--apply-env requires --apply");
         return Ok(None);
     };
-    let resources = StartupConfig::read(&file).context("apply")?;
+    let resources = StartupConfig::read(&file, config.apply_env.as_deref()).context("apply")?;
     Ok(Some(Startup { file, resources }))
 }
 

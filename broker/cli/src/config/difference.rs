@@ -1,0 +1,234 @@
+//! The differences between two configurations, field by field.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::fields::{Fields, VERSION};
+use super::listing::TOPICS;
+use crate::output::one_line;
+use crate::stages;
+
+/// The version of jq for which a project file writes `jq:`. It is fixed, so that an upgrade of the
+/// command changes no subscription.
+pub(super) const JQ_VERSION: &str = "1.1.0";
+
+/// Values up to this length stand on the line of their field.
+const SHORT_CHARS_MAX: usize = 30;
+
+/// Longer JSON is spread over several lines.
+const JSON_LINE_BYTES_MAX: usize = 100;
+
+/// A field with two values. A side that lacks the field has none.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(super) struct Difference {
+    /// The path to the field, with dots.
+    pub(super) field: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    before: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after: Option<Value>,
+}
+
+/// The differences of two configurations, without their trials.
+pub(super) fn between(kind: &str, before: &Fields, after: &Fields) -> Vec<Difference> {
+    let names = BTreeSet::from_iter(before.values.keys().chain(after.values.keys()));
+    let of_field =
+        |name: &String| in_field(kind, name, [before, after].map(|it| it.values.get(name)));
+    names.into_iter().flat_map(of_field).collect()
+}
+
+/// The differences between two values of one of the [`Fields`].
+pub(super) fn in_field(kind: &str, field: &str, values: [Option<&Value>; 2]) -> Vec<Difference> {
+    let [before, after] = values.map(|value| match value {
+        Some(version) if field == VERSION => as_written(kind, version),
+        value => BTreeMap::from_iter(value.map(|it| (field.to_owned(), it.clone()))),
+    });
+    let mut found = Vec::new();
+    for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+        compare(name, before.get(name), after.get(name), &mut found);
+    }
+    found
+}
+
+fn compare(path: &str, before: Option<&Value>, after: Option<&Value>, found: &mut Vec<Difference>) {
+    match (before, after) {
+        _ if before == after => {}
+        (Some(Value::Object(before)), Some(Value::Object(after))) => {
+            for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+                let path = format!("{path}.{name}");
+                compare(&path, before.get(name), after.get(name), found);
+            }
+        }
+        _ => found.push(Difference {
+            field: path.to_owned(),
+            before: before.cloned(),
+            after: after.cloned(),
+        }),
+    }
+}
+
+/// The fields with which a project file writes a version.
+pub(super) fn as_written(kind: &str, version: &Value) -> BTreeMap<String, Value> {
+    let stages = Vec::from_iter(stages::of(version).iter().map(short_stage));
+    let mut fields = BTreeMap::new();
+    let mut add = |name: &str, value: &Value| {
+        fields.extend((!value.is_null()).then(|| (name.to_owned(), value.clone())));
+    };
+    match &stages[..] {
+        [] => {}
+        [only] if kind == TOPICS && only.get("jq").is_some() => add("admission", only),
+        _ if kind == TOPICS => add("admission", &stages.into()),
+        [only] if only.get("jq").is_some() => add("jq", &only["jq"]),
+        [only] => add("plugin", only),
+        _ => add("plugins", &stages.into()),
+    }
+    add("filter", &version["filter"]);
+    match version["to"]["destinations"].as_object() {
+        Some(all) => {
+            let short = |to: &Value| to.get("queue").unwrap_or(to).clone();
+            let all = all.iter().map(|(name, to)| (name.clone(), short(to)));
+            add("destinations", &Value::Object(all.collect()));
+        }
+        None => add("to", &version["to"]),
+    }
+    fields
+}
+
+/// The stage for which a project file writes `jq: EXPRESSION`.
+pub(super) fn jq_stage(expression: &str) -> Value {
+    let config = stages::jq_config(expression.trim_end());
+    json!({"name": stages::JQ, "version": JQ_VERSION, "config": config})
+}
+
+fn short_stage(stage: &Value) -> Value {
+    match stage["config"]["expression"].as_str() {
+        Some(expression) if *stage == jq_stage(expression) => json!({ "jq": expression }),
+        _ => stage.clone(),
+    }
+}
+
+impl Difference {
+    /// Lines for people. Those of the first value begin with `-`, and of the second with `+`.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let field = one_line(&self.field);
+        let [before, after] = [&self.before, &self.after].map(|it| text_lines(it.as_ref()));
+        let is_short = |it: &String| it.chars().count() <= SHORT_CHARS_MAX;
+        match (&before[..], &after[..]) {
+            ([], [only]) => return vec![format!("+ {field}: {only}")],
+            ([only], []) => return vec![format!("- {field}: {only}")],
+            ([old], [new]) if old != new && is_short(old) && is_short(new) => {
+                return vec![format!("{field}: {old} -> {new}")];
+            }
+            _ => {}
+        }
+        // Values of different types can have the same text.
+        let [before, after] = match before == after {
+            true => [&self.before, &self.after].map(|it| vec![one_line(&json!(it).to_string())]),
+            false => [before, after],
+        };
+        let same = |(old, new): &(&String, &String)| old == new;
+        let head = before.iter().zip(&after).take_while(same).count();
+        let (old, new) = (&before[head..], &after[head..]);
+        let tail = old
+            .iter()
+            .rev()
+            .zip(new.iter().rev())
+            .take_while(same)
+            .count();
+        let parts = [
+            (' ', &before[..head]),
+            ('-', &old[..old.len() - tail]),
+            ('+', &new[..new.len() - tail]),
+            (' ', &old[old.len() - tail..]),
+        ];
+        let mut lines = vec![format!("{field}:")];
+        for (sign, part) in parts {
+            lines.extend(part.iter().map(|line| format!("  {sign} {line}")));
+        }
+        lines
+    }
+}
+
+/// A text line by line, a list of objects item by item, a stage by its name, and anything else as JSON.
+fn text_lines(value: Option<&Value>) -> Vec<String> {
+    match value {
+        None => Vec::new(),
+        Some(Value::String(text)) if !text.is_empty() => text.split('\n').map(one_line).collect(),
+        Some(Value::Array(items)) if items.first().is_some_and(Value::is_object) => {
+            items.iter().flat_map(|it| text_lines(Some(it))).collect()
+        }
+        Some(stage)
+            if stage.as_object().is_some_and(|it| it.len() == 1) && stage["jq"].is_string() =>
+        {
+            let lines = text_lines(Some(&stage["jq"])).into_iter().enumerate();
+            let lines =
+                lines.map(|(at, it)| format!("{}{it}", if at == 0 { "jq: " } else { "    " }));
+            lines.collect()
+        }
+        Some(stage) if let Some(line) = stage_line(stage) => vec![line],
+        Some(other) => match other.to_string() {
+            line if line.len() <= JSON_LINE_BYTES_MAX => vec![one_line(&line)],
+            _ => format!("{other:#}").lines().map(one_line).collect(),
+        },
+    }
+}
+
+/// `NAME@VERSION`, and the configuration if there is one.
+fn stage_line(stage: &Value) -> Option<String> {
+    let mut rest = stage.as_object()?.clone();
+    let (name, version) = (rest.remove("name")?, rest.remove("version")?);
+    let mut line = format!("{}@{}", name.as_str()?, version.as_str()?);
+    if let Some(config) = rest.remove("config").filter(|it| *it != json!({})) {
+        line += &format!(" {config}");
+    }
+    rest.is_empty().then(|| one_line(&line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(kind: &str, before: &Value, after: &Value) -> String {
+        let [before, after] = [before, after].map(|it| Fields::of(kind, it));
+        let all = between(kind, &before, &after);
+        Vec::from_iter(all.iter().flat_map(Difference::lines)).join("\n")
+    }
+
+    #[test]
+    fn nested_fields_and_pauses_are_named() {
+        let before =
+            json!({"push": {"url": "a", "paused": true}, "ttl_seconds": 5, "labels": {"a": "1"}});
+        let after =
+            json!({"push": {"url": "b", "paused": false}, "max_bytes": 9, "labels": {"a": "1"}});
+        let expected = "+ max_bytes: 9\npush.url: a -> b\n- push.paused: true\n- ttl_seconds: 5";
+        assert_eq!(lines("queues", &before, &after), expected);
+    }
+
+    #[test]
+    fn a_removed_stage_stands_out_from_the_rest_of_its_pipeline() {
+        let pipeline =
+            |all: &[&str]| json!({ "plugins": Vec::from_iter(all.iter().map(|it| jq_stage(it))) });
+        let (before, after) = (
+            pipeline(&[".a", "del(.card)", ".b"]),
+            pipeline(&[".a", ".b"]),
+        );
+        let expected = "plugins:\n    jq: .a\n  - jq: del(.card)\n    jq: .b";
+        assert_eq!(lines("subscriptions", &before, &after), expected);
+        let redacting = json!({"admission": {"plugin": jq_stage("del(.card)")}});
+        assert_eq!(
+            lines("topics", &redacting, &json!({})),
+            "- admission: jq: del(.card)"
+        );
+    }
+
+    #[test]
+    fn a_change_of_type_is_visible() {
+        let [before, after] = [json!({"data": 1}), json!({"data": "1"})];
+        assert_eq!(
+            lines("schedules", &before, &after),
+            "data:\n  - 1\n  + \"1\""
+        );
+    }
+}

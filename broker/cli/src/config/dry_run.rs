@@ -1,0 +1,131 @@
+//! Lets the broker check changes on a copy of its catalog.
+
+use anyhow::{Result, ensure};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::change::Change;
+use super::key::in_account;
+use super::rounds::{Refusals, Rounds};
+use crate::client::{Client, Endpoint};
+use crate::failure::{self, Problem};
+use crate::response::decode;
+
+/// The errors with which a broker declines a dry run as a whole: it is too old, or the run too big.
+const NO_DRY_RUN: [&str; 5] = [
+    "not_found",
+    "method_not_allowed",
+    "unknown_field",
+    "body_too_large",
+    "limit_reached",
+];
+
+/// The permissions that the changes need.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Rights {
+    /// Those of the real requests.
+    Write,
+    /// Only `get`. The broker then reports every accepted change as effective.
+    Read,
+}
+
+/// The result of a dry run.
+pub(super) enum DryRun {
+    Checked(Checked),
+    /// The broker cannot check the changes, for this reason.
+    Unchecked(anyhow::Error),
+}
+
+pub(super) struct Checked {
+    /// In an order in which they succeed.
+    pub(super) accepted: Vec<Accepted>,
+    pub(super) refused: Refusals,
+}
+
+pub(super) struct Accepted {
+    /// The index of the change.
+    pub(super) at: usize,
+    /// Whether it would have an effect.
+    pub(super) changed: bool,
+    /// The resource after a `PUT`. Release 0.3.0 does not show it.
+    pub(super) after: Value,
+}
+
+#[derive(Deserialize)]
+struct Results {
+    results: Vec<Outcome>,
+    #[serde(default)]
+    impact: Value,
+}
+
+#[derive(Deserialize)]
+struct Outcome {
+    problem: Option<Problem>,
+    changed: bool,
+    #[serde(default)]
+    after: Value,
+}
+
+/// Finds out what the changes would do. The broker keeps nothing of a dry run, so each round begins
+/// with the changes that earlier rounds have accepted.
+pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights) -> Result<DryRun> {
+    let (mut rounds, mut accepted) = (Rounds::new(changes.len()), Vec::<Accepted>::new());
+    while !rounds.pending.is_empty() {
+        let earlier = Vec::from_iter(accepted.iter().filter(|it| it.changed).map(|it| it.at));
+        let sent = earlier.iter().chain(&rounds.pending);
+        let mut body =
+            json!({ "requests": Vec::from_iter(sent.map(|at| changes[*at].in_dry_run())) });
+        if rights == Rights::Read {
+            body["plan"] = json!(true);
+        }
+        let response = match client.post(Endpoint::of(["v1", "dry-run"]), &body).await {
+            Err(error) if NO_DRY_RUN.contains(&failure::code(&error)) => {
+                return Ok(DryRun::Unchecked(error));
+            }
+            response => response?,
+        };
+        let Results { mut results, .. } = decode(&response)?;
+        let is_complete = results.len() == earlier.len() + rounds.pending.len();
+        ensure!(is_complete, "the dry run lacks results");
+        let mut refusals = Vec::new();
+        for (&at, result) in rounds.pending.iter().zip(results.split_off(earlier.len())) {
+            let Outcome {
+                problem,
+                changed,
+                after,
+            } = result;
+            match problem {
+                Some(problem) => refusals.push((at, anyhow::Error::from(problem))),
+                None => accepted.push(Accepted { at, changed, after }),
+            }
+        }
+        rounds.finish(refusals);
+    }
+    let refused = rounds.refused;
+    Ok(DryRun::Checked(Checked { accepted, refused }))
+}
+
+/// Starts a backtest of `change`, after the changes `before` it. Returns the member `impact` of the
+/// response, or the refusal of `change`.
+pub(super) async fn impact(
+    client: &mut Client,
+    before: &[Change],
+    change: &Change,
+    wanted: &Value,
+) -> Result<Result<Value>> {
+    // The dry run is in the account of the change, and a request without an account would be too.
+    let before = before
+        .iter()
+        .filter(|it| it.account.is_some() || change.account.is_none());
+    let requests = Vec::from_iter(before.chain([change]).map(Change::in_dry_run));
+    let body = json!({"plan": true, "requests": requests, "impact": wanted});
+    let post =
+        async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;
+    let response = in_account(client, change.account.as_ref(), post).await?;
+    let Results {
+        mut results,
+        impact,
+    } = decode(&response)?;
+    let refusal = results.pop().and_then(|it| it.problem);
+    Ok(refusal.map_or(Ok(impact), |it| Err(it.into())))
+}

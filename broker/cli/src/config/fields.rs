@@ -1,0 +1,153 @@
+//! [`Fields`]: a configuration, split into the parts that change independently of each other.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+use super::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::{stages, trial};
+
+/// The field that holds a subscription's filter, stages and destinations, or a topic's admission.
+/// Its value has the form of a deployment's body.
+pub(super) const VERSION: &str = "version";
+
+/// A pause is a field of its own, so that a change of the push does not end it.
+const PUSH_PAUSED: &str = "push.paused";
+
+/// The fields that pause a resource.
+pub(super) const PAUSES: [&str; 2] = ["paused", PUSH_PAUSED];
+
+/// The settings of a resource, as the broker shows them. A pause that is off is absent.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Fields {
+    pub(super) values: BTreeMap<String, Value>,
+    /// The open trial, as `canary` or `admission_canary` has it.
+    pub(super) trial: Option<Value>,
+}
+
+impl Fields {
+    pub(super) fn of(kind: &str, config: &Value) -> Self {
+        let mut fields = config.as_object().cloned().unwrap_or_default();
+        let trial = trial_field(kind).and_then(|it| fields.remove(it));
+        if let Some(version) = take_version(kind, &mut fields) {
+            fields.insert(VERSION.to_owned(), version);
+        }
+        let push = fields.get_mut("push").and_then(Value::as_object_mut);
+        if let Some(paused) = push.and_then(|it| it.remove("paused")) {
+            fields.insert(PUSH_PAUSED.to_owned(), paused);
+        }
+        fields.retain(|name, value| !PAUSES.contains(&name.as_str()) || *value != false);
+        Self {
+            values: fields.into_iter().collect(),
+            trial: trial.filter(Value::is_object),
+        }
+    }
+
+    /// The body of the `PUT` that gives a resource these fields.
+    pub(super) fn body(&self, kind: &str) -> Value {
+        let mut body = Map::from_iter(self.values.clone());
+        if body.remove(PUSH_PAUSED).is_some() {
+            // A queue keeps its pause when it loses its push.
+            match body.get_mut("push").and_then(Value::as_object_mut) {
+                Some(push) => push.insert("paused".to_owned(), true.into()),
+                None => body.insert("paused".to_owned(), true.into()),
+            };
+        }
+        match body.remove(VERSION) {
+            Some(version) if kind == TOPICS => {
+                let admission = stages::admission(stages::of(&version), &Value::Null);
+                body.insert("admission".to_owned(), admission);
+            }
+            Some(Value::Object(parts)) => body.extend(parts),
+            _ => {}
+        }
+        let trial = trial_field(kind).zip(self.trial.clone());
+        body.extend(trial.map(|(field, trial)| (field.to_owned(), trial)));
+        body.into()
+    }
+
+    /// The version that remains if a trial fails.
+    pub(super) fn version(&self) -> Option<&Value> {
+        self.values.get(VERSION)
+    }
+
+    /// The version on trial.
+    pub(super) fn tried(&self) -> Option<Value> {
+        let (trial, mut version) = (self.trial.as_ref()?, self.version()?.clone());
+        version["plugins"] = stages::of(trial).into();
+        for part in ["filter", "to"] {
+            if let Some(own) = trial.get(part) {
+                version[part] = own.clone();
+            }
+        }
+        Some(version)
+    }
+
+    /// The open trial in a few words, such as "canary at 10 %".
+    pub(super) fn trial_name(&self) -> Option<String> {
+        let trial = self.trial.as_ref()?;
+        Some(match trial::Trial::of(&json!({ "canary": trial }))? {
+            trial::Trial::Migration => "state migration".to_owned(),
+            trial::Trial::GuardedSwitch if trial["steps"].is_array() => {
+                "canary at 100 %".to_owned()
+            }
+            trial::Trial::GuardedSwitch => "guarded switch".to_owned(),
+            trial::Trial::Partial if trial["share_percent"] == 0 => "shadow".to_owned(),
+            trial::Trial::Partial => format!("canary at {} %", trial["share_percent"]),
+        })
+    }
+
+    /// A sentence for the trial and for the pause of `before`, if these fields end them.
+    pub(super) fn ended(&self, before: &Self) -> Vec<String> {
+        let trial = before
+            .trial_name()
+            .filter(|_| self.tried() != before.tried());
+        let pause = (before.is_paused() && !self.is_paused()).then(|| "the pause ends".to_owned());
+        trial
+            .map(|it| format!("the open trial ends: {it}"))
+            .into_iter()
+            .chain(pause)
+            .collect()
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        PAUSES.iter().any(|it| self.values.contains_key(*it))
+    }
+
+    /// The value of a field; `null` if it is absent.
+    pub(super) fn get(&self, field: &str) -> &Value {
+        self.values.get(field).unwrap_or(&Value::Null)
+    }
+
+    /// Sets a field, or removes it.
+    pub(super) fn set(&mut self, field: &str, value: Option<&Value>) {
+        match value {
+            Some(value) => self.values.insert(field.to_owned(), value.clone()),
+            None => self.values.remove(field),
+        };
+    }
+}
+
+pub(super) fn trial_field(kind: &str) -> Option<&'static str> {
+    match kind {
+        SUBSCRIPTIONS => Some("canary"),
+        TOPICS => Some("admission_canary"),
+        _ => None,
+    }
+}
+
+fn take_version(kind: &str, fields: &mut Map<String, Value>) -> Option<Value> {
+    let mut take = |name: &str| fields.remove(name).unwrap_or_default();
+    match kind {
+        SUBSCRIPTIONS => {
+            let holder = json!({"plugin": take("plugin"), "plugins": take("plugins")});
+            let stages = stages::of(&holder);
+            Some(json!({"filter": take("filter"), "plugins": stages, "to": take("to")}))
+        }
+        TOPICS => {
+            let admission = take("admission");
+            Some(json!({ "plugins": Vec::from_iter(stages::with_later(&admission)) }))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,92 @@
+//! [`Key`]: identifies a resource of any kind and account.
+
+use std::fmt;
+
+use super::listing::{RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS, kinds, policy_of};
+use crate::choice::Subscription;
+use crate::client::{Client, Endpoint};
+use crate::output;
+
+/// A resource in a file or a broker.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    /// The account, unless it is the client's own.
+    pub(super) account: Option<String>,
+    /// The plural, as in a file.
+    pub(super) kind: String,
+    pub(super) name: String,
+}
+
+impl Key {
+    pub(super) fn new(account: Option<&str>, kind: &str, name: &str) -> Self {
+        Self {
+            account: account.map(str::to_owned),
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    pub(super) fn endpoint(&self) -> Endpoint {
+        let mut policies = RESOURCE_POLICIES.iter();
+        if let Some((_, of)) = policies.find(|(kind, _)| *kind == self.kind) {
+            return policy_of(of, &self.name);
+        }
+        match self.deployable().filter(|it| !it.is_admission()) {
+            Some(subscription) => subscription.path(),
+            None => Endpoint::of(["v1", &self.kind, &self.name]),
+        }
+    }
+
+    /// The subscription, or the admission of the topic. Other kinds have no versions.
+    pub(super) fn deployable(&self) -> Option<Subscription> {
+        match self.kind.as_str() {
+            TOPICS => Some(Subscription::admission(self.name.clone())),
+            SUBSCRIPTIONS => self.name.parse().ok(),
+            _ => None,
+        }
+    }
+
+    /// The position of its kind in an order that mostly satisfies dependencies.
+    pub(super) fn rank(&self) -> usize {
+        let at = kinds().iter().position(|kind| *kind == self.kind);
+        at.unwrap_or_default()
+    }
+
+    /// The singular of its kind.
+    pub(super) fn noun(&self) -> String {
+        match self.kind.strip_suffix("ies") {
+            Some(stem) => format!("{stem}y"),
+            None => self.kind.trim_end_matches('s').to_owned(),
+        }
+    }
+
+    /// The name with the prefix of its account, if that is another one.
+    pub(super) fn full_name(&self) -> String {
+        let prefix = self.account.as_ref().map(|it| format!("{it}:"));
+        prefix.unwrap_or_default() + &output::one_line(&self.name)
+    }
+
+    /// The form that options take: `queue/orders`.
+    pub(super) fn id(&self) -> String {
+        format!("{}/{}", self.noun(), self.full_name())
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.noun(), self.full_name())
+    }
+}
+
+/// Runs `work` with the client in `account`, or in its own account for `None`.
+pub(super) async fn in_account<T>(
+    client: &mut Client,
+    account: Option<&String>,
+    work: impl AsyncFnOnce(&mut Client) -> T,
+) -> T {
+    let own = client.replace_account(None);
+    client.replace_account(account.cloned().or_else(|| own.clone()));
+    let result = work(client).await;
+    client.replace_account(own);
+    result
+}

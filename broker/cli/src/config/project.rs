@@ -1,0 +1,27 @@
+//! Project files, and the commands that review, apply and test them.
+//!
+//! The broker stores a record with each resource of a project: its name, and a digest of each
+//! field as the file last had it. There is no state file. `merge` compares the file and the broker
+//! with that record, `plan` turns the result into requests, and `apply` sends them.
+
+mod apply;
+mod command;
+pub(super) mod export;
+mod file;
+mod follow;
+mod impact;
+mod item;
+mod loss;
+mod merge;
+mod overwrite;
+mod plan;
+mod record;
+mod report;
+pub(super) mod schema;
+mod strategy;
+mod test;
+mod yaml;
+
+pub(crate) use command::{ApplyArgs, PlanArgs, TestArgs};
+pub(super) use file::{Project, check_name};
+pub(super) use overwrite::overwrite;

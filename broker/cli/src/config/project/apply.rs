@@ -1,0 +1,322 @@
+//! Carries out a plan. Each write names the version that the plan has seen, and stores the project's
+//! record with it. So an apply can stop anywhere, and a repeat completes it.
+
+use std::collections::BTreeSet;
+use std::io::{IsTerminal as _, stderr, stdin};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::file::Component;
+use super::follow::{self, Followed, State};
+use super::item::{Action, Exit, Item, Plan};
+use super::loss;
+use super::merge::Standing;
+use crate::client::{Client, Endpoint, Payload};
+use crate::config::change::{Change, Condition, Verb};
+use crate::config::fields::VERSION;
+use crate::config::key::in_account;
+use crate::failure::{self, Judged};
+use crate::output::{self, Output};
+use crate::stages::timers;
+
+const UNSIGNED: &str =
+    "Store it with `millrace plugin push NAME@VERSION FILE`, signed, under this name and version.";
+
+/// Stores the components that the broker lacks.
+pub(super) async fn upload(
+    client: &mut Client,
+    components: &[(Option<String>, Component)],
+) -> Result<()> {
+    for (
+        account,
+        Component {
+            name,
+            version,
+            bytes,
+        },
+    ) in components
+    {
+        let put = async |client: &mut Client| {
+            let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
+            let bar = output::progress(bytes.len() as u64, "bytes", "uploading");
+            let body = Payload::bytes(bytes.clone()).with_progress(bar);
+            client
+                .send(
+                    Method::PUT,
+                    endpoint,
+                    &[("content-type", "application/wasm")],
+                    body,
+                )
+                .await
+        };
+        let stored = in_account(client, account.as_ref(), put).await;
+        let stored = stored.map_err(|error| failure::advised(error, "untrusted_plugin", UNSIGNED));
+        stored.with_context(|| format!("cannot upload {name}@{version}"))?;
+    }
+    Ok(())
+}
+
+/// Gets consent for each loss of a plan, and returns the resources that have it.
+pub(super) fn confirm(plan: &Plan, named: &[String]) -> Result<BTreeSet<String>> {
+    let mut confirmed = BTreeSet::from_iter(named.iter().cloned());
+    let losses = plan
+        .items
+        .iter()
+        .filter_map(|it| Some((it.key.id(), it.loss.as_ref()?)));
+    let open = Vec::from_iter(losses.filter(|(id, _)| !confirmed.contains(id)));
+    let mut refused = Vec::new();
+    for (id, loss) in open {
+        let mut answer = String::new();
+        if stdin().is_terminal() && stderr().is_terminal() && refused.is_empty() {
+            output::tell(&format!(
+                "{id}: {} can destroy {}. Go on? [y/N]",
+                loss.cause, loss.holds
+            ));
+            stdin().read_line(&mut answer)?;
+        }
+        match answer.trim().to_lowercase().as_str() {
+            "y" | "yes" => drop(confirmed.insert(id)),
+            _ => refused.push(format!("--destroy {id}")),
+        }
+    }
+    if refused.is_empty() {
+        return Ok(confirmed);
+    }
+    let sentence = format!(
+        "nothing was changed: to destroy data, repeat the command with {}",
+        refused.join(" ")
+    );
+    Err(Judged::new(Exit::Unsafe.code(), sentence).into())
+}
+
+/// One apply.
+pub(super) struct Run<'r> {
+    plan: &'r Plan,
+    out: Output,
+    /// The steps that are done, such as "created queue orders".
+    done: Vec<String>,
+    /// The resources that still need a write.
+    remaining: BTreeSet<String>,
+    rollouts: Vec<Followed<'r>>,
+    /// Why the broker does not match the file at the end.
+    unfinished: Vec<(Exit, String)>,
+}
+
+/// The options of an apply.
+pub(super) struct Terms {
+    pub(super) reason: Option<String>,
+    pub(super) wait: Duration,
+    /// The resources whose data may be destroyed.
+    pub(super) confirmed: BTreeSet<String>,
+}
+
+impl<'r> Run<'r> {
+    pub(super) fn new(plan: &'r Plan, out: Output) -> Self {
+        let changed = plan.items.iter().filter(|it| it.action != Action::Keep);
+        Self {
+            plan,
+            out,
+            done: Vec::new(),
+            remaining: changed.map(|it| it.key.id()).collect(),
+            rollouts: Vec::new(),
+            unfinished: Vec::new(),
+        }
+    }
+
+    /// Runs until it is done, fails, or the user presses Ctrl-C.
+    pub(super) async fn run(&mut self, client: &mut Client, terms: &Terms) -> Result<()> {
+        let result = tokio::select! {
+            result = self.all_steps(client, terms) => result,
+            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+        };
+        if let Err(error) = result {
+            if !self.remaining.is_empty() {
+                let remaining = Vec::from_iter(self.remaining.iter().map(String::as_str));
+                failure::note(&format!("not applied yet: {}", remaining.join(", ")));
+            }
+            failure::note(
+                "nothing is undone, and rollouts go on in the broker: repeat the command to finish",
+            );
+            let advice = "Somebody has changed it since the plan was made.";
+            return Err(if failure::is(&error, "precondition_failed") {
+                anyhow!("{error:#}\n  {advice}")
+            } else {
+                error
+            });
+        }
+        let Some(exit) = self.unfinished.iter().map(|it| it.0).min() else {
+            return Ok(());
+        };
+        let sentences = Vec::from_iter(self.unfinished.iter().map(|it| it.1.as_str()));
+        Err(Judged::new(exit.code(), sentences.join("\n  ")).into())
+    }
+
+    async fn all_steps(&mut self, client: &mut Client, terms: &Terms) -> Result<()> {
+        self.write_all(client, terms).await?;
+        let out = self.out;
+        let show = |it: &Followed<'_>| say(out, &format!("{}: {}", it.item.key, it.status));
+        follow::follow(client, &mut self.rollouts, terms.wait, show).await?;
+        self.judge_rollouts(client).await;
+        for item in self
+            .plan
+            .items
+            .iter()
+            .filter(|it| it.action == Action::Delete)
+        {
+            self.delete(client, item, terms).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the settings, and then starts the rollouts, which may need them.
+    async fn write_all(&mut self, client: &mut Client, terms: &Terms) -> Result<()> {
+        let mut tags = Vec::new();
+        for item in &self.plan.items {
+            let mut tag = item.present.as_ref().map(|it| it.tag.clone());
+            if let Some((change, write)) = item.put_change().zip(item.put.as_ref()) {
+                // Every account has built-in alarms, which the plan does not list.
+                let absent = if item.key.kind == "alarms" {
+                    Condition::Any
+                } else {
+                    Condition::Absent
+                };
+                let condition = tag.take().map_or(absent, Condition::Version);
+                let change = change.recording(write.record.header());
+                tag = change
+                    .send(client, &condition)
+                    .await
+                    .map_err(|it| change.failed(it))?
+                    .etag;
+                match item.action {
+                    Action::Create => self.note_done(item, "created")?,
+                    Action::Change if item.deployment.is_none() => {
+                        self.note_done(item, "changed")?;
+                    }
+                    _ => {}
+                }
+            }
+            tags.push(tag);
+        }
+        for (item, tag) in self.plan.items.iter().zip(tags) {
+            if let Some((write, tag)) = item.deployment.as_ref().zip(tag) {
+                let mut body = write.body.clone();
+                body["reason"] = json!(
+                    terms
+                        .reason
+                        .clone()
+                        .unwrap_or(format!("project {}", write.record.project))
+                );
+                let change =
+                    Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
+                change
+                    .send(client, &Condition::Version(tag))
+                    .await
+                    .map_err(|it| change.failed(it))?;
+                self.note_done(item, "deployed")?;
+            }
+            if item.strategy.is_some() || item.merge.standing == Some(Standing::OnTrial) {
+                self.rollouts.extend(Followed::new(item));
+            }
+        }
+        Ok(())
+    }
+
+    async fn judge_rollouts(&mut self, client: &mut Client) {
+        let items = self.plan.items.iter();
+        let earlier = items.filter(|it| it.merge.standing == Some(Standing::RolledBack));
+        let states = self.rollouts.iter().map(|it| (it.item, it.state));
+        for (item, state) in states.chain(earlier.map(|it| (it, State::RolledBack))) {
+            let (exit, what) = match state {
+                State::Promoted => {
+                    let has_timers =
+                        item.merge.writes(VERSION) && item.result.get("run") == "from_events";
+                    if let Some(on) = item.key.deployable().filter(|_| has_timers) {
+                        let warn = async |client: &mut Client| timers::warn(client, &on).await;
+                        in_account(client, item.key.account.as_ref(), warn).await;
+                    }
+                    continue;
+                }
+                State::RolledBack => (Exit::Unsafe, "the file's version was rolled back"),
+                State::Running => (
+                    Exit::Running,
+                    "the rollout goes on in the broker; repeat the command to follow it",
+                ),
+                State::AwaitsPromotion => {
+                    (Exit::Running, "the trial stays open until it is promoted")
+                }
+            };
+            self.unfinished
+                .push((exit, format!("{}: {what}", item.key)));
+        }
+    }
+
+    async fn delete(&mut self, client: &mut Client, item: &Item, terms: &Terms) -> Result<()> {
+        let (key, Some(present)) = (&item.key, &item.present) else {
+            return Ok(());
+        };
+        let is_confirmed = terms.confirmed.contains(&key.id());
+        // It may have got data since the plan, such as from the old version during a rollout.
+        if !is_confirmed
+            && let Some(loss) = loss::find(client, key, &present.fields, loss::DELETION).await?
+        {
+            let sentence = format!(
+                "{key} is not deleted: it holds {} now; add --destroy {}",
+                loss.holds,
+                key.id()
+            );
+            self.unfinished.push((Exit::Unsafe, sentence));
+            return Ok(());
+        }
+        let verb = if is_confirmed || key.kind != "queues" {
+            Verb::Delete
+        } else {
+            Verb::DeleteIfEmpty
+        };
+        let change = Change::new(key, verb);
+        match change
+            .send(client, &Condition::Version(present.tag.clone()))
+            .await
+        {
+            Err(error) if failure::is(&error, "in_use") => {
+                self.unfinished
+                    .push((Exit::Running, format!("{key} is not deleted yet: {error}")));
+                Ok(())
+            }
+            // A policy goes with its queue or topic, and another apply may have been faster.
+            Err(error) if !failure::code(&error).ends_with("_not_found") => {
+                Err(change.failed(error))
+            }
+            _ => self.note_done(item, "deleted"),
+        }
+    }
+
+    fn note_done(&mut self, item: &Item, verb: &str) -> Result<()> {
+        let step = format!("{verb} {}", item.key);
+        self.remaining.remove(&item.key.id());
+        // The status of its rollout follows at once.
+        if item.strategy.is_none() {
+            say(self.out, &step)?;
+        }
+        self.done.push(step);
+        Ok(())
+    }
+
+    /// Adds the results to the JSON form of the plan.
+    pub(super) fn add_to(&self, report: &mut Value) {
+        let rollout = |it: &Followed<'_>| json!({"resource": it.item.key.id(), "state": it.state, "status": it.status});
+        report["done"] = json!(self.done);
+        report["remaining"] = json!(self.remaining);
+        report["rollouts"] = self.rollouts.iter().map(rollout).collect();
+    }
+}
+
+/// Prints progress. Programs get one object at the end instead.
+fn say(out: Output, line: &str) -> Result<()> {
+    if out.is_json() {
+        return Ok(());
+    }
+    output::write((output::harmless(line) + "\n").as_bytes())
+}

@@ -1,0 +1,299 @@
+//! The commands `plan`, `apply` and `test`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use millrace_trust::text;
+
+use super::apply::{self, Run, Terms};
+use super::file::Project;
+use super::item::{Action, Exit, Plan};
+use super::merge::Standing;
+use super::plan::{self, Options};
+use super::report::Report;
+use super::test;
+use crate::ClientArgs;
+use crate::client::Client;
+use crate::failure::{Judged, Usage};
+use crate::output::{self, Output, OutputForm};
+
+const DEFAULT_FILE: &str = "millrace.yaml";
+
+/// A project file in one of its environments.
+#[derive(Debug, Args)]
+struct FileArgs {
+    /// Project file, or the directory that has it
+    #[arg(default_value = DEFAULT_FILE)]
+    file: PathBuf,
+    /// Environment of the file whose values `$var` takes
+    #[arg(long, value_name = "NAME")]
+    env: Option<String>,
+}
+
+impl FileArgs {
+    fn text(&self) -> Result<(PathBuf, String)> {
+        let file = if self.file.is_dir() {
+            self.file.join(DEFAULT_FILE)
+        } else {
+            self.file.clone()
+        };
+        let text = if file == Path::new("-") {
+            text::read_stdin()
+        } else {
+            text::read(&file)
+        };
+        let advice = "; `millrace config export --project NAME` writes one for a running broker";
+        let unreadable = |error: text::ReadError| {
+            Usage::new(format!(
+                "{error}{}",
+                if error.is_not_found() { advice } else { "" }
+            ))
+        };
+        Ok((file, text.map_err(unreadable)?))
+    }
+
+    fn read(&self) -> Result<Project> {
+        let (file, text) = self.text()?;
+        Project::parse(&file, &text, self.env.as_deref())
+    }
+}
+
+fn plan_forms() -> impl TypedValueParser<Value = OutputForm> {
+    let text = PossibleValue::new("table").alias("text");
+    PossibleValuesParser::new([text, "json".into(), "markdown".into()]).map(|form| {
+        match form.as_str() {
+            "json" => OutputForm::Json,
+            "markdown" => OutputForm::Markdown,
+            _ => OutputForm::Table,
+        }
+    })
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("output", |it| {
+    it.value_parser(plan_forms()).help("Output format: table (text), json or markdown [default: table]")
+}))]
+#[command(after_help = "\
+Lists the fields that `apply` would change, and what each changed version or schema would have done
+to recent events. It shows no secret and no value of an event. The policy `viewer` suffices for the
+fields; the impact also needs `topic:peek` and `plugin:use`.
+
+Exit codes: 0 with or without changes, 1 the broker refuses a change, 2 the file is invalid, 3 a
+conflict, an exceeded guard or a version that was rolled back, 5 --check has found something.
+
+Examples:
+  millrace plan
+  millrace plan --env prod --output markdown > comment.md")]
+pub(crate) struct PlanArgs {
+    #[command(flatten)]
+    project: FileArgs,
+    /// Number of recent events to backtest [default: 10000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    last: Option<u64>,
+    /// Store new components in the broker, so that they can be backtested
+    #[arg(long)]
+    upload: bool,
+    /// Exit with 5 if there are changes or drift
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+impl PlanArgs {
+    pub(crate) async fn run(self) -> Result<()> {
+        let project = self.project.read()?;
+        let (mut client, out) = self.client.open()?;
+        let options = Options {
+            last: self.last,
+            ..Options::default()
+        };
+        let plan = make(&mut client, &project, &options, self.upload).await?;
+        report(&client, &project, &plan).print(out)?;
+        check_blockers(&plan, "`apply` would refuse this plan")?;
+        let mut items = plan.items.iter();
+        if let Some(item) = items.find(|it| it.merge.standing == Some(Standing::RolledBack)) {
+            let sentence = format!("{}: the file's version was rolled back", item.key);
+            return Err(Judged::new(Exit::Unsafe.code(), sentence).into());
+        }
+        if self.check
+            && plan
+                .items
+                .iter()
+                .any(|it| it.action != Action::Keep || it.has_drift())
+        {
+            return Err(Judged::new(
+                Exit::Changes.code(),
+                "the broker differs from the file".to_owned(),
+            )
+            .into());
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Makes the changes that `plan` lists. A changed version is rolled out as a guarded canary if it has
+enough traffic. Pauses, trials and other changes by hand are kept and reported. Only the project's
+own resources are deleted. The command can be interrupted, and a repeat finishes it.
+
+Exit codes: 0 done, 1 an error or a refusal, 2 the file is invalid, 3 a conflict, an exceeded guard,
+an unconfirmed deletion or a rollback, 4 a rollout is still running.
+
+Examples:
+  millrace apply
+  millrace apply --env prod --reason \"$(git log -1 --format=%s)\"
+  millrace apply --destroy queue/old-orders")]
+pub(crate) struct ApplyArgs {
+    #[command(flatten)]
+    project: FileArgs,
+    /// Let the file win over changes by hand in this resource, such as queue/orders; repeatable
+    #[arg(long, value_name = "KIND/NAME")]
+    overwrite: Vec<String>,
+    /// Allow destroying the data of this resource without a question; repeatable
+    #[arg(long, value_name = "KIND/NAME")]
+    destroy: Vec<String>,
+    /// Reason to record in the deployment history
+    #[arg(long, value_name = "TEXT", value_parser = reason)]
+    reason: Option<String>,
+    /// How long to follow rollouts, which go on in the broker afterwards
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    wait: u64,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// The broker's limit. A longer reason would stop an apply halfway.
+fn reason(text: &str) -> Result<String, &'static str> {
+    (text.len() <= 1_024)
+        .then(|| text.to_owned())
+        .ok_or("a reason has at most 1,024 bytes")
+}
+
+impl ApplyArgs {
+    pub(crate) async fn run(self) -> Result<()> {
+        let mut project = self.project.read()?;
+        project.read_secrets()?;
+        let is_declared = |id: &&String| project.resources.keys().any(|it| it.id() == **id);
+        if let Some(unknown) = self.overwrite.iter().find(|it| !is_declared(it)) {
+            let why = "the file has no such resource; write it as in queue/orders or subscription/orders/route";
+            return Err(Usage::new(format!("--overwrite {unknown}: {why}")).into());
+        }
+        let (mut client, out) = self.client.open()?;
+        let options = Options {
+            is_for_apply: true,
+            overwritten: self.overwrite.into_iter().collect(),
+            ..Options::default()
+        };
+        let plan = make(&mut client, &project, &options, true).await?;
+        let report = report(&client, &project, &plan);
+        if !out.is_json() {
+            report.print(out)?;
+        }
+        let mut run = Run::new(&plan, out);
+        let result = async {
+            check_blockers(&plan, "nothing was changed")?;
+            let terms = Terms {
+                reason: self.reason,
+                wait: Duration::from_secs(self.wait),
+                confirmed: apply::confirm(&plan, &self.destroy)?,
+            };
+            run.run(&mut client, &terms).await
+        };
+        let result = result.await;
+        if out.is_json() {
+            let mut json = report.json();
+            run.add_to(&mut json);
+            output::write_json(&json)?;
+        }
+        result
+    }
+}
+
+/// Makes a plan. With `uploads`, new components are stored and then reviewed too, unless the file
+/// is refused anyway.
+async fn make(
+    client: &mut Client,
+    project: &Project,
+    options: &Options,
+    uploads: bool,
+) -> Result<Plan> {
+    let plan = plan::make(client, project, options).await?;
+    if !uploads || plan.uploads.is_empty() || plan.blocked().is_some() {
+        return Ok(plan);
+    }
+    apply::upload(client, &plan.uploads).await?;
+    plan::make(client, project, options).await
+}
+
+fn report<'r>(client: &Client, project: &'r Project, plan: &'r Plan) -> Report<'r> {
+    Report {
+        project,
+        plan,
+        server: client.url(),
+    }
+}
+
+/// Repeats the errors of a plan, whose report may have gone to a file.
+fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
+    let Some(exit) = plan.blocked() else {
+        return Ok(());
+    };
+    let mut sentence = consequence.to_owned();
+    for item in &plan.items {
+        sentence.extend(
+            item.blockers
+                .iter()
+                .map(|it| format!("\n  {}: {it}", item.key)),
+        );
+    }
+    Err(Judged::new(exit.code(), sentence).into())
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Runs the events under `tests` through the file's filters, plugins and windows in a temporary broker.
+No running broker and no secret is needed. Without --env, the tests run in every environment.
+
+  tests:
+    - name: a large order
+      publish: [{topic: orders, data: {total: 250}}]
+      expect: {orders-large: [{data: {total: 250}}]}")]
+pub(crate) struct TestArgs {
+    #[command(flatten)]
+    project: FileArgs,
+    /// Output format: table or json [default: table]
+    #[arg(
+        long,
+        value_name = "FORM",
+        env = "MILLRACE_OUTPUT",
+        hide_env = true,
+        value_enum
+    )]
+    #[arg(
+        default_value = "table",
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    output: OutputForm,
+}
+
+impl TestArgs {
+    pub(crate) async fn run(self) -> Result<()> {
+        let (file, text) = self.project.text()?;
+        let mut names = Vec::from_iter(Project::environments(&text).into_iter().map(Some));
+        if names.is_empty() || self.project.env.is_some() {
+            names = vec![self.project.env];
+        }
+        let mut environments = Vec::new();
+        for name in names {
+            let project = Project::parse(&file, &text, name.as_deref())?;
+            environments.push((name, project));
+        }
+        test::run(environments, Output::new(self.output)).await
+    }
+}

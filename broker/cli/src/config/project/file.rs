@@ -1,0 +1,308 @@
+//! Reads a project file, and checks all that can be checked without a broker.
+
+mod cases;
+mod references;
+mod secrets;
+mod shorthand;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Result;
+use serde_json::{Map, Value};
+
+use super::yaml::{self, Content, Entry, Invalid, Node, Position};
+use crate::config::document::{self, SECTIONS};
+use crate::config::fields::trial_field;
+use crate::config::key::Key;
+use crate::config::listing::{ACCOUNTS, kinds};
+use crate::failure::Usage;
+pub(super) use cases::{Case, Input, Message};
+use references::{Directory, Variables};
+pub(super) use secrets::Secret;
+use shorthand::Expander;
+pub(super) use shorthand::{Component, digest};
+
+/// The options of a deployment that `rollout` may have.
+pub(super) const ROLLOUT_OPTIONS: [&str; 8] = [
+    "mode",
+    "share_percent",
+    "steps",
+    "guard",
+    "fallback",
+    "accept",
+    "state",
+    "adopt_timers",
+];
+
+/// The members of the top level, beside the kinds.
+const OTHER_KEYS: [&str; 6] = [
+    "project",
+    "environments",
+    "rollout",
+    "tests",
+    SECTIONS,
+    "$schema",
+];
+
+/// A project file in one of its environments.
+#[derive(Clone, Debug)]
+pub(in crate::config) struct Project {
+    pub(super) name: String,
+    /// The name of the file in messages.
+    file: String,
+    pub(super) resources: BTreeMap<Key, Resource>,
+    pub(super) tests: Vec<Case>,
+}
+
+/// A resource of a project file.
+#[derive(Clone, Debug)]
+pub(super) struct Resource {
+    /// The body of its `PUT`, without secrets.
+    pub(super) body: Value,
+    pub(super) secrets: Vec<Secret>,
+    pub(super) components: Vec<Component>,
+    pub(super) rollout: Rollout,
+    /// Its text, for locating the broker's errors.
+    source: Entry,
+}
+
+/// The member `rollout`.
+#[derive(Clone, Debug)]
+pub(super) enum Rollout {
+    /// Switches at once, whatever the backtest finds.
+    Switch,
+    /// Options of a deployment; empty for the default rollout.
+    Options(Map<String, Value>),
+}
+
+impl Project {
+    /// Reads the `text` of the file at `path`. Its secrets are not read yet.
+    pub(in crate::config) fn parse(
+        path: &Path,
+        text: &str,
+        environment: Option<&str>,
+    ) -> Result<Self> {
+        let file = path.display().to_string();
+        let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+        let directory = Directory(parent.unwrap_or(Path::new(".")).to_owned());
+        let read = yaml::parse(text).and_then(|root| Self::of(root, &directory, environment));
+        let project = read.map_err(|error| located(&file, &error))?;
+        Ok(Self { file, ..project })
+    }
+
+    /// The names of the environments in the text of a project file.
+    pub(super) fn environments(text: &str) -> Vec<String> {
+        let all = yaml::parse(text)
+            .ok()
+            .and_then(|mut it| it.remove("environments"));
+        let entries = all.iter().flat_map(|it| it.entries("").unwrap_or_default());
+        entries.map(|it| it.key.clone()).collect()
+    }
+
+    fn of(
+        mut root: Node,
+        directory: &Directory,
+        environment: Option<&str>,
+    ) -> Result<Self, Invalid> {
+        check_keys(&root)?;
+        let none = Node {
+            at: Position::START,
+            content: Content::Map(Vec::new()),
+        };
+        let environments = root.remove("environments").unwrap_or(none);
+        Variables::new(&environments, environment)?.substitute(&mut root)?;
+        let name = project_name(&root)?;
+        let rollout = root
+            .get("rollout")
+            .map(|it| rollout(it, directory))
+            .transpose()?;
+        let mut reader = Reader {
+            expander: Expander {
+                directory,
+                read: BTreeMap::new(),
+                used: Vec::new(),
+            },
+            rollout: rollout.unwrap_or(Rollout::Options(Map::new())),
+            resources: BTreeMap::new(),
+        };
+        reader.section(None, &root)?;
+        for section in root
+            .get(SECTIONS)
+            .map_or(Ok(&[][..]), |it| it.entries(SECTIONS))?
+        {
+            document::check_account(&section.key).map_err(|why| section.at.error(why))?;
+            let is_kind = |key: &str| kinds().contains(&key) && key != ACCOUNTS;
+            let mut entries = section.value.entries("an account")?.iter();
+            if let Some(other) = entries.find(|it| !is_kind(&it.key)) {
+                return Err(other
+                    .at
+                    .error(format!("an account cannot have {:?}", other.key)));
+            }
+            reader.section(Some(&section.key), &section.value)?;
+        }
+        let resources = reader.resources;
+        let is_declared = |kind: &str, name: &str| {
+            let (account, name) = name
+                .split_once(':')
+                .map_or((None, name), |it| (Some(it.0), it.1));
+            resources.contains_key(&Key::new(account, kind, name))
+        };
+        let tests = root
+            .get("tests")
+            .map(|it| cases::read(it, directory, &is_declared));
+        Ok(Self {
+            name,
+            file: String::new(),
+            tests: tests.transpose()?.unwrap_or_default(),
+            resources,
+        })
+    }
+
+    /// Reads the secrets, which replace their stand-ins.
+    pub(in crate::config) fn read_secrets(&mut self) -> Result<()> {
+        let mut all = self.resources.values_mut().flat_map(|it| &mut it.secrets);
+        Ok(all
+            .try_for_each(Secret::read)
+            .map_err(|error| located(&self.file, &error))?)
+    }
+
+    /// `FILE:LINE:COLUMN`.
+    pub(super) fn place(&self, at: Position) -> String {
+        format!("{}:{}:{}", self.file, at.line, at.column)
+    }
+
+    /// The place of the field that a JSON Pointer of the broker names, or else the nearest one.
+    pub(super) fn locate(&self, key: &Key, pointer: &str) -> Option<String> {
+        let source = &self.resources.get(key)?.source;
+        let (mut at, mut node) = (source.at, &source.value);
+        for token in pointer.split('/').skip(1) {
+            let token = token.replace("~1", "/").replace("~0", "~");
+            let short: &[&str] = match token.as_str() {
+                "plugin" | "plugins" | "config" => &["jq", "wasm", "plugin", "plugins"],
+                "to" => &["destinations"],
+                option if ROLLOUT_OPTIONS.contains(&option) => &["rollout"],
+                _ => &[],
+            };
+            let mut keys = [token.as_str()].into_iter().chain(short.iter().copied());
+            let item = token
+                .parse()
+                .ok()
+                .and_then(|at: usize| node.items("").ok()?.get(at));
+            // A short form lacks some levels of the API's form, which are skipped.
+            if let Some(entry) = keys.find_map(|it| node.entry(it)) {
+                (at, node) = (entry.at, &entry.value);
+            } else if let Some(item) = item {
+                (at, node) = (item.at, item);
+            }
+        }
+        Some(self.place(at))
+    }
+}
+
+fn located(file: &str, Invalid { at, message }: &Invalid) -> Usage {
+    Usage::new(format!("{file}:{}:{}: {message}", at.line, at.column))
+}
+
+fn check_keys(root: &Node) -> Result<(), Invalid> {
+    let known = [&OTHER_KEYS[..], &kinds()].concat();
+    // A key that begins with `x-` holds anchors.
+    let is_known = |key: &str| known.contains(&key) || key.starts_with("x-");
+    match root
+        .entries("the file")?
+        .iter()
+        .find(|it| !is_known(&it.key))
+    {
+        Some(other) => {
+            let (key, known) = (&other.key, known.join(", "));
+            Err(other
+                .at
+                .error(format!("unknown key {key:?}; expected one of {known}")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn project_name(root: &Node) -> Result<String, Invalid> {
+    let missing = "the file needs `project: NAME`; `millrace config export --project NAME` writes \
+                   such a file for a running broker";
+    let node = root.get("project").ok_or_else(|| root.at.error(missing))?;
+    check_name(node.text("the name of the project")?).map_err(|why| node.at.error(why))
+}
+
+/// Checks the name of a project.
+pub(in crate::config) fn check_name(name: &str) -> Result<String, &'static str> {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    let is_name =
+        (1..=256).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed);
+    is_name.then(|| name.to_owned()).ok_or(
+        "the name of a project has 1 to 256 letters, digits, '.', '_' or '-', and does not start \
+         with '.'",
+    )
+}
+
+fn rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
+    let expected = format!(
+        "`rollout` is `switch`, or has {}",
+        ROLLOUT_OPTIONS.join(", ")
+    );
+    match directory.value("", node)? {
+        Value::String(word) if word == "switch" => Ok(Rollout::Switch),
+        Value::Object(options) => {
+            let Some(other) = options
+                .keys()
+                .find(|it| !ROLLOUT_OPTIONS.contains(&it.as_str()))
+            else {
+                return Ok(Rollout::Options(options));
+            };
+            let at = node.entry(other).map_or(node.at, |it| it.at);
+            Err(at.error(format!("unknown key {other:?}; {expected}")))
+        }
+        _ => Err(node.at.error(expected)),
+    }
+}
+
+struct Reader<'d> {
+    expander: Expander<'d>,
+    /// The rollout of resources that have none.
+    rollout: Rollout,
+    resources: BTreeMap<Key, Resource>,
+}
+
+impl Reader<'_> {
+    fn section(&mut self, account: Option<&str>, section: &Node) -> Result<(), Invalid> {
+        for kind in kinds() {
+            let all = section.get(kind).map(|it| it.entries(&format!("`{kind}`")));
+            for entry in all.transpose()?.unwrap_or_default() {
+                document::check_name(kind, &entry.key).map_err(|why| entry.at.error(why))?;
+                if entry.key.contains(':') && kind != "collaborators" {
+                    let message = format!("a resource of another account belongs in `{SECTIONS}`");
+                    return Err(entry.at.error(message));
+                }
+                let resource = self.resource(kind, entry)?;
+                self.resources
+                    .insert(Key::new(account, kind, &entry.key), resource);
+            }
+        }
+        Ok(())
+    }
+
+    fn resource(&mut self, kind: &str, entry: &Entry) -> Result<Resource, Invalid> {
+        let (mut node, directory) = (entry.value.clone(), self.expander.directory);
+        node.entries("a resource")?;
+        let secrets = secrets::take(kind, &mut node, directory)?;
+        let own = trial_field(kind).and_then(|_| node.remove("rollout"));
+        let own = own.map(|it| rollout(&it, directory)).transpose()?;
+        if let Some(trial) = trial_field(kind).and_then(|it| node.entry(it)) {
+            let message = "a project file has no trials: change the version, and `apply` tries it";
+            return Err(trial.at.error(message));
+        }
+        Ok(Resource {
+            body: self.expander.body(kind, node)?,
+            secrets,
+            components: std::mem::take(&mut self.expander.used),
+            rollout: own.unwrap_or_else(|| self.rollout.clone()),
+            source: entry.clone(),
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! The references of a project file: `{$var: NAME}`, `{$file: PATH}` and `{$env: NAME}`.
+
+use std::path::{Path, PathBuf};
+
+use millrace_trust::text;
+use serde_json::Value;
+
+use crate::config::document;
+use crate::config::project::yaml::{self, Content, Copies, Invalid, Node};
+
+pub(super) const VAR: &str = "$var";
+pub(super) const FILE: &str = "$file";
+pub(super) const ENV: &str = "$env";
+
+/// The argument of `node`, if that is a reference of this kind.
+pub(super) fn argument<'n>(node: &'n Node, kind: &str) -> Option<&'n Node> {
+    match &node.content {
+        Content::Map(entries) if entries.len() == 1 => node.get(kind),
+        _ => None,
+    }
+}
+
+/// The values of the chosen environment.
+pub(super) struct Variables<'f> {
+    /// The names of all environments.
+    names: Vec<String>,
+    chosen: Option<(&'f str, &'f Node)>,
+    copies: Copies,
+}
+
+impl<'f> Variables<'f> {
+    /// `all` is the member `environments`, or an empty mapping.
+    pub(super) fn new(all: &'f Node, chosen: Option<&'f str>) -> Result<Self, Invalid> {
+        let mut names = Vec::new();
+        for entry in all.entries("`environments`")? {
+            entry.value.entries("an environment")?;
+            names.push(entry.key.clone());
+        }
+        let find = |name| {
+            let known = if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(", ")
+            };
+            let unknown = format!("there is no environment {name:?}; the file has {known}");
+            Ok((name, all.get(name).ok_or_else(|| all.at.error(unknown))?))
+        };
+        Ok(Self {
+            chosen: chosen.map(find).transpose()?,
+            names,
+            copies: Copies::default(),
+        })
+    }
+
+    /// Replaces each `$var` in `node` with its value.
+    pub(super) fn substitute(&mut self, node: &mut Node) -> Result<(), Invalid> {
+        if let Some(name) = argument(node, VAR) {
+            let value = self.value(name)?;
+            *node = self.copies.of(value, node.at)?;
+            return Ok(());
+        }
+        match &mut node.content {
+            Content::Scalar { .. } => Ok(()),
+            Content::List(items) => items.iter_mut().try_for_each(|it| self.substitute(it)),
+            Content::Map(all) => all
+                .iter_mut()
+                .try_for_each(|it| self.substitute(&mut it.value)),
+        }
+    }
+
+    fn value(&self, reference: &Node) -> Result<&'f Node, Invalid> {
+        let name = reference.text("the name of a variable")?;
+        let why = match self.chosen {
+            Some((_, values)) if let Some(value) = values.get(name) => return Ok(value),
+            Some((environment, _)) => format!("the environment {environment:?} does not set it"),
+            None if self.names.is_empty() => "the file has no `environments`".to_owned(),
+            None => format!(
+                "choose an environment with --env: {}",
+                self.names.join(", ")
+            ),
+        };
+        Err(reference
+            .at
+            .error(format!("the variable {name:?} has no value: {why}")))
+    }
+}
+
+/// The directory of a project file, to which its paths are relative.
+pub(super) struct Directory(pub(super) PathBuf);
+
+impl Directory {
+    /// The file that `node` names. A pull request must not make a plan print the files of its
+    /// runner, so it has to lie inside the directory, also after following links.
+    pub(super) fn inside(&self, node: &Node) -> Result<PathBuf, Invalid> {
+        let name = node.text("a path")?;
+        let unreadable = |error| node.at.error(format!("cannot read {name:?}: {error}"));
+        let path = self.0.join(name).canonicalize().map_err(unreadable)?;
+        if !path.starts_with(self.0.canonicalize().map_err(unreadable)?) {
+            let message =
+                format!("{name:?} is outside the project's directory: only secrets may be");
+            return Err(node.at.error(message));
+        }
+        Ok(path)
+    }
+
+    /// `node` as JSON, with the content of each `$file` in its place. `key` is its member's name.
+    pub(super) fn value(&self, key: &str, node: &Node) -> Result<Value, Invalid> {
+        if let Some(path) = argument(node, FILE) {
+            let read = load(&self.inside(path)?, key == "schema");
+            return read.map_err(|why| path.at.error(why));
+        }
+        if argument(node, ENV).is_some() {
+            let message = "`$env` is only for secrets, which are never shown: use `$var` here";
+            return Err(node.at.error(message));
+        }
+        if argument(node, VAR).is_some() {
+            return Err(node.at.error("a variable cannot refer to another one"));
+        }
+        match &node.content {
+            Content::Scalar { value, .. } => Ok(value.clone()),
+            Content::List(items) => items.iter().map(|it| self.value("", it)).collect(),
+            Content::Map(entries) => {
+                let members = entries
+                    .iter()
+                    .map(|it| Ok((&it.key, self.value(&it.key, &it.value)?)));
+                members.collect()
+            }
+        }
+    }
+}
+
+/// A JSON or YAML file as its value, and any other as text.
+fn load(path: &Path, is_document: bool) -> Result<Value, String> {
+    let text = text::read(path)?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    match path.extension().and_then(|it| it.to_str()) {
+        Some("yaml" | "yml") => yaml::parse(&text).map(|it| it.value()).map_err(|error| {
+            format!(
+                "{name}:{}:{}: {}",
+                error.at.line, error.at.column, error.message
+            )
+        }),
+        extension if is_document || extension == Some("json") => {
+            document::exact_json(&text).map_err(|why| format!("{name}: {why}"))
+        }
+        // Line endings differ between checkouts, and must not make a new version.
+        _ => Ok(text.replace("\r\n", "\n").trim_end().into()),
+    }
+}

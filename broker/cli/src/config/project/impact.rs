@@ -1,0 +1,382 @@
+//! What a change would have done to recent events, without any of their values.
+//!
+//! A plan is posted in pull requests. It has counts, queues, error codes and paths, but no example
+//! and no error message, since those quote events.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::choice::Subscription;
+use crate::client::Client;
+use crate::failure::Problem;
+use crate::job::{Task, TaskState, Wait, wait_for_task};
+use crate::output::{count, one_line};
+use crate::response::decode;
+
+/// A key that the file does not mention is shown if it occurs in this many events.
+const KEY_EVENTS_MIN: u64 = 5;
+
+/// The member `impact` of the response to a dry run.
+#[derive(Default, Deserialize)]
+pub(super) struct Facts {
+    /// False in the default, which stands for a version that the broker could not examine.
+    #[serde(skip, default = "yes")]
+    pub(super) is_known: bool,
+    pub(super) events_last_hour: u64,
+    pub(super) stateful: bool,
+    pub(super) added_permissions: Vec<String>,
+    backtest: Option<u64>,
+    since: Option<String>,
+    problem: Option<Problem>,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// The result of a backtest, or why there is none.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub(super) enum Impact {
+    Checked(Box<Counts>),
+    NotChecked { not_checked: String },
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Counts {
+    /// The compared events, and timers that fired between them.
+    pub(super) events: u64,
+    timers: u64,
+    /// The time and sequence of the first event.
+    since: Option<String>,
+    pub(super) from_sequence: u64,
+    /// Events that match the filter of neither version.
+    pub(super) filtered: u64,
+    same: u64,
+    pub(super) changed: u64,
+    rerouted: u64,
+    edited: u64,
+    pub(super) newly_failing: u64,
+    newly_passing: u64,
+    moves: Vec<Move>,
+    edits: Vec<Edit>,
+    /// Events with an edit that the backtest had no space to list.
+    other_edits: u64,
+    failures: Vec<Failure>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Move {
+    from: Vec<String>,
+    to: Vec<String>,
+    count: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Edit {
+    op: String,
+    path: String,
+    count: u64,
+    /// Set if several hidden keys share the path. One event can have more than one of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    at_most: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Failure {
+    code: String,
+    count: u64,
+}
+
+/// The words of a project's settings. Its readers know them, so they reveal nothing.
+pub(super) struct Vocabulary(BTreeSet<String>);
+
+impl Vocabulary {
+    pub(super) fn of<'v>(settings: impl Iterator<Item = &'v Value>) -> Self {
+        let mut words = BTreeSet::from(["*", "data", "delay_ms"].map(str::to_owned));
+        for text in settings.map(Value::to_string) {
+            let text = text.replace("\\n", " ");
+            let is_part = |it: char| it.is_alphanumeric() || it == '_';
+            let with_dashes = text.split(|it| !is_part(it) && it != '-');
+            words.extend(
+                text.split(|it| !is_part(it))
+                    .chain(with_dashes)
+                    .map(str::to_owned),
+            );
+        }
+        Self(words)
+    }
+
+    /// A key that occurs in so many events, or `*` if it may be data, such as an email address.
+    fn key<'k>(&self, key: &'k str, events: u64) -> &'k str {
+        let is_known = self.0.contains(key) || events >= KEY_EVENTS_MIN && is_field_name(key);
+        if is_known { key } else { "*" }
+    }
+}
+
+fn is_field_name(key: &str) -> bool {
+    let stem = key.trim_end_matches(|it: char| it.is_ascii_digit());
+    (1..=32).contains(&stem.len())
+        && key.len() - stem.len() <= 1
+        && stem
+            .chars()
+            .all(|it| it.is_ascii_alphabetic() || "_-".contains(it))
+}
+
+impl Impact {
+    pub(super) fn not_checked(why: impl Into<String>) -> Self {
+        Self::NotChecked {
+            not_checked: why.into(),
+        }
+    }
+
+    /// Waits for the backtest that a dry run has started.
+    pub(super) async fn of(
+        client: &mut Client,
+        on: &Subscription,
+        facts: &Facts,
+        known: &Vocabulary,
+    ) -> Result<Self> {
+        let Some(id) = facts.backtest else {
+            return Ok(Self::not_checked(match &facts.problem {
+                Some(problem) if problem.code == "event_not_kept" => {
+                    format!("topic {} has no retained events", on.topic)
+                }
+                problem => problem
+                    .as_ref()
+                    .map(|it| it.detail.clone())
+                    .unwrap_or_default(),
+            }));
+        };
+        let endpoint = on.endpoint("backtests").then(&id.to_string());
+        let started = client.get_events(endpoint.clone()).await?.view();
+        let wait = Wait {
+            label: Some("backtesting"),
+            ..Wait::default()
+        };
+        let task = wait_for_task(client, endpoint, started, wait).await?;
+        if decode::<Task>(&task)?.state != TaskState::Done {
+            let code = task["obstacle"]["code"].as_str().unwrap_or("cancelled");
+            return Ok(Self::not_checked(format!(
+                "the backtest did not finish ({code})"
+            )));
+        }
+        let counts = Counts::of(&task["report"], facts.since.clone(), known)?;
+        Ok(match counts.events {
+            0 => Self::not_checked(format!("topic {} has no retained events", on.topic)),
+            _ => Self::Checked(Box::new(counts)),
+        })
+    }
+
+    pub(super) fn counts(&self) -> Option<&Counts> {
+        match self {
+            Self::Checked(counts) => Some(counts),
+            Self::NotChecked { .. } => None,
+        }
+    }
+
+    /// A heading, and a line for each effect. A topic refuses the events that it fails on.
+    pub(super) fn lines(&self, is_topic: bool) -> (String, Vec<String>) {
+        match self {
+            Self::Checked(counts) => (counts.heading(), counts.effects(is_topic)),
+            Self::NotChecked { not_checked } => (
+                format!("impact not checked: {}", one_line(not_checked)),
+                Vec::new(),
+            ),
+        }
+    }
+}
+
+impl Counts {
+    fn of(report: &Value, since: Option<String>, known: &Vocabulary) -> Result<Self> {
+        let number = |pointer| {
+            report
+                .pointer(pointer)
+                .and_then(Value::as_u64)
+                .unwrap_or_default()
+        };
+        let changed = number("/changed");
+        let mut codes = BTreeMap::<String, u64>::new();
+        for Failure { code, count } in decode::<Vec<_>>(&report["newly_failing"]["reasons"])? {
+            // A plugin chooses its codes, so one can be a value of an event too.
+            let shown = if is_field_name(&code) {
+                &code
+            } else {
+                known.key(&code, count)
+            };
+            *codes.entry(shown.to_owned()).or_default() += count;
+        }
+        Ok(Self {
+            events: number("/events"),
+            timers: number("/state/timers/compared"),
+            since,
+            from_sequence: number("/from_sequence"),
+            filtered: number("/filtered"),
+            same: number("/same"),
+            changed,
+            rerouted: number("/rerouted/count"),
+            edited: number("/edited/count"),
+            newly_failing: number("/newly_failing/count"),
+            newly_passing: number("/newly_passing/count"),
+            moves: decode(&report["rerouted"]["routes"])?,
+            edits: hide_keys(
+                &decode::<Vec<_>>(&report["edited"]["paths"])?,
+                known,
+                changed,
+            ),
+            other_edits: number("/edited/other_paths"),
+            failures: codes
+                .into_iter()
+                .map(|(code, count)| Failure { code, count })
+                .collect(),
+        })
+    }
+
+    fn heading(&self) -> String {
+        let mut heading = format!("impact on {}", count(self.events - self.timers, "event"));
+        if self.timers > 0 {
+            heading += &format!(" and {}", count(self.timers, "timer"));
+        }
+        if let Some(since) = self
+            .since
+            .as_ref()
+            .and_then(|it| it.parse::<Timestamp>().ok())
+        {
+            let seconds = u64::try_from(Timestamp::now().as_second() - since.as_second());
+            heading += &match seconds.unwrap_or_default().div_ceil(60) {
+                0 | 1 => " of the last minute".to_owned(),
+                minutes @ 2..120 => format!(" of the last {minutes} minutes"),
+                minutes @ 120..2_880 => format!(" of the last {} hours", minutes.div_ceil(60)),
+                minutes => format!(" of the last {} days", minutes.div_ceil(1_440)),
+            };
+        }
+        heading + ":"
+    }
+
+    fn effects(&self, is_topic: bool) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.moves.iter().map(Move::line));
+        lines.extend(self.edits.iter().map(Edit::line));
+        let verb = if is_topic { "be refused" } else { "fail" };
+        let failures = self.failures.iter();
+        lines.extend(failures.map(|it| format!("{} would {verb} ({})", it.count, it.code)));
+        let unlisted = self.rerouted - self.moves.iter().map(|it| it.count).sum::<u64>();
+        let others = [
+            (unlisted, "move", "in other ways"),
+            (self.other_edits, "change", "in other places"),
+            (self.newly_passing, "no longer fail", ""),
+            (self.same, "stay", "the same"),
+            (self.filtered, "remain", "filtered out"),
+        ];
+        let others = others.into_iter().filter(|(number, ..)| *number > 0);
+        lines.extend(others.map(|(number, verb, rest)| sentence(number, verb, rest)));
+        lines
+    }
+}
+
+/// Replaces the keys that may be data, and joins the edits whose paths are then equal.
+fn hide_keys(edits: &[Edit], known: &Vocabulary, changed: u64) -> Vec<Edit> {
+    let mut shown: Vec<Edit> = Vec::new();
+    for edit in edits {
+        // A key occurs in at least as many events as any one path has it.
+        let events = |key: &str| {
+            let with_key = edits
+                .iter()
+                .filter(|it| it.path.split('/').any(|own| own == key));
+            with_key.map(|it| it.count).max().unwrap_or_default()
+        };
+        let keys = edit.path.split('/').skip(1);
+        let path: String = keys
+            .flat_map(|key| ["/", known.key(key, events(key))])
+            .collect();
+        match shown
+            .iter_mut()
+            .find(|it| it.op == edit.op && it.path == path)
+        {
+            Some(same) => (same.count, same.at_most) = (changed.min(same.count + edit.count), true),
+            None => shown.push(Edit {
+                path,
+                ..edit.clone()
+            }),
+        }
+    }
+    shown
+}
+
+/// "1 moves to a", "2 move to a".
+fn sentence(number: u64, verb: &str, rest: &str) -> String {
+    let ending = match number {
+        1 if verb.ends_with("go") => "es",
+        1 => "s",
+        _ => "",
+    };
+    format!("{number} {verb}{ending} {rest}")
+        .trim_end()
+        .to_owned()
+}
+
+impl Move {
+    fn line(&self) -> String {
+        let [from, to] = [&self.from, &self.to].map(|it| one_line(&it.join(" and ")));
+        match (from.is_empty(), to.is_empty()) {
+            (true, _) => sentence(self.count, "now go", &format!("to {to}")),
+            (_, true) => sentence(self.count, "no longer go", &format!("to {from}")),
+            _ => sentence(self.count, "move", &format!("from {from} to {to}")),
+        }
+    }
+}
+
+impl Edit {
+    fn line(&self) -> String {
+        let verb = match self.op.as_str() {
+            "add" => "gain",
+            "remove" => "lose",
+            _ => "change",
+        };
+        let place = match self.path.strip_prefix("/data") {
+            Some("") => "the data".to_owned(),
+            Some(inner) if inner.starts_with('/') => inner.to_owned(),
+            _ if self.path == "/delay_ms" => "the delay".to_owned(),
+            _ => format!("the attribute {}", self.path.trim_start_matches('/')),
+        };
+        let bound = if self.at_most { "up to " } else { "" };
+        format!("{bound}{}", sentence(self.count, verb, &one_line(&place)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn keys_that_may_be_data_are_hidden() {
+        let edit = |path: &str, count: u64| json!({"op": "remove", "path": path, "count": count});
+        let paths = [
+            edit("/data/total", 1),
+            edit("/data/address2", 20),
+            edit("/data/users/ann@example.com", 20),
+            edit("/data/users/4111111111111111", 20),
+            edit("/data/users/bob", 4),
+            edit("/subject", 5),
+        ];
+        let report = json!({"events": 40, "changed": 30, "same": 10, "edited": {"paths": paths},
+            "rerouted": {"routes": []},
+            "newly_failing": {"reasons": [{"code": "ann@example.com", "count": 9, "detail": "x"}]}});
+        let known = Vocabulary::of([json!({"jq": "del(.total)"})].iter());
+        let counts = Counts::of(&report, None, &known).expect("a report");
+        let expected = [
+            "1 loses /total",
+            "20 lose /address2",
+            "up to 30 lose /users/*",
+            "5 lose the attribute subject",
+            "9 would fail (*)",
+            "10 stay the same",
+        ];
+        assert_eq!(counts.effects(false), expected);
+    }
+}

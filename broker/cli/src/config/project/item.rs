@@ -1,0 +1,219 @@
+//! [`Plan`]: the result of comparing a project with a broker.
+
+use std::fmt;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::file::Component;
+use super::impact::Impact;
+use super::loss::Loss;
+use super::merge::{Merge, Standing};
+use super::record::Record;
+use super::strategy::Strategy;
+use crate::config::change::{Change, Verb};
+use crate::config::difference::Difference;
+use crate::config::fields::Fields;
+use crate::config::key::Key;
+use crate::output::one_line;
+
+/// The exit codes of `plan` and `apply`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Exit {
+    InvalidFile,
+    Refused,
+    /// A conflict, an exceeded guard, an unconfirmed loss, or a rollback.
+    Unsafe,
+    Running,
+    Changes,
+}
+
+impl Exit {
+    pub(super) fn code(self) -> u8 {
+        match self {
+            Self::Refused => 1,
+            Self::InvalidFile => 2,
+            Self::Unsafe => 3,
+            Self::Running => 4,
+            Self::Changes => 5,
+        }
+    }
+}
+
+/// A reason why `apply` writes nothing.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Blocker {
+    #[serde(skip)]
+    pub(super) exit: Exit,
+    /// The HTTP status of a refusal, or else 0.
+    #[serde(skip)]
+    pub(super) status: u16,
+    /// The broker's error code, or `conflict`, `guard_exceeded`.
+    pub(super) code: String,
+    pub(super) detail: String,
+    /// `FILE:LINE:COLUMN`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) at: Option<String>,
+}
+
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let at = self
+            .at
+            .as_ref()
+            .map(|it| format!("{it}: "))
+            .unwrap_or_default();
+        f.write_str(&one_line(&format!("{at}{} ({})", self.detail, self.code)))
+    }
+}
+
+/// A resource as the broker has it.
+#[derive(Clone, Debug)]
+pub(super) struct Present {
+    pub(super) fields: Fields,
+    pub(super) record: Option<Record>,
+    /// The entity tag of its version.
+    pub(super) tag: String,
+    pub(super) updated_at: Option<String>,
+}
+
+/// One request of an apply.
+#[derive(Clone, Debug)]
+pub(super) struct Write {
+    pub(super) body: Value,
+    pub(super) record: Record,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Action {
+    Create,
+    Change,
+    Delete,
+    /// The settings stay. The record may still be written.
+    Keep,
+}
+
+impl Action {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Change => "change",
+            Self::Delete => "delete",
+            Self::Keep => "keep",
+        }
+    }
+}
+
+/// A resource that needs a write, or that people should know about.
+#[derive(Debug)]
+pub(super) struct Item {
+    pub(super) key: Key,
+    pub(super) action: Action,
+    pub(super) present: Option<Present>,
+    /// The file's fields with their defaults; empty for a deletion.
+    pub(super) wanted: Fields,
+    pub(super) merge: Merge,
+    /// The fields once everything is written and promoted.
+    pub(super) result: Fields,
+    /// The record at that time.
+    pub(super) record: Record,
+    pub(super) differences: Vec<Difference>,
+    pub(super) put: Option<Write>,
+    pub(super) deployment: Option<Write>,
+    pub(super) impact: Option<Impact>,
+    pub(super) strategy: Option<Strategy>,
+    /// Whether the old or the new version keeps state.
+    pub(super) is_stateful: bool,
+    pub(super) loss: Option<Loss>,
+    pub(super) notes: Vec<String>,
+    pub(super) blockers: Vec<Blocker>,
+}
+
+impl Item {
+    pub(super) fn new(key: &Key, action: Action, present: Option<Present>) -> Self {
+        Self {
+            key: key.clone(),
+            action,
+            present,
+            wanted: Fields::default(),
+            merge: Merge::default(),
+            result: Fields::default(),
+            record: Record::default(),
+            differences: Vec::new(),
+            put: None,
+            deployment: None,
+            impact: None,
+            strategy: None,
+            is_stateful: false,
+            loss: None,
+            notes: Vec::new(),
+            blockers: Vec::new(),
+        }
+    }
+
+    pub(super) fn block(&mut self, exit: Exit, code: &str, detail: String) {
+        self.blockers.push(Blocker {
+            exit,
+            status: 0,
+            code: code.to_owned(),
+            detail,
+            at: None,
+        });
+    }
+
+    /// Whether the project takes over a resource that is not its own yet.
+    pub(super) fn is_adopted(&self) -> bool {
+        let is_own = |it: &Present| {
+            it.record
+                .as_ref()
+                .is_some_and(|it| it.project == self.record.project)
+        };
+        self.put.is_some() && self.present.as_ref().is_some_and(|it| !is_own(it))
+    }
+
+    /// Whether the broker differs from the file, and stays that way.
+    pub(super) fn has_drift(&self) -> bool {
+        !self.merge.drifted.is_empty() || self.merge.standing == Some(Standing::RolledBack)
+    }
+
+    /// Its `PUT`, without the record.
+    pub(super) fn put_change(&self) -> Option<Change> {
+        let body = self.put.as_ref()?.body.clone();
+        let verb = if self.present.is_some() {
+            Verb::Change(body)
+        } else {
+            Verb::Create(body)
+        };
+        Some(Change::new(&self.key, verb))
+    }
+
+    /// Its deployment, without the record.
+    pub(super) fn deployment_change(&self) -> Option<Change> {
+        let body = self.deployment.as_ref()?.body.clone();
+        Some(Change::new(&self.key, Verb::Deploy(body)))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// In the order of the writes. Deletions come last.
+    pub(super) items: Vec<Item>,
+    /// The components that the broker lacks, each with its account.
+    pub(super) uploads: Vec<(Option<String>, Component)>,
+    pub(super) notes: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn count(&self, action: Action) -> usize {
+        self.items.iter().filter(|it| it.action == action).count()
+    }
+
+    /// The exit code for the gravest blocker.
+    pub(super) fn blocked(&self) -> Option<Exit> {
+        self.items
+            .iter()
+            .flat_map(|it| &it.blockers)
+            .map(|it| it.exit)
+            .min()
+    }
+}

@@ -1,0 +1,325 @@
+//! Makes a plan. It writes nothing.
+//!
+//! 1. [`state`] reads the broker.
+//! 2. A dry run of the file fills in the defaults, which only the broker knows.
+//! 3. [`compare`] decides what to write.
+//! 4. [`review`] backtests the changed versions, chooses their rollouts, and finds losses.
+//! 5. A second dry run checks the actual writes, and gives their order.
+
+mod compare;
+mod review;
+mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use serde_json::Value;
+
+use super::file::{Component, Project, Resource};
+use super::item::{Action, Blocker, Exit, Item, Plan};
+use crate::client::Client;
+use crate::config::change::{Change, Verb};
+use crate::config::dry_run::{self, Checked, DryRun, Rights};
+use crate::config::fields::{Fields, VERSION};
+use crate::config::key::Key;
+use crate::failure::{self, Problem};
+use crate::stages;
+use state::State;
+
+/// The rules of a plan.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Options {
+    /// Whether the writes are checked with the caller's own rights and with real secrets.
+    pub(super) is_for_apply: bool,
+    /// The rules of `config apply`: the file wins, and versions switch at once.
+    pub(super) overwrites_all: bool,
+    /// Whether the project's resources stay that have left the file.
+    pub(super) keeps_removed: bool,
+    /// The resources in which the file wins, as in `queue/orders`.
+    pub(super) overwritten: BTreeSet<String>,
+    /// The number of events to backtest.
+    pub(super) last: Option<u64>,
+}
+
+struct Planner<'p> {
+    project: &'p Project,
+    options: &'p Options,
+    state: State,
+}
+
+pub(super) async fn make(
+    client: &mut Client,
+    project: &Project,
+    options: &Options,
+) -> Result<Plan> {
+    let planner = Planner {
+        project,
+        options,
+        state: State::read(client, project).await?,
+    };
+    let mut items = planner.compare_all(client).await?;
+    if !options.overwrites_all {
+        planner.review(client, &mut items).await?;
+    }
+    items.iter_mut().for_each(|it| planner.add_writes(it));
+    let mut plan = Plan {
+        items,
+        uploads: Vec::new(),
+        notes: Vec::new(),
+    };
+    if plan.blocked().is_none_or(|it| it == Exit::Unsafe) || options.overwrites_all {
+        planner.check_writes(client, &mut plan.items).await?;
+    }
+    if !options.is_for_apply && project.resources.values().any(|it| !it.secrets.is_empty()) {
+        plan.notes
+            .push("Secrets were not compared. `apply` writes those that differ.".to_owned());
+    }
+    plan.uploads = planner.state.missing;
+    Ok(plan)
+}
+
+/// Whether a deletion only has to wait until a subscription's timers have fired.
+fn waits_for_timers(error: &anyhow::Error) -> bool {
+    failure::is(error, "in_use") && error.to_string().contains("its earlier versions")
+}
+
+async fn checked(client: &mut Client, changes: &[Change], rights: Rights) -> Result<Checked> {
+    match dry_run::run(client, changes, rights).await? {
+        DryRun::Checked(checked) => Ok(checked),
+        DryRun::Unchecked(why)
+            if failure::is(&why, "limit_reached") || failure::is(&why, "body_too_large") =>
+        {
+            Err(why.context("the changes are too many for one plan: apply the file in parts"))
+        }
+        DryRun::Unchecked(_) => bail!("the broker is too old for project files: upgrade it"),
+    }
+}
+
+impl Planner<'_> {
+    /// The items of all resources that are not in sync, with the deletions last.
+    async fn compare_all(&self, client: &mut Client) -> Result<Vec<Item>> {
+        let mut open = Vec::from_iter(
+            self.project
+                .resources
+                .iter()
+                .filter(|(key, it)| !self.is_in_sync(key, it)),
+        );
+        open.sort_by_cached_key(|(key, _)| key.rank());
+        let mut removed = Vec::from_iter(
+            self.state
+                .removed(self.project)
+                .filter(|_| !self.options.keeps_removed),
+        );
+        removed.sort_by_cached_key(|key| std::cmp::Reverse(key.rank()));
+        let puts = open
+            .iter()
+            .map(|(key, it)| Change::new(key, Verb::Change(self.as_declared(key, it))));
+        let deletions = removed.iter().map(|key| Change::new(key, Verb::Delete));
+        let changes = Vec::from_iter(puts.chain(deletions));
+        let Checked { accepted, refused } = checked(client, &changes, Rights::Read).await?;
+        let mut items = Vec::new();
+        let accepted = accepted.into_iter().map(|it| (it.at, Ok(it.after)));
+        for (at, result) in accepted.chain(refused.into_iter().map(|(at, error)| (at, Err(error))))
+        {
+            let key = changes[at].key();
+            items.push(match (self.project.resources.get(&key), result) {
+                (Some(resource), Ok(after)) => self.compare(
+                    &key,
+                    resource,
+                    Some(self.normalized(&key, resource, &after)),
+                ),
+                // A change by hand can rule out the file's old value, as more partitions do.
+                (Some(resource), Err(_)) if self.is_unedited(&key, resource) => {
+                    self.compare(&key, resource, None)
+                }
+                (resource, result) => self.without_comparison(&key, resource, result.err()),
+            });
+        }
+        // Secrets have no digests, so only the broker can tell whether they have changed.
+        let with_secrets = self
+            .project
+            .resources
+            .iter()
+            .filter(|(_, it)| !it.secrets.is_empty());
+        for (key, resource) in
+            with_secrets.filter(|(key, it)| self.options.is_for_apply && self.is_in_sync(key, it))
+        {
+            items.push(self.compare(key, resource, None));
+        }
+        items.sort_by_key(|it| it.action == Action::Delete);
+        Ok(items)
+    }
+
+    /// The item of a deletion, or of a resource that the broker refuses.
+    fn without_comparison(
+        &self,
+        key: &Key,
+        resource: Option<&Resource>,
+        refusal: Option<anyhow::Error>,
+    ) -> Item {
+        let present = self.state.resources.get(key).cloned();
+        let action = match (resource, &present) {
+            (None, _) => Action::Delete,
+            (_, None) => Action::Create,
+            _ => Action::Change,
+        };
+        let mut item = Item::new(key, action, present);
+        match refusal {
+            Some(error) if waits_for_timers(&error) => {
+                item.notes.push(
+                    "it is deleted once the timers of the versions that use it have fired"
+                        .to_owned(),
+                );
+            }
+            Some(error) => item.blockers.push(self.refusal(key, &error)),
+            None => {}
+        }
+        item
+    }
+
+    /// The components of a resource that the broker lacks.
+    fn lacks_component(&self, key: &Key, resource: &Resource) -> bool {
+        let is_missing = |own: &Component| {
+            let mut missing = self.state.missing.iter();
+            missing.any(|(account, it)| {
+                *account == key.account && (&it.name, &it.version) == (&own.name, &own.version)
+            })
+        };
+        resource.components.iter().any(is_missing)
+    }
+
+    /// A body that the broker can check: without its stages, if it lacks a component of theirs.
+    fn checkable(&self, key: &Key, resource: &Resource, mut body: Value) -> Value {
+        if let Some(fields) = body
+            .as_object_mut()
+            .filter(|_| self.lacks_component(key, resource))
+        {
+            fields.retain(|name, _| !["plugin", "plugins", "admission"].contains(&name.as_str()));
+        }
+        body
+    }
+
+    /// The `PUT` of a resource as the file has it.
+    fn as_declared(&self, key: &Key, resource: &Resource) -> Value {
+        let mut body = self.checkable(key, resource, resource.body.clone());
+        resource.secrets.iter().for_each(|it| it.add_to(&mut body));
+        body
+    }
+
+    /// The file's fields, from the broker's response to [`Self::as_declared`].
+    fn normalized(&self, key: &Key, resource: &Resource, after: &Value) -> Fields {
+        let mut fields = self.state.fields(&key.kind, after);
+        if self.lacks_component(key, resource) {
+            let declared = Fields::of(&key.kind, &resource.body);
+            let holder = declared.version().unwrap_or(&resource.body);
+            let stages = Value::from(stages::of(holder));
+            match fields.values.get_mut(VERSION) {
+                Some(version) => version["plugins"] = stages,
+                None => fields.set("plugins", Some(&stages)),
+            }
+        }
+        fields
+    }
+
+    /// A refusal of the broker, with its place in the file.
+    fn refusal(&self, key: &Key, error: &anyhow::Error) -> Blocker {
+        let unknown = Problem::default();
+        let problem = error.downcast_ref().unwrap_or(&unknown);
+        let first = problem.errors.first().and_then(|it| it.pointer.as_ref());
+        let pointer = problem.pointer.as_ref().or(first);
+        let causes = problem
+            .errors
+            .iter()
+            .map(|it| &it.detail)
+            .filter(|it| !problem.detail.contains(*it));
+        Blocker {
+            exit: if problem.status == 400 {
+                Exit::InvalidFile
+            } else {
+                Exit::Refused
+            },
+            status: problem.status,
+            code: problem.code.clone(),
+            detail: match problem.code.as_str() {
+                // Its message quotes results for events.
+                "impure_plugin" => "the plugin keeps state between events".to_owned(),
+                // An apply never cascades.
+                "in_use" => problem.detail.replace(", or use cascade=true", " first"),
+                _ => {
+                    Vec::from_iter([&problem.detail].into_iter().chain(causes).cloned()).join("; ")
+                }
+            },
+            at: self.project.locate(key, pointer.map_or("", String::as_str)),
+        }
+    }
+
+    /// Checks the writes of all items, and puts the items into an order in which they succeed.
+    async fn check_writes(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
+        let (mut changes, mut owners) = (Vec::new(), Vec::new());
+        for phase in [Phase::Put, Phase::Deployment, Phase::Deletion] {
+            for (at, item) in items.iter().enumerate() {
+                changes.extend(self.request(item, phase));
+                owners.resize(changes.len(), (at, phase));
+            }
+        }
+        let rights = if self.options.is_for_apply {
+            Rights::Write
+        } else {
+            Rights::Read
+        };
+        let Checked { accepted, refused } = checked(client, &changes, rights).await?;
+        for (at, error) in refused {
+            let (item, phase) = (&mut items[owners[at].0], owners[at].1);
+            if phase != Phase::Deletion || !failure::is(&error, "in_use") {
+                item.blockers.push(self.refusal(&item.key, &error));
+            }
+        }
+        let mut order = BTreeMap::new();
+        for (place, it) in accepted
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| owners[it.at].1 == Phase::Put)
+        {
+            let item = &mut items[owners[it.at].0];
+            order.insert(item.key.clone(), place);
+            if self.options.is_for_apply {
+                compare::note_secrets(item, it.changed);
+            }
+        }
+        // Deletions keep the order that the first dry run has found.
+        items.sort_by_cached_key(|it| {
+            (
+                it.action == Action::Delete,
+                order.get(&it.key).copied().unwrap_or(usize::MAX),
+            )
+        });
+        Ok(())
+    }
+
+    /// The request of an item in one phase, as far as the broker can check it.
+    fn request(&self, item: &Item, phase: Phase) -> Option<Change> {
+        let resource = self.project.resources.get(&item.key);
+        match (phase, resource) {
+            _ if !item.blockers.is_empty() => None,
+            (Phase::Put, Some(resource)) => {
+                let body = self.checkable(&item.key, resource, item.put.as_ref()?.body.clone());
+                Some(Change::new(&item.key, Verb::Change(body)))
+            }
+            (Phase::Deployment, Some(resource)) if !self.lacks_component(&item.key, resource) => {
+                item.deployment_change()
+            }
+            // Only the caller's right to delete is still open.
+            (Phase::Deletion, None) if self.options.is_for_apply => {
+                Some(Change::new(&item.key, Verb::Delete))
+            }
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    Put,
+    Deployment,
+    Deletion,
+}

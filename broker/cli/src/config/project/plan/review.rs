@@ -1,0 +1,183 @@
+//! Reviews the changes of a plan against the broker's data.
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::Planner;
+use crate::choice::Subscription;
+use crate::client::Client;
+use crate::config::change::{Change, Verb};
+use crate::config::dry_run;
+use crate::config::fields::{Fields, VERSION};
+use crate::config::key::in_account;
+use crate::config::listing::{ACCOUNTS, TOPICS};
+use crate::config::project::file::{Resource, Rollout};
+use crate::config::project::impact::{Facts, Impact, Vocabulary};
+use crate::config::project::item::{Action, Exit, Item};
+use crate::config::project::loss;
+use crate::config::project::strategy::{self, COUPLED, Situation, Strategy};
+use crate::response::decode;
+use crate::stages::{self, timers};
+
+/// The settings of a topic, beside its admission, that decide which events it accepts.
+const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_message_bytes"];
+
+/// The kinds that a version can need as its destinations.
+const DESTINATIONS: [&str; 4] = [ACCOUNTS, "queues", TOPICS, "queue_policies"];
+
+impl Planner<'_> {
+    pub(super) async fn review(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
+        let is_destination = |it: &&Item| {
+            it.action == Action::Create
+                && it.blockers.is_empty()
+                && DESTINATIONS.contains(&it.key.kind.as_str())
+        };
+        let created = items.iter().filter(is_destination).filter_map(|it| {
+            let mut body = self.as_declared(&it.key, self.project.resources.get(&it.key)?);
+            // It may need a change of another queue, and has no effect on a backtest.
+            body.as_object_mut()?.remove("dead_letter");
+            Some(Change::new(&it.key, Verb::Create(body)))
+        });
+        let created = Vec::from_iter(created);
+        let known = self.vocabulary(items);
+        for item in items.iter_mut().filter(|it| it.blockers.is_empty()) {
+            let Some(present) = item.present.clone() else {
+                continue;
+            };
+            let checks_others =
+                item.key.kind == TOPICS && ACCEPTANCE.iter().any(|it| item.merge.writes(it));
+            let target = self
+                .project
+                .resources
+                .get(&item.key)
+                .zip(item.key.deployable());
+            if let Some((resource, on)) =
+                target.filter(|_| item.merge.writes(VERSION) || checks_others)
+            {
+                let facts = self
+                    .backtest(client, item, (&on, resource), (&created, &known))
+                    .await?;
+                choose_rollout(item, &resource.rollout, &facts);
+                add_caveats(client, item, &on, &present.fields).await;
+            }
+            let cause = match item.action {
+                Action::Delete => Some(loss::DELETION.to_owned()),
+                _ if item.strategy.as_ref().is_some_and(Strategy::resets_state) => {
+                    Some(loss::RESET.to_owned())
+                }
+                _ => loss::cause(&item.key.kind, &present.fields, &item.result),
+            };
+            if let Some(cause) = cause {
+                item.loss = loss::find(client, &item.key, &present.fields, &cause).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The words of the file, and of the versions that it replaces, which the plan shows too.
+    fn vocabulary(&self, items: &[Item]) -> Vocabulary {
+        let replaced = items.iter().filter(|it| it.merge.writes(VERSION));
+        let replaced = replaced.filter_map(|it| it.present.as_ref()?.fields.version());
+        let bodies = self.project.resources.values().map(|it| &it.body);
+        Vocabulary::of(bodies.chain(replaced))
+    }
+
+    /// Sets the impact of an item. `created` are the new resources that its version may need.
+    async fn backtest(
+        &self,
+        client: &mut Client,
+        item: &mut Item,
+        (on, resource): (&Subscription, &Resource),
+        (created, known): (&[Change], &Vocabulary),
+    ) -> Result<Facts> {
+        if self.lacks_component(&item.key, resource) {
+            let why = "the broker lacks the component; `millrace plan --upload` stores it";
+            item.impact = Some(Impact::not_checked(why));
+            return Ok(Facts::default());
+        }
+        let settled = Fields {
+            trial: None,
+            ..item.result.clone()
+        };
+        let mut body = settled.body(&item.key.kind);
+        resource.secrets.iter().for_each(|it| it.add_to(&mut body));
+        let own = Change::new(&item.key, Verb::Change(body));
+        let mut wanted = json!({"topic": on.topic, "last": self.options.last});
+        if !on.is_admission() {
+            wanted["subscription"] = json!(on.name);
+        }
+        let account = item.key.account.clone();
+        let started = dry_run::impact(client, created, &own, &wanted).await?;
+        let started = match started {
+            Ok(started) => started,
+            Err(refusal) => {
+                item.blockers.push(self.refusal(&item.key, &refusal));
+                return Ok(Facts::default());
+            }
+        };
+        let facts: Facts = decode(&started)?;
+        let awaited = async |client: &mut Client| Impact::of(client, on, &facts, known).await;
+        item.impact = Some(in_account(client, account.as_ref(), awaited).await?);
+        Ok(facts)
+    }
+}
+
+/// Chooses the rollout of a changed version, and blocks one that its guard would roll back.
+fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &Facts) {
+    if !item.merge.writes(VERSION) || !item.blockers.is_empty() {
+        return;
+    }
+    let counts = item.impact.as_ref().and_then(Impact::counts);
+    let situation = Situation {
+        facts,
+        counts,
+        is_paused: item.result.is_paused(),
+        coupled: COUPLED.into_iter().find(|it| item.merge.writes(it)),
+    };
+    let mut strategy = Strategy::choose(rollout, &situation);
+    if !facts.is_known {
+        "chosen once the broker has the component".clone_into(&mut strategy.text);
+    }
+    item.notes.extend(strategy.long_wait(&situation));
+    let exceeded = counts.and_then(|it| strategy::exceeded_guard(rollout, it));
+    let handles_state =
+        matches!(rollout, Rollout::Options(it) if it.get("state").is_some_and(|it| it != "keep"));
+    if let Some(field) = situation.coupled.filter(|_| handles_state) {
+        let detail = format!(
+            "`rollout.state` cannot apply while `{field}` changes: apply them one after the other"
+        );
+        item.block(Exit::Refused, "conflicting_settings", detail);
+    }
+    if let Some(detail) = exceeded {
+        item.block(Exit::Unsafe, "guard_exceeded", detail);
+    }
+    let added = strategy::unaccepted(rollout, facts);
+    if !added.is_empty() {
+        let detail = format!(
+            "the new version has more permissions than the one in force: allow them with \
+             `rollout: {{accept: {}}}`",
+            json!(added)
+        );
+        item.block(Exit::Unsafe, "consent_needed", detail);
+    }
+    (item.strategy, item.is_stateful) = (Some(strategy), facts.stateful);
+}
+
+/// Notes what a backtest cannot show.
+async fn add_caveats(client: &mut Client, item: &mut Item, on: &Subscription, present: &Fields) {
+    let has_stages = !stages::of(present.get(VERSION)).is_empty();
+    if on.is_admission() && has_stages && item.merge.writes(VERSION) {
+        let note = "retained events have passed the old admission, so the impact does not show what \
+                    that has removed or refused";
+        item.notes.push(note.to_owned());
+    }
+    if item.merge.writes("schema") && !present.get("schema").is_null() {
+        let note = "events that the old schema has refused are not retained, and not counted";
+        item.notes.push(note.to_owned());
+    }
+    if present.get("run") == "from_events" {
+        let before = async |client: &mut Client| timers::before_change(client, on).await;
+        item.notes
+            .extend(in_account(client, item.key.account.as_ref(), before).await);
+    }
+}

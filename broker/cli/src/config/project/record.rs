@@ -1,0 +1,75 @@
+//! [`Record`]: what a project last wrote to a resource. The broker stores it with the resource.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::file;
+use crate::config::fields::Fields;
+
+/// The digest of the resource as the file spells it. While that stays, so do those of its fields,
+/// and a plan need not ask the broker for the defaults.
+const SOURCE: &str = "_source";
+
+/// The digest of the version that the project's version has replaced, and that a rollback restores.
+const PREVIOUS: &str = "_previous";
+
+/// Digests by field. An absent field has none.
+pub(super) type Digests = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Record {
+    pub(super) project: String,
+    pub(super) fields: Digests,
+    pub(super) source: Option<String>,
+    pub(super) previous: Option<String>,
+}
+
+pub(super) fn digest(value: &Value) -> String {
+    file::digest(value.to_string().as_bytes())
+}
+
+pub(super) fn digests(fields: &Fields) -> Digests {
+    let values = fields.values.iter();
+    values
+        .map(|(name, value)| (name.clone(), digest(value)))
+        .collect()
+}
+
+impl Record {
+    /// The record in a response that shows a resource.
+    pub(super) fn of(shown: &Value) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Stored {
+            name: String,
+            digests: Digests,
+        }
+        let Stored { name, mut digests } = Stored::deserialize(shown.get("project")?).ok()?;
+        Some(Self {
+            project: name,
+            source: digests.remove(SOURCE),
+            previous: digests.remove(PREVIOUS),
+            fields: digests,
+        })
+    }
+
+    /// The value of the header `Millrace-Project`.
+    pub(super) fn header(&self) -> String {
+        let own = [(SOURCE, &self.source), (PREVIOUS, &self.previous)];
+        let own = own
+            .into_iter()
+            .filter_map(|(name, it)| Some((name, it.as_ref()?)));
+        let mut header = self.project.clone();
+        for (name, digest) in self
+            .fields
+            .iter()
+            .map(|(name, it)| (name.as_str(), it))
+            .chain(own)
+        {
+            let _ = write!(header, "; {name}={digest}");
+        }
+        header
+    }
+}

@@ -1,0 +1,382 @@
+//! Writes a plan as text, Markdown or JSON. All three have the same facts.
+
+use std::fmt::Write as _;
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::file::Project;
+use super::item::{Action, Item, Plan};
+use super::merge::Standing;
+use crate::config::difference::{self, Difference};
+use crate::config::fields::VERSION;
+use crate::config::listing::TOPICS;
+use crate::output::{self, Output, count, one_line};
+
+/// Adopted resources beyond this number are only counted, except in JSON.
+const NAMED_MAX: usize = 10;
+
+pub(super) struct Report<'r> {
+    pub(super) project: &'r Project,
+    pub(super) plan: &'r Plan,
+    /// The URL of the broker.
+    pub(super) server: String,
+}
+
+impl Report<'_> {
+    pub(super) fn print(&self, out: Output) -> Result<()> {
+        let text = match out {
+            _ if out.is_json() => return output::write_json(&self.json()),
+            _ if out.is_markdown() => self.markdown(),
+            _ => self.text(),
+        };
+        output::write(output::harmless(&text).as_bytes())
+    }
+
+    /// The items that people should see.
+    fn items(&self) -> impl Iterator<Item = &Item> {
+        self.plan.items.iter().filter(|it| {
+            it.action != Action::Keep
+                || it.has_drift()
+                || it.merge.standing.is_some()
+                || !it.blockers.is_empty()
+        })
+    }
+
+    fn adopted(&self) -> Vec<String> {
+        let adopted = self.plan.items.iter().filter(|it| it.is_adopted());
+        adopted.map(|it| it.key.id()).collect()
+    }
+
+    fn uploads(&self) -> Vec<String> {
+        let uploads = self.plan.uploads.iter();
+        uploads
+            .map(|(_, it)| one_line(&format!("{}@{}", it.name, it.version)))
+            .collect()
+    }
+
+    fn counts(&self) -> [usize; 4] {
+        let [create, change, delete] =
+            [Action::Create, Action::Change, Action::Delete].map(|it| self.plan.count(it));
+        [
+            create,
+            change,
+            delete,
+            self.project.resources.len() - create - change,
+        ]
+    }
+
+    fn summary(&self) -> String {
+        let [create, change, delete, unchanged] = self.counts();
+        format!("{create} to create, {change} to change, {delete} to delete, {unchanged} unchanged")
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::from_iter(
+            self.uploads()
+                .iter()
+                .map(|it| format!("The plugin {it} will be uploaded.")),
+        );
+        let adopted = self.adopted();
+        if !adopted.is_empty() {
+            let mut names = adopted[..adopted.len().min(NAMED_MAX)].join(", ");
+            names += if adopted.len() > NAMED_MAX {
+                ", …"
+            } else {
+                ""
+            };
+            let existing = count(adopted.len() as u64, "existing resource");
+            notes.push(format!("The project adopts {existing}: {names}"));
+        }
+        notes.extend(self.plan.notes.iter().cloned());
+        notes
+    }
+
+    fn text(&self) -> String {
+        let mut text = format!("Project {} on {}\n\n", self.project.name, self.server);
+        let mut is_spaced = true;
+        for item in self.items() {
+            let lines = lines(item);
+            if !is_spaced && !lines.is_empty() {
+                text.push('\n');
+            }
+            let _ = writeln!(text, "{} {}", sign(item), item.key);
+            text.extend(lines.iter().map(|line| format!("    {line}\n")));
+            is_spaced = !lines.is_empty();
+            text += if is_spaced { "\n" } else { "" };
+        }
+        text += if is_spaced { "" } else { "\n" };
+        text.extend(self.notes().into_iter().map(|it| it + "\n"));
+        text + &self.summary() + "\n"
+    }
+
+    fn markdown(&self) -> String {
+        let (name, server) = (code(&self.project.name), code(&self.server));
+        let mut text = format!(
+            "### Millrace plan for {name} on {server}\n\n**{}**\n\n",
+            self.summary()
+        );
+        if self.items().next().is_some() {
+            text += "| resource | change | impact | attention |\n|---|---|---|---|\n";
+            text.extend(self.items().map(row));
+            text.push('\n');
+        }
+        text.extend(self.notes().iter().map(|it| format!("{}\n\n", escaped(it))));
+        for item in self.items() {
+            let lines = lines(item);
+            if lines.is_empty() {
+                continue;
+            }
+            // A diff is coloured by the first character of each line.
+            let signed = |line: &String| match line.trim_start().split_at_checked(2) {
+                Some((sign @ ("+ " | "- "), rest)) => {
+                    let indent = &line[..line.len() - line.trim_start().len()];
+                    format!(
+                        "{sign}{indent}{}{rest}\n",
+                        if indent.is_empty() { "" } else { "  " }
+                    )
+                }
+                _ => format!("  {line}\n"),
+            };
+            let body: String = lines.iter().map(signed).collect();
+            let fence = "`".repeat(longest_run(&body).max(2) + 1);
+            let _ = write!(
+                text,
+                "#### {}\n\n{fence}diff\n{body}{fence}\n\n",
+                code(&item.key.to_string())
+            );
+        }
+        text.trim_end().to_owned() + "\n"
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let [create, change, delete, unchanged] = self.counts();
+        let (changes, others): (Vec<_>, Vec<_>) =
+            self.items().partition(|it| it.action != Action::Keep);
+        json!({
+            "project": self.project.name,
+            "server": self.server,
+            "summary": {"create": create, "change": change, "delete": delete, "unchanged": unchanged},
+            "changes": Vec::from_iter(changes.into_iter().map(json)),
+            "kept": Vec::from_iter(others.into_iter().map(json)),
+            "adopted": self.adopted(),
+            "uploads": self.uploads(),
+            "notes": self.plan.notes,
+            "blocked": self.plan.blocked().is_some(),
+        })
+    }
+}
+
+fn sign(item: &Item) -> char {
+    match item.action {
+        _ if !item.blockers.is_empty() => '!',
+        Action::Create => '+',
+        Action::Change => '~',
+        Action::Delete => '-',
+        Action::Keep => '=',
+    }
+}
+
+/// The differences from the file to the broker in these fields. A trial stands for its version.
+fn by_hand(item: &Item, fields: &[String]) -> Vec<Difference> {
+    let Some(present) = &item.present else {
+        return Vec::new();
+    };
+    let tried = present.fields.tried();
+    let of_field = |field: &String| {
+        let broker = tried
+            .as_ref()
+            .filter(|_| field == VERSION)
+            .or(present.fields.values.get(field));
+        let file = item.wanted.values.get(field);
+        // The file's value is unknown if the broker would no longer accept it.
+        let file = file.filter(|_| file != broker);
+        difference::in_field(&item.key.kind, field, [file, broker])
+    };
+    fields.iter().flat_map(of_field).collect()
+}
+
+/// The trial that somebody has opened by hand.
+fn foreign_trial(item: &Item) -> Option<String> {
+    let mut fields = item.merge.drifted.iter().chain(&item.merge.conflicting);
+    item.present
+        .as_ref()?
+        .fields
+        .trial_name()
+        .filter(|_| fields.any(|it| it == VERSION))
+}
+
+fn lines(item: &Item) -> Vec<String> {
+    let mut lines = Vec::from_iter(item.differences.iter().flat_map(Difference::lines));
+    let changed_at = item
+        .present
+        .as_ref()
+        .and_then(|it| it.updated_at.as_deref())
+        .unwrap_or_default();
+    let changed_at = changed_at
+        .split_once('.')
+        .map_or(changed_at.to_owned(), |it| format!("{}Z", it.0));
+    for (title, fields) in [
+        ("drift, which is kept", &item.merge.drifted),
+        ("conflict", &item.merge.conflicting),
+    ] {
+        if !fields.is_empty() {
+            lines.push(format!(
+                "{title}; from the file to the broker, last changed {changed_at}:"
+            ));
+            let trial = foreign_trial(item).filter(|_| fields.iter().any(|it| it == VERSION));
+            lines.extend(trial.map(|it| format!("  an open {it}")));
+            let differences = by_hand(item, fields);
+            lines.extend(
+                differences
+                    .iter()
+                    .flat_map(Difference::lines)
+                    .map(|it| format!("  {it}")),
+            );
+        }
+    }
+    lines.extend(standing(item));
+    if let Some((heading, effects)) = item
+        .impact
+        .as_ref()
+        .map(|it| it.lines(item.key.kind == TOPICS))
+    {
+        lines.push(heading);
+        lines.extend(effects.into_iter().map(|it| format!("  {it}")));
+    }
+    lines.extend(
+        item.strategy
+            .as_ref()
+            .map(|it| format!("rollout: {}", one_line(&it.text))),
+    );
+    lines.extend(
+        item.notes
+            .iter()
+            .map(|it| format!("note: {}", one_line(it))),
+    );
+    lines.extend(item.loss.as_ref().map(|it| {
+        format!(
+            "{} can destroy {}: `apply` asks, or needs `--destroy {}`",
+            it.cause,
+            it.holds,
+            item.key.id()
+        )
+    }));
+    lines.extend(item.blockers.iter().map(|it| format!("error: {it}")));
+    lines
+}
+
+fn standing(item: &Item) -> Option<String> {
+    Some(match item.merge.standing? {
+        Standing::OnTrial => {
+            let trial = item.present.as_ref()?.fields.trial_name()?;
+            format!("the file's version is being rolled out: {trial}")
+        }
+        Standing::RolledBack => format!(
+            "the file's version was rolled back, and is not deployed again: see why with \
+             `millrace plugin history {}`, then change it or retry with `millrace apply \
+             --overwrite {}`",
+            item.key.deployable()?,
+            item.key.id()
+        ),
+    })
+}
+
+fn row(item: &Item) -> String {
+    let impact = item
+        .impact
+        .as_ref()
+        .map(|it| match it.lines(item.key.kind == TOPICS) {
+            (heading, effects) if effects.is_empty() => escaped(&heading),
+            (_, effects) => Vec::from_iter(effects.iter().map(|it| escaped(it))).join("<br>"),
+        });
+    let mut attention = Vec::from_iter(
+        item.blockers
+            .iter()
+            .map(|it| format!("**blocked** ({})", code(&it.code))),
+    );
+    let flags = [
+        (item.loss.is_some(), "**destroys data**"),
+        (
+            item.merge.standing == Some(Standing::RolledBack),
+            "**rolled back**",
+        ),
+        (item.merge.standing == Some(Standing::OnTrial), "on trial"),
+        (!item.merge.drifted.is_empty(), "drift"),
+        (!item.notes.is_empty(), "see the note"),
+    ];
+    attention.extend(
+        flags
+            .into_iter()
+            .filter(|it| it.0)
+            .map(|it| it.1.to_owned()),
+    );
+    let resource = code(&item.key.to_string()).replace('|', "\\|");
+    let action = item.action.word();
+    format!(
+        "| {resource} | {action} | {} | {} |\n",
+        impact.unwrap_or_default(),
+        attention.join(", ")
+    )
+}
+
+fn json(item: &Item) -> Value {
+    let standing = item.merge.standing.map(|it| match it {
+        Standing::OnTrial => "on_trial",
+        Standing::RolledBack => "rolled_back",
+    });
+    let by_hand = |fields: &[String]| {
+        let sides = |it: &Difference| {
+            let it = json!(it);
+            json!({"field": it["field"], "file": it["before"], "broker": it["after"]})
+        };
+        Vec::from_iter(by_hand(item, fields).iter().map(sides))
+    };
+    let is_by_hand = !item.merge.drifted.is_empty() || !item.merge.conflicting.is_empty();
+    let mut json = json!({
+        "change": item.action.word(),
+        "kind": item.key.kind,
+        "name": item.key.name,
+        "account": item.key.account,
+        "fields": item.differences,
+        "drift": by_hand(&item.merge.drifted),
+        "conflicts": by_hand(&item.merge.conflicting),
+        "trial": foreign_trial(item),
+        "changed_at": item.present.as_ref().filter(|_| is_by_hand).map(|it| &it.updated_at),
+        "version": standing,
+        "impact": item.impact,
+        "rollout": item.strategy,
+        "destroys": item.loss,
+        "notes": item.notes,
+        "errors": item.blockers,
+    });
+    if let Some(members) = json.as_object_mut() {
+        members.retain(|_, it| !it.is_null() && it.as_array().is_none_or(|all| !all.is_empty()));
+    }
+    json
+}
+
+/// The length of the longest run of backticks.
+fn longest_run(text: &str) -> usize {
+    text.split(|it| it != '`')
+        .map(str::len)
+        .max()
+        .unwrap_or_default()
+}
+
+/// A code span.
+fn code(text: &str) -> String {
+    let ticks = "`".repeat(longest_run(text) + 1);
+    let padding = if ticks.len() > 1 { " " } else { "" };
+    format!("{ticks}{padding}{text}{padding}{ticks}")
+}
+
+/// Text in which Markdown finds no markup.
+fn escaped(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        escaped.extend("\\`*_[]<>|&~#@".contains(character).then_some('\\'));
+        escaped.push(character);
+    }
+    escaped
+}

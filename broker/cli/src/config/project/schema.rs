@@ -1,0 +1,183 @@
+//! `config schema`: a JSON Schema of project files, derived from the types of the HTTP API.
+
+use anyhow::{Context as _, Result};
+use serde_json::{Map, Value, json};
+
+use super::file::ROLLOUT_OPTIONS;
+use crate::config::document::SECTIONS;
+use crate::config::key::Key;
+use crate::config::listing::{ACCOUNTS, kinds};
+
+const API_PREFIX: &str = "#/components/schemas/";
+
+fn defined(name: &str) -> Value {
+    json!({ "$ref": format!("#/$defs/{name}") })
+}
+
+fn object(properties: &Value, required: &[&str]) -> Value {
+    json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false})
+}
+
+fn map_of(values: &Value) -> Value {
+    json!({"type": "object", "additionalProperties": values})
+}
+
+fn text(description: &str) -> Value {
+    json!({"type": "string", "description": description})
+}
+
+/// The schema, from the broker's OpenAPI document.
+pub(in crate::config) fn of(openapi: &Value) -> Result<Value> {
+    let mut resources = Map::new();
+    for kind in kinds() {
+        let body =
+            put_body(openapi, kind).with_context(|| format!("the API has no PUT of {kind}"))?;
+        resources.insert(kind.to_owned(), map_of(body));
+    }
+    let mut of_account = resources.clone();
+    of_account.remove(ACCOUNTS);
+    let mut root = Value::from(resources);
+    root["project"] = text("The name of the project, which the broker records with its resources.");
+    root["environments"] = map_of(&json!({"type": "object"}));
+    root["rollout"] = defined("Rollout");
+    root["tests"] = json!({"type": "array", "items": test()});
+    root[SECTIONS] = map_of(&object(&of_account.into(), &[]));
+    root["$schema"] = json!({"type": "string"});
+    let mut root = object(&root, &["project"]);
+    let mut all = openapi["components"]["schemas"].clone();
+    add_short_forms(&mut all);
+    let (mut used, mut open) = (Map::new(), Vec::new());
+    adapt(&mut root, &mut open);
+    while let Some(name) = open.pop() {
+        if !used.contains_key(&name) {
+            let mut schema = all[&name].take();
+            adapt(&mut schema, &mut open);
+            used.insert(name, schema);
+        }
+    }
+    used.insert("Reference".to_owned(), reference());
+    root["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
+    root["title"] = json!("Millrace project file");
+    root["patternProperties"] = json!({"^x-": {}});
+    root["$defs"] = used.into();
+    Ok(root)
+}
+
+/// The schema of the `PUT` whose path has the fixed segments of this kind.
+fn put_body<'d>(openapi: &'d Value, kind: &str) -> Option<&'d Value> {
+    let sample = Key::new(None, kind, "_/_").endpoint();
+    let fits = |pattern: &str| {
+        let (own, sample) = (pattern.split('/'), sample.as_str().split('/'));
+        own.clone().count() == sample.clone().count()
+            && own
+                .zip(sample)
+                .all(|(own, it)| own.starts_with('{') || own == it)
+    };
+    let (_, operations) = openapi["paths"]
+        .as_object()?
+        .iter()
+        .find(|(path, it)| fits(path) && it["put"].is_object())?;
+    operations["put"]["requestBody"]["content"]["application/json"].get("schema")
+}
+
+fn add_short_forms(all: &mut Value) {
+    let jq = text("A jq expression, in quotes.");
+    let wasm = text("The path of a component, which `apply` uploads.");
+    let stages = [
+        object(&json!({ "jq": jq }), &["jq"]),
+        object(&json!({"wasm": wasm, "config": {}}), &["wasm"]),
+    ];
+    all["PluginBinding"] = json!({"anyOf": [all["PluginBinding"].take(), stages[0], stages[1]]});
+    let stage = defined("PluginBinding");
+    all["Admission"] =
+        json!({"anyOf": [all["Admission"].take(), stage, {"type": "array", "items": stage}]});
+    let options = ROLLOUT_OPTIONS
+        .iter()
+        .map(|it| (*it, all["Deploy"]["properties"][it].clone()));
+    all["Rollout"] = json!({
+        "description": "How `apply` rolls a changed version out.",
+        "anyOf": [{"const": "switch"}, object(&options.collect(), &[])],
+    });
+    for (name, trial) in [
+        ("SubscriptionConfig", "canary"),
+        ("TopicConfig", "admission_canary"),
+    ] {
+        all[name]["properties"]["rollout"] = defined("Rollout");
+        all[name]["properties"]
+            .as_object_mut()
+            .and_then(|it| it.remove(trial));
+    }
+    let subscription = &mut all["SubscriptionConfig"];
+    subscription["required"] = json!([]);
+    let properties = &mut subscription["properties"];
+    (properties["jq"], properties["wasm"]) = (jq, wasm);
+    properties["config"] = json!({"description": "The configuration of the component in `wasm`."});
+    properties["destinations"] =
+        map_of(&json!({"anyOf": [text("A queue."), defined("Destination")]}));
+}
+
+/// Lets a reference stand for each value below `schema`, and adds the types that it uses to `open`.
+fn adapt(schema: &mut Value, open: &mut Vec<String>) {
+    let Some(members) = schema.as_object_mut() else {
+        return;
+    };
+    for (keyword, value) in members {
+        let (inner, are_values): (Vec<&mut Value>, bool) = match (keyword.as_str(), value) {
+            ("$ref", Value::String(target)) => {
+                *target = target.replace(API_PREFIX, "#/$defs/");
+                open.extend(target.rsplit('/').next().map(str::to_owned));
+                continue;
+            }
+            ("properties", Value::Object(all)) => (all.values_mut().collect(), true),
+            ("items" | "additionalProperties", one @ Value::Object(_)) => (vec![one], true),
+            ("propertyNames", one) => (vec![one], false),
+            ("anyOf" | "oneOf" | "allOf", Value::Array(all)) => (all.iter_mut().collect(), false),
+            _ => continue,
+        };
+        for one in inner {
+            adapt(one, open);
+            if are_values {
+                let description = one.get("description").cloned();
+                *one = json!({"anyOf": [one.take(), defined("Reference")]});
+                if let Some(description) = description {
+                    one["description"] = description;
+                }
+            }
+        }
+    }
+}
+
+fn reference() -> Value {
+    let kinds = [
+        ("$var", "A value of the environment that `--env` chooses."),
+        (
+            "$file",
+            "The content of a file: an expression, a schema or a secret.",
+        ),
+        ("$env", "A secret from an environment variable."),
+    ];
+    let one = |(name, description): (&str, &str)| {
+        let argument = json!({"description": description, "anyOf": [{"type": "string"}, defined("Reference")]});
+        object(&json!({ name: argument }), &[name])
+    };
+    json!({ "anyOf": kinds.map(one) })
+}
+
+fn test() -> Value {
+    let refused = text("The error code with which the broker is to refuse the events.");
+    let event = json!({"type": "object", "description": "Other members are attributes.", "properties": {
+        "topic": text("The topic to publish to."),
+        "queue": text("The queue to send to."),
+        "data": {},
+        "refused": refused,
+    }});
+    let messages =
+        json!({"type": "array", "items": {"type": "object", "properties": {"data": {}}}});
+    let properties = json!({
+        "name": {"type": "string"},
+        "publish": {"type": "array", "items": event},
+        "expect": map_of(&messages),
+        "refused": refused,
+    });
+    object(&properties, &["publish"])
+}

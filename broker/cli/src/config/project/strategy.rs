@@ -1,0 +1,247 @@
+//! Chooses how a changed version replaces the one in force.
+
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::file::Rollout;
+use super::impact::{Counts, Facts};
+use crate::output::count;
+
+/// With fewer matching events in the last hour, a guard would wait for days.
+const TRIAL_EVENTS_MIN: u64 = 200;
+
+const STEPS: [u8; 3] = [10, 50, 100];
+const STEP_SECONDS: u32 = 60;
+
+/// The defaults of the guard's `failures_percent` and `min_events` in the broker.
+const FAILURES_PERCENT: f64 = 1.0;
+const STEP_EVENTS: u64 = 20;
+
+/// The settings that can be right only together with a version. A trial would run one of the two
+/// versions under the other's setting.
+pub(super) const COUPLED: [&str; 3] = ["run", "unmatched", "schema"];
+
+/// How a version is rolled out.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Strategy {
+    /// The same in words.
+    pub(super) text: String,
+    /// The options of the deployment; `None` if one `PUT` writes the version with the settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) options: Option<Map<String, Value>>,
+}
+
+/// What the choice depends on, beside the file.
+pub(super) struct Situation<'s> {
+    pub(super) facts: &'s Facts,
+    pub(super) counts: Option<&'s Counts>,
+    pub(super) is_paused: bool,
+    /// One of [`COUPLED`] that changes too.
+    pub(super) coupled: Option<&'s str>,
+}
+
+impl Situation<'_> {
+    /// The events of the last hour that either filter takes, estimated from the backtest.
+    fn matching_events(&self) -> u64 {
+        let recent = self.facts.events_last_hour;
+        self.counts
+            .map_or(recent, |it| recent * (it.events - it.filtered) / it.events)
+    }
+}
+
+impl Strategy {
+    pub(super) fn choose(rollout: &Rollout, situation: &Situation<'_>) -> Self {
+        let switch = |text: String, options| Self { text, options };
+        let mut options = match (rollout, situation.coupled) {
+            (_, Some(field)) => return switch(format!("switch, together with `{field}`"), None),
+            (Rollout::Switch, _) => return switch("switch".to_owned(), Some(Map::new())),
+            (Rollout::Options(options), _) => options.clone(),
+        };
+        let has = |options: &Map<String, Value>, names: &[&str]| {
+            names.iter().any(|it| options.contains_key(*it))
+        };
+        let takes_over = options.get("state").is_some_and(|it| it != "keep")
+            || options.get("adopt_timers").is_some_and(|it| it == true);
+        if !has(
+            &options,
+            &["mode", "steps", "share_percent", "guard", "fallback"],
+        ) {
+            let events = situation.matching_events();
+            let why = if takes_over {
+                Some("the version takes over the state or the timers".to_owned())
+            } else if situation.is_paused {
+                Some("a guard gets no events during the pause".to_owned())
+            } else if events < TRIAL_EVENTS_MIN {
+                Some(format!(
+                    "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had {events}"
+                ))
+            } else {
+                None
+            };
+            if let Some(why) = why {
+                return switch(format!("switch, because {why}"), Some(options));
+            }
+        }
+        let is_stateful = situation.facts.stateful;
+        if !has(&options, &["mode", "steps", "share_percent"]) {
+            options.entry("guard").or_insert_with(|| json!({}));
+            if !is_stateful {
+                options.insert("steps".to_owned(), json!(STEPS));
+            }
+        } else if has(&options, &["share_percent"]) {
+            options.entry("mode").or_insert_with(|| json!("canary"));
+        }
+        let mode = options
+            .get("mode")
+            .cloned()
+            .unwrap_or_else(|| json!("switch"));
+        if has(&options, &["steps"]) || mode == "switch" && has(&options, &["guard"]) {
+            let guard = options.entry("guard").or_insert_with(|| json!({}));
+            if let Some(guard) = guard.as_object_mut() {
+                guard
+                    .entry("seconds")
+                    .or_insert_with(|| json!(STEP_SECONDS));
+            }
+        }
+        if is_stateful {
+            // The broker refuses it, and the options may be those of the whole file.
+            options.remove("fallback");
+        } else if mode == "canary" || mode == "switch" && has(&options, &["guard"]) {
+            options.entry("fallback").or_insert(true.into());
+        }
+        Self {
+            text: describe(&Value::Object(options.clone())),
+            options: Some(options),
+        }
+    }
+
+    /// A warning if the file asks for a guard that gets too few events.
+    pub(super) fn long_wait(&self, situation: &Situation<'_>) -> Option<String> {
+        let options = self.options.as_ref().filter(|_| situation.facts.is_known)?;
+        let guard = options.get("guard").filter(|it| !it["seconds"].is_null())?;
+        let needed = guard["min_events"].as_u64().unwrap_or(STEP_EVENTS);
+        let events = situation.matching_events();
+        (events < needed.saturating_mul(TRIAL_EVENTS_MIN / STEP_EVENTS)).then(|| {
+            let needed = count(needed, "event");
+            format!("each step waits for {needed}, and the last hour had {events} in all")
+        })
+    }
+
+    pub(super) fn resets_state(&self) -> bool {
+        self.options
+            .as_ref()
+            .and_then(|it| it.get("state"))
+            .is_some_and(|it| it == "reset")
+    }
+}
+
+fn describe(options: &Value) -> String {
+    let guard = &options["guard"];
+    let mut text = match (options["steps"].as_array(), options["mode"].as_str()) {
+        (Some(steps), _) => format!(
+            "canary {}",
+            Vec::from_iter(steps.iter().map(|it| format!("{it} %"))).join(", ")
+        ),
+        (_, Some("canary")) => format!(
+            "canary {} %",
+            options["share_percent"].as_u64().unwrap_or(10)
+        ),
+        (_, Some("shadow")) => "shadow".to_owned(),
+        _ if guard.is_object() => "guarded switch".to_owned(),
+        _ => return "switch".to_owned(),
+    };
+    if guard["seconds"].is_null() {
+        text += ", until it is promoted by hand";
+    }
+    let failures = guard["failures_percent"]
+        .as_f64()
+        .unwrap_or(FAILURES_PERCENT);
+    text += &format!("; rolls back if over {failures} % fail");
+    if let Some(drift) = guard["drift_percent"].as_f64() {
+        text += &format!(" or over {drift} % change");
+    }
+    text
+}
+
+/// Why the guard would roll the version back on the events of the backtest. A switch for lack of
+/// traffic has no guard, so the backtest is its only protection.
+pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<String> {
+    let Rollout::Options(options) = rollout else {
+        return None;
+    };
+    let limit = |name: &str| options.get("guard").and_then(|it| it[name].as_f64());
+    let events = counts.events - counts.filtered;
+    let checks = [
+        (
+            "fail",
+            counts.newly_failing,
+            "failures_percent",
+            Some(FAILURES_PERCENT),
+        ),
+        ("change", counts.changed, "drift_percent", None),
+    ];
+    checks
+        .into_iter()
+        .find_map(|(verb, number, name, default)| {
+            let most = limit(name).or(default)?;
+            (number as f64 * 100.0 > most * events as f64).then(|| {
+            format!(
+                "{number} of {events} events would {verb}, and the guard allows {most} %: fix the \
+                 version, or set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`"
+            )
+        })
+        })
+}
+
+/// The added permissions that `rollout.accept` lacks.
+pub(super) fn unaccepted<'f>(rollout: &Rollout, facts: &'f Facts) -> Vec<&'f String> {
+    let accepted = match rollout {
+        Rollout::Options(options) => options.get("accept").and_then(Value::as_array),
+        Rollout::Switch => None,
+    };
+    let is_accepted = |it: &str| accepted.is_some_and(|all| all.iter().any(|own| own == it));
+    facts
+        .added_permissions
+        .iter()
+        .filter(|it| !is_accepted(it))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(options: &Value, events_last_hour: u64, stateful: bool) -> Value {
+        let mut facts = Facts::default();
+        (facts.events_last_hour, facts.stateful) = (events_last_hour, stateful);
+        let situation = Situation {
+            facts: &facts,
+            counts: None,
+            is_paused: false,
+            coupled: None,
+        };
+        let rollout = Rollout::Options(options.as_object().cloned().unwrap_or_default());
+        json!(Strategy::choose(&rollout, &situation).options)
+    }
+
+    #[test]
+    fn the_default_depends_on_traffic_and_state_and_options_override_it() {
+        let canary = json!({"steps": [10, 50, 100], "guard": {"seconds": 60}, "fallback": true});
+        assert_eq!(chosen(&json!({}), 200, false), canary);
+        assert_eq!(chosen(&json!({}), 199, false), json!({}));
+        assert_eq!(chosen(&json!({"guard": {}}), 0, false), canary);
+        assert_eq!(
+            chosen(&json!({}), 200, true),
+            json!({"guard": {"seconds": 60}})
+        );
+        for plain in [
+            json!({"mode": "shadow"}),
+            json!({"mode": "switch"}),
+            json!({"state": "reset"}),
+        ] {
+            assert_eq!(chosen(&plain, 200, false), plain);
+        }
+        let manual = json!({"mode": "canary", "share_percent": 5, "fallback": true});
+        assert_eq!(chosen(&json!({"share_percent": 5}), 0, false), manual);
+    }
+}

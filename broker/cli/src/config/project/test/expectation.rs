@@ -1,0 +1,165 @@
+//! Compares the messages of a queue with those that a test expects.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::config::project::file::Message;
+use crate::output::one_line;
+
+/// A queue with other messages than a test expects.
+#[derive(Debug, Serialize)]
+pub(super) struct Mismatch {
+    queue: String,
+    expected: Vec<Message>,
+    /// With the data, and the attributes that the test names.
+    actual: Vec<Message>,
+}
+
+impl Mismatch {
+    /// Only a FIFO queue promises an order, so only there does it count.
+    pub(super) fn of(
+        queue: &str,
+        expected: &[Message],
+        actual: &[Message],
+        is_fifo: bool,
+    ) -> Option<Self> {
+        let is_met = expected.len() == actual.len()
+            && match is_fifo {
+                true => expected
+                    .iter()
+                    .zip(actual)
+                    .all(|(wanted, it)| matches(wanted, it)),
+                false => can_pair(expected, actual),
+            };
+        let named =
+            BTreeSet::from_iter(expected.iter().flat_map(Message::keys).map(String::as_str));
+        let shown = |message: &Message| {
+            let mut message = message.clone();
+            message.retain(|name, _| {
+                name.starts_with("data") && name != "datacontenttype"
+                    || named.contains(name.as_str())
+            });
+            message
+        };
+        (!is_met).then(|| Self {
+            queue: queue.to_owned(),
+            expected: expected.to_vec(),
+            actual: actual.iter().map(shown).collect(),
+        })
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("queue {}", self.queue)];
+        for (title, messages) in [("expected", &self.expected), ("actual", &self.actual)] {
+            lines.push(format!(
+                "  {title}:{}",
+                if messages.is_empty() {
+                    " no messages"
+                } else {
+                    ""
+                }
+            ));
+            let texts = messages
+                .iter()
+                .map(|it| one_line(&Value::from(it.clone()).to_string()));
+            lines.extend(texts.map(|it| format!("    {it}")));
+        }
+        lines
+    }
+}
+
+/// Whether each expected message can have an actual one of its own. An expectation that names less
+/// fits more messages, so an earlier choice may have to be revised.
+fn can_pair(expected: &[Message], actual: &[Message]) -> bool {
+    fn assign(
+        one: usize,
+        fits: &[Vec<usize>],
+        owners: &mut [Option<usize>],
+        tried: &mut BTreeSet<usize>,
+    ) -> bool {
+        if let Some(&free) = fits[one].iter().find(|at| owners[**at].is_none()) {
+            owners[free] = Some(one);
+            return true;
+        }
+        for &at in &fits[one] {
+            if tried.insert(at)
+                && owners[at].is_some_and(|other| assign(other, fits, owners, tried))
+            {
+                owners[at] = Some(one);
+                return true;
+            }
+        }
+        false
+    }
+    let fitting = |wanted| {
+        (0..actual.len())
+            .filter(|at| matches(wanted, &actual[*at]))
+            .collect()
+    };
+    let fits: Vec<Vec<usize>> = expected.iter().map(fitting).collect();
+    let mut owners = vec![None; actual.len()];
+    (0..expected.len()).all(|one| assign(one, &fits, &mut owners, &mut BTreeSet::new()))
+}
+
+fn matches(expected: &Message, actual: &Message) -> bool {
+    expected.iter().all(
+        |(name, wanted)| match (wanted, actual.get(name).unwrap_or(&Value::Null)) {
+            // An attribute's type is not kept in every protocol, so plugins set them as text.
+            (Value::Number(_) | Value::Bool(_), Value::String(text)) if name != "data" => {
+                text.parse::<Value>().is_ok_and(|it| is_equal(wanted, &it))
+            }
+            (_, value) => is_equal(wanted, value),
+        },
+    )
+}
+
+/// Equality in which `1.0` is `1`.
+fn is_equal(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
+            a.as_f64() == b.as_f64()
+        }
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_equal(a, b))
+        }
+        (Value::Object(a), Value::Object(b)) => {
+            a.len() == b.len()
+                && a.iter()
+                    .all(|(name, a)| b.get(name).is_some_and(|b| is_equal(a, b)))
+        }
+        _ => one == other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn is_met(expected: &Value, is_fifo: bool) -> bool {
+        let actual =
+            json!([{"data": {"a": 1.0}, "type": "x", "n": "2"}, {"data": {"a": 1}, "type": "y"}]);
+        let [expected, actual] = [expected.clone(), actual]
+            .map(|it| serde_json::from_value::<Vec<Message>>(it).expect("messages"));
+        Mismatch::of("q", &expected, &actual, is_fifo).is_none()
+    }
+
+    #[test]
+    fn data_must_be_equal_and_attributes_count_if_they_are_named() {
+        let (any, x) = (json!({"data": {"a": 1}}), json!({"type": "x", "n": 2}));
+        assert!(is_met(&json!([any, x]), false));
+        assert!(!is_met(&json!([any, x]), true));
+        assert!(is_met(&json!([x, any]), true));
+        for wrong in [
+            json!([any]),
+            json!([x, x]),
+            json!([any, {"data": {}}]),
+            json!([any, any, any]),
+        ] {
+            assert!(!is_met(&wrong, false), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Runs the events of one test through a broker, and collects what arrives.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use hyper::Method;
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use crate::choice::Subscription;
+use crate::client::{Client, Endpoint, Payload};
+use crate::config::listing::SUBSCRIPTIONS;
+use crate::config::project::file::{Input, Message, Project};
+use crate::failure::Problem;
+use crate::output::{count, one_line};
+use crate::response::Pages;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long asynchronous subscriptions may take for the events of a test.
+const SETTLE_MAX: Duration = Duration::from_secs(120);
+
+/// The resources of a project in the temporary broker, with the prefixes of their accounts.
+pub(super) struct Scene {
+    queues: Vec<String>,
+    subscriptions: Vec<Subscription>,
+    asynchronous: Vec<Subscription>,
+}
+
+impl Scene {
+    pub(super) fn of(project: &Project) -> Self {
+        let of_kind = |kind: &'static str| {
+            project
+                .resources
+                .iter()
+                .filter(move |(key, _)| key.kind == kind)
+        };
+        let subscriptions = |is_wanted: fn(&Value) -> bool| {
+            let wanted = of_kind(SUBSCRIPTIONS).filter(|(_, it)| is_wanted(&it.body));
+            wanted
+                .filter_map(|(key, _)| key.full_name().parse().ok())
+                .collect()
+        };
+        Self {
+            queues: of_kind("queues").map(|(key, _)| key.full_name()).collect(),
+            subscriptions: subscriptions(|_| true),
+            asynchronous: subscriptions(|it| it["run"] == "from_events" && it["paused"] != true),
+        }
+    }
+
+    /// Lets the subscriptions finish, and fires the timers that are then pending. Returns the
+    /// failures at which subscriptions have stopped.
+    pub(super) async fn settle(&self, client: &mut Client) -> Result<Vec<String>> {
+        let obstacles = self.catch_up(client, None).await?;
+        if !obstacles.is_empty() {
+            return Ok(obstacles);
+        }
+        let mut last_due = None;
+        for on in &self.asynchronous {
+            last_due = last_due.max(make_timers_due(client, on).await?);
+        }
+        self.catch_up(client, last_due).await
+    }
+
+    /// Waits until no subscription has an event left, or a timer that is due by `due`.
+    async fn catch_up(&self, client: &mut Client, due: Option<Timestamp>) -> Result<Vec<String>> {
+        let (began, mut before) = (Instant::now(), None);
+        loop {
+            let (mut cursors, mut obstacles, mut is_busy) = (Vec::new(), Vec::new(), false);
+            for on in &self.asynchronous {
+                let cursor = client.get(on.endpoint("cursor")).await?;
+                let next_due = cursor["timers"]["next_due_at"]
+                    .as_str()
+                    .and_then(|it| it.parse().ok());
+                let has_timer = next_due
+                    .zip(due)
+                    .is_some_and(|(next, due): (Timestamp, _)| next <= due);
+                // An obstacle without a plugin passes, such as one that is still being compiled.
+                match cursor["obstacle"]["plugin"].as_str() {
+                    Some(_) => obstacles.push(format!(
+                        "{on} has stopped: {}",
+                        text(&cursor["obstacle"]["detail"])
+                    )),
+                    None => is_busy |= cursor["lag"] != 0 || has_timer,
+                }
+                cursors.push(cursor["last"].clone());
+            }
+            // One subscription can feed the topic of another that was read before it.
+            if !is_busy && before.as_ref() == Some(&cursors) {
+                return Ok(obstacles);
+            }
+            ensure!(
+                began.elapsed() < SETTLE_MAX,
+                "the subscriptions did not finish within {SETTLE_MAX:?}"
+            );
+            before = Some(cursors).filter(|_| !is_busy);
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A line for each subscription that has parked events.
+    pub(super) async fn parked(&self, client: &mut Client) -> Result<Vec<String>> {
+        let mut lines = Vec::new();
+        for on in &self.subscriptions {
+            let parked = items(client, on.endpoint("parked")).await?;
+            if let Some(first) = parked.first() {
+                let events = count(parked.len() as u64, "event");
+                lines.push(format!(
+                    "{on} has parked {events}: {} ({})",
+                    text(&first["reason"]),
+                    text(&first["code"])
+                ));
+            }
+        }
+        Ok(lines)
+    }
+
+    /// The events in each queue.
+    pub(super) async fn messages(
+        &self,
+        client: &mut Client,
+    ) -> Result<BTreeMap<String, Vec<Message>>> {
+        let mut all = BTreeMap::new();
+        for queue in &self.queues {
+            let entries = items(client, Endpoint::of(["v1", "queues", queue, "messages"])).await?;
+            let events = entries
+                .iter()
+                .filter_map(|it| it["event"].as_object().cloned());
+            all.insert(queue.clone(), events.collect());
+        }
+        Ok(all)
+    }
+}
+
+fn text(value: &Value) -> String {
+    one_line(value.as_str().unwrap_or_default())
+}
+
+async fn items(client: &mut Client, list: Endpoint) -> Result<Vec<Value>> {
+    let (mut pages, mut all) = (Pages::new(list), Vec::new());
+    while let Some(items) = pages.next(client).await? {
+        all.extend(items);
+    }
+    Ok(all)
+}
+
+/// Publishes or sends the event with this number. Returns the broker's refusal, if any.
+pub(super) async fn publish(
+    client: &mut Client,
+    input: &Input,
+    number: usize,
+) -> Result<Option<Problem>> {
+    let mut event =
+        json!({"specversion": "1.0", "id": number.to_string(), "source": "/test", "type": "test"});
+    event
+        .as_object_mut()
+        .into_iter()
+        .for_each(|it| it.extend(input.event.clone()));
+    let endpoint = Endpoint::of(["v1", input.kind, &input.target, "messages"]);
+    let headers = [("content-type", "application/cloudevents+json")];
+    match client
+        .send(Method::POST, endpoint, &headers, Payload::json(&event))
+        .await
+    {
+        Ok(_) => Ok(None),
+        Err(error) => error.downcast().map(Some),
+    }
+}
+
+/// Moves the pending timers of a subscription to now, in their order. Returns the last due time.
+async fn make_timers_due(client: &mut Client, on: &Subscription) -> Result<Option<Timestamp>> {
+    if client.get(on.endpoint("cursor")).await?["timers"].is_null() {
+        return Ok(None);
+    }
+    // Without the pause, a timer could fire after it was read, and would then be set again.
+    let mut config = client.get(on.path()).await?;
+    config["paused"] = json!(true);
+    client.put(on.path(), &config, None).await?;
+    let mut timers = items(client, on.endpoint("state").query("timers", Some(true))).await?;
+    timers.sort_by_cached_key(|it| {
+        it["due_at"]
+            .as_str()
+            .and_then(|it| it.parse::<Timestamp>().ok())
+    });
+    let mut due = Timestamp::from_millisecond(Timestamp::now().as_millisecond())?;
+    for timer in &mut timers {
+        due += SignedDuration::from_millis(1);
+        timer["due_at"] = json!(due.to_string());
+        client
+            .post(on.endpoint("state"), &json!({ "items": [timer] }))
+            .await?;
+    }
+    config["paused"] = json!(false);
+    client.put(on.path(), &config, None).await?;
+    Ok(Some(due))
+}

@@ -1,0 +1,130 @@
+//! Writes JSON as YAML that people can edit.
+
+use serde_json::Value;
+
+use crate::output;
+
+/// A collection of scalars up to this length stands on one line.
+const INLINE_CHARS_MAX: usize = 60;
+
+/// Words that some YAML readers do not take for text.
+const TYPED_WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
+
+/// The lines of one member of a mapping at the top level.
+pub(in crate::config::project) fn text(key: &str, value: &Value) -> String {
+    member(key, value)
+        .into_iter()
+        .map(|line| line + "\n")
+        .collect()
+}
+
+fn member(key: &str, value: &Value) -> Vec<String> {
+    let name = string(key, false);
+    match inline(key, value) {
+        Some(text) => vec![format!("{name}: {text}")],
+        None => {
+            let head = format!("{name}:{}", if value.is_string() { " |-" } else { "" });
+            let body = block(value).into_iter().map(|line| format!("  {line}"));
+            [head].into_iter().chain(body).collect()
+        }
+    }
+}
+
+fn block(value: &Value) -> Vec<String> {
+    let item = |item: &Value| {
+        let lines = match inline("", item) {
+            Some(text) => vec![text],
+            None => block(item),
+        };
+        let lines = lines.into_iter().enumerate();
+        lines.map(|(at, line)| format!("{} {line}", if at == 0 { '-' } else { ' ' }))
+    };
+    match value {
+        Value::Object(members) => members
+            .iter()
+            .flat_map(|(key, it)| member(key, it))
+            .collect(),
+        Value::Array(items) => items.iter().flat_map(item).collect(),
+        text => text
+            .as_str()
+            .unwrap_or_default()
+            .split('\n')
+            .map(str::to_owned)
+            .collect(),
+    }
+}
+
+/// The value of the member `key` on one line; `None` if it needs a block.
+fn inline(key: &str, value: &Value) -> Option<String> {
+    let is_expression = ["jq", "expression"].contains(&key);
+    let scalar =
+        |key: &str, it: &Value| inline(key, it).filter(|_| !it.is_object() && !it.is_array());
+    let text = match value {
+        Value::String(text) if is_expression && fits_block(text) => return None,
+        Value::String(text) => return Some(string(text, is_expression)),
+        Value::Array(items) => {
+            let items: Option<Vec<_>> = items.iter().map(|it| scalar("", it)).collect();
+            format!("[{}]", items?.join(", "))
+        }
+        Value::Object(members) => {
+            let pair = |(key, it): (&String, _)| {
+                Some(format!("{}: {}", string(key, false), scalar(key, it)?))
+            };
+            let members: Option<Vec<_>> = members.iter().map(pair).collect();
+            format!("{{{}}}", members?.join(", "))
+        }
+        other => return Some(other.to_string()),
+    };
+    Some(text).filter(|it| it.chars().count() <= INLINE_CHARS_MAX)
+}
+
+fn is_printable(text: &str) -> bool {
+    output::one_line(text) == text && !text.contains(['\u{feff}', '\u{fffe}', '\u{ffff}'])
+}
+
+/// Whether `text` has several lines, and a literal block keeps it as it is.
+fn fits_block(text: &str) -> bool {
+    text.contains('\n') && text.trim() == text && text.split('\n').all(is_printable)
+}
+
+fn string(text: &str, needs_quotes: bool) -> String {
+    let is_word = text.starts_with(|it: char| it.is_ascii_alphabetic())
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "_-./".contains(it))
+        && !TYPED_WORDS.contains(&text.to_ascii_lowercase().as_str());
+    if is_word && !needs_quotes {
+        text.to_owned()
+    } else if is_printable(text) {
+        format!("'{}'", text.replace('\'', "''"))
+    } else {
+        output::safe_json(&Value::from(text).to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::parse;
+    use super::*;
+
+    #[test]
+    fn what_is_written_is_read_back() {
+        let value = json!({
+            "texts": ["no", "007", "1.10", "", " a", "a: b # c", "it's", "a\nb", "\u{1b}\u{202e}", "é"],
+            "<<": {"12": null, "nested": [[1, 2.5], [], {}, {"a": [{"b": true}]}]},
+            "plugins": [{"jq": "# one\n\n  .a\n| .b"}, {"jq": "length"}, {"expression": " .a\n"}],
+        });
+        let written = text("all", &value);
+        assert_eq!(
+            parse(&written).expect(&written).value()["all"],
+            value,
+            "{written}"
+        );
+        assert!(
+            written.contains("jq: 'length'") && written.contains("- jq: |-"),
+            "{written}"
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Project files: `plan`, `apply` and `test`, and the older commands that read them.
+
+mod bad_files;
+mod export;
+mod impact;
+mod overwriting;
+mod prediction;
+mod rights;
+mod rollouts;
+mod safety;
+mod tests;
+
+use std::fs;
+
+use millrace_tests::{Broker, Cli, Client, Finished, cli};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::scene::BATCH;
+
+const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+const BY_SIZE: &str = "/v1/topics/orders/subscriptions/by-size";
+
+/// Sends orders over `LIMIT` to `large`, and the others to `small`.
+const SHOP: &str = r#"project: shop
+topics:
+  orders: {}
+queues:
+  large: {}
+  small: {}
+subscriptions:
+  orders/by-size:
+    jq: 'to(if .total > LIMIT then "large" else "small" end)'
+    destinations: {large: large, small: small}
+"#;
+
+fn shop(limit: &str) -> String {
+    SHOP.replace("LIMIT", limit)
+}
+
+/// The directory of a project, and the broker that it is applied to.
+struct Checkout {
+    dir: TempDir,
+    url: String,
+}
+
+impl Checkout {
+    fn new(url: &str, file: &str) -> Self {
+        let (dir, url) = (TempDir::new().unwrap(), url.to_owned());
+        let checkout = Self { dir, url };
+        checkout.edit(file);
+        checkout
+    }
+
+    /// A new broker with the file applied.
+    fn applied(file: &str) -> (Broker, Self) {
+        let broker = Broker::start();
+        let checkout = Self::new(broker.url(), file);
+        checkout.run("apply").ok();
+        (broker, checkout)
+    }
+
+    fn edit(&self, file: &str) {
+        self.write("millrace.yaml", file);
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.dir.path().join(name), content).unwrap();
+    }
+
+    fn command(&self, line: &str) -> Cli {
+        cli(line).server(&self.url).dir(self.dir.path())
+    }
+
+    fn run(&self, line: &str) -> Finished {
+        self.command(line).run()
+    }
+
+    /// The JSON output of a command that exits with `code`.
+    #[track_caller]
+    fn json(&self, line: &str, code: i32) -> Value {
+        let finished = self.command(line).line("--output json").run().exits(code);
+        serde_json::from_str(&finished.stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn assert_in_sync(&self) {
+        let plan = self.json("plan --check", 0);
+        let lists = ["changes", "kept", "adopted"].map(|it| &plan[it]);
+        assert_eq!(json!(lists), json!([[], [], []]));
+    }
+}
+
+#[track_caller]
+fn get(client: &Client, path: &str) -> Value {
+    client.get(path).with(200).json()
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
+    }
+}
+
+/// Publishes an order with each of these data.
+fn publish_orders(client: &Client, all: impl Iterator<Item = Value>) {
+    let event = |data| {
+        let id = fastrand::u128(..).to_string();
+        json!({"specversion": "1.0", "id": id, "source": "/", "type": "order", "data": data})
+    };
+    let batch = Value::from_iter(all.map(event)).to_string();
+    let (path, headers) = ("/v1/topics/orders/messages", [("content-type", BATCH)]);
+    client
+        .send("POST", path, &headers, batch.as_bytes())
+        .expect(200);
+}
+
+/// Orders whose totals are these numbers.
+fn totals(numbers: std::ops::Range<u64>) -> impl Iterator<Item = Value> {
+    numbers.map(|total| json!({ "total": total }))
+}
+
+/// Changes some fields of a resource, as an operator would.
+fn change_by_hand(client: &Client, path: &str, fields: &Value) {
+    let mut config = get(client, path);
+    config
+        .as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
+    client.put(path, &config).expect(200);
+}
+
+/// The number of changes that the broker has recorded.
+fn writes(client: &Client) -> u64 {
+    let newest = get(client, "/v1/audit?limit=1");
+    newest["items"][0]["sequence"].as_u64().unwrap_or(0)
+}
+
+/// The token of a new user with these statements, beside the policy `viewer`.
+fn viewer(client: &Client, name: &str, statements: &Value) -> String {
+    let policy = json!({ "statements": statements });
+    client
+        .put(&format!("/v1/policies/{name}"), &policy)
+        .expect(201);
+    let user = json!({"policies": ["viewer", name]});
+    client.put(&format!("/v1/users/{name}"), &user).expect(201);
+    let key = client.post(&format!("/v1/users/{name}/keys"), &json!({}));
+    key.with(201).json()["token"].as_str().unwrap().to_owned()
+}
+
+fn jq(expression: &str) -> Value {
+    json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}})
+}

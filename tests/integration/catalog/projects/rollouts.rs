@@ -1,0 +1,175 @@
+//! `apply` rolls a changed version out, and the broker runs the steps.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use millrace_tests::{Client, Cluster, eventually};
+use serde_json::{Value, json};
+
+use super::{BY_SIZE, Checkout, assert_has, get, publish_orders, shop, totals, writes};
+use crate::scene::receive_with;
+
+const QUICK: &str = "rollout: {steps: [50, 100], guard: {seconds: 1}}\n";
+
+/// Sets its flag when a test's main thread ends, also by a panic.
+struct Stop<'s>(&'s AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Acks what a queue has, and returns the totals.
+fn work(client: &Client, queue: &str) -> Vec<u64> {
+    let messages = receive_with(
+        client,
+        queue,
+        &json!({"max": 100, "visibility_seconds": 600}),
+    );
+    let receipts = Value::from_iter(messages.iter().map(|it| it["receipt"].clone()));
+    if !messages.is_empty() {
+        client
+            .post(
+                &format!("/v1/queues/{queue}/ack"),
+                &json!({ "receipts": receipts }),
+            )
+            .expect(200);
+    }
+    messages
+        .iter()
+        .map(|it| it["event"]["data"]["total"].as_u64().unwrap())
+        .collect()
+}
+
+#[test]
+fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
+    let cluster = Cluster::start(3);
+    let project = Checkout::new(&cluster.url(1), &(shop("1000") + QUICK));
+    project.run("apply").ok();
+    let (client, producer) = (cluster.client(2), Client::retrying(&cluster.url(3)));
+    publish_orders(&client, totals(0..20));
+    let (is_over, published) = (AtomicBool::new(false), AtomicU64::new(20));
+    let mut handled = thread::scope(|scope| {
+        let _stop = Stop(&is_over);
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                // The backtest must pass, so only events during the trial have what breaks it.
+                let is_tried = get(&producer, BY_SIZE)["canary"].is_object();
+                let first = published.fetch_add(10, Ordering::Relaxed);
+                publish_orders(
+                    &producer,
+                    (first..first + 10).map(
+                        |total| json!({"total": total, "limit": if is_tried { "x" } else { "9" }}),
+                    ),
+                );
+                thread::sleep(Duration::from_millis(100));
+            }
+        });
+        let worker = scope.spawn(|| {
+            let (client, mut handled) = (Client::retrying(&cluster.url(2)), Vec::new());
+            while !is_over.load(Ordering::Relaxed) {
+                handled.extend(
+                    ["large", "small"]
+                        .into_iter()
+                        .flat_map(|it| work(&client, it)),
+                );
+                thread::sleep(Duration::from_millis(100));
+            }
+            handled
+        });
+        project.edit(&(shop("(.limit // 9 | tonumber)") + QUICK));
+        assert_has(
+            &project.run("apply").exits(3).text(),
+            &["canary at 50 %", "rolled back by broker: it failed"],
+        );
+        let (before, deployment) = (
+            writes(&client),
+            get(&client, &format!("{BY_SIZE}/deployments/latest")),
+        );
+        assert_has(
+            &project.run("apply").exits(3).text(),
+            &["is not deployed again"],
+        );
+        assert_eq!(writes(&client), before);
+        assert_eq!(
+            get(&client, &format!("{BY_SIZE}/deployments/latest"))["id"],
+            deployment["id"]
+        );
+        project.edit(&(shop("100") + QUICK));
+        assert_has(
+            &project.run("apply").ok(),
+            &["canary at 50 %", "handles all events"],
+        );
+        is_over.store(true, Ordering::Relaxed);
+        worker.join().unwrap()
+    });
+    let published = published.into_inner();
+    eventually("all orders", Duration::from_secs(60), || {
+        handled.extend(
+            ["large", "small"]
+                .into_iter()
+                .flat_map(|it| work(&client, it)),
+        );
+        handled.len() as u64 >= published
+    });
+    assert_eq!(BTreeSet::from_iter(handled), (0..published).collect());
+    assert_eq!(
+        get(&client, &format!("{BY_SIZE}/parked"))["items"],
+        json!([])
+    );
+    project.assert_in_sync();
+}
+
+#[test]
+fn with_traffic_the_default_is_a_canary_that_outlasts_the_command() {
+    let (broker, project) = Checkout::applied(&shop("1000"));
+    let client = broker.client();
+    publish_orders(&client, totals(0..200));
+    let moved = |limit| {
+        shop(limit)
+            .replace("large: {}", "huge: {}")
+            .replace("large: large", "large: huge")
+    };
+    project.edit(&moved("100"));
+    let started = project
+        .run("apply --wait 0 --reason cheaper")
+        .exits(4)
+        .text();
+    assert_has(
+        &started,
+        &[
+            "canary 10 %, 50 %, 100 %; rolls back if over 1 % fail",
+            "queue large is not deleted yet",
+        ],
+    );
+    let latest = get(&client, &format!("{BY_SIZE}/deployments/latest"));
+    assert_eq!(
+        (&latest["reason"], &latest["fallback"]),
+        (&json!("cheaper"), &json!(true))
+    );
+    let before = writes(&client);
+    assert_has(
+        &project.run("apply --wait 0").exits(4).stdout,
+        &["is being rolled out: canary at 10 %"],
+    );
+    assert_eq!(writes(&client), before);
+    // A newer version replaces the project's own trial.
+    project.edit(&moved("150"));
+    assert_has(
+        &project.run("apply --wait 0").exits(4).stdout,
+        &["the open trial ends"],
+    );
+    project.run("plugin promote orders/by-size").ok();
+    assert_has(&project.run("apply").ok(), &["deleted queue large"]);
+    project.assert_in_sync();
+    // After a rollback by hand, only a word of the operator deploys it again.
+    project.run("queue create large").ok();
+    project.run("plugin rollback orders/by-size").ok();
+    project.run("apply").exits(3);
+    project
+        .run("apply --wait 0 --overwrite subscription/orders/by-size")
+        .exits(4);
+}

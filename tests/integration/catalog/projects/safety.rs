@@ -1,0 +1,170 @@
+//! What `apply` leaves alone, and what it asks before.
+
+use std::thread;
+use std::time::Duration;
+
+use millrace_tests::{Broker, Client, eventually};
+use serde_json::json;
+
+use super::{BY_SIZE, Checkout, assert_has, change_by_hand, get, shop, writes};
+use crate::scene::{queue, send, subscribe};
+
+#[test]
+fn an_unrelated_apply_keeps_a_trial_a_pause_and_more_partitions() {
+    let (broker, project) = Checkout::applied(&shop("1000"));
+    let client = broker.client();
+    project
+        .run("plugin deploy --on orders/by-size --jq to(\"small\") --mode canary")
+        .ok();
+    project.run("queue pause small").ok();
+    change_by_hand(&client, "/v1/queues/large", &json!({"partitions": 2}));
+    let unrelated = |limit| {
+        shop(limit).replace("small: {}", "small: {visibility_seconds: 5}") + "    on_failure: skip"
+    };
+    project.edit(&unrelated("1000"));
+    let applied = project.run("apply").ok();
+    assert_has(
+        &applied,
+        &[
+            "an open canary at 10 %",
+            "+ paused: true",
+            "+ partitions: 2",
+            "2 to change",
+        ],
+    );
+    let (small, subscription) = (get(&client, "/v1/queues/small"), get(&client, BY_SIZE));
+    assert_eq!(
+        (&small["paused"], &small["visibility_seconds"]),
+        (&json!(true), &json!(5))
+    );
+    assert_eq!(
+        (
+            &subscription["canary"]["share_percent"],
+            &subscription["on_failure"]
+        ),
+        (&json!(10), &json!("skip"))
+    );
+    project.edit(&unrelated("100").replace("seconds: 5", "seconds: 6"));
+    let before = writes(&client);
+    assert_has(
+        &project.run("apply").exits(3).text(),
+        &["conflict", "--overwrite subscription/orders/by-size"],
+    );
+    assert_eq!(writes(&client), before);
+    project
+        .run("apply --overwrite subscription/orders/by-size")
+        .ok();
+    assert_eq!(get(&client, BY_SIZE).get("canary"), None);
+}
+
+#[test]
+fn data_is_destroyed_only_by_name() {
+    let file = |queues: &str| format!("project: p\nqueues: {{{queues}}}");
+    let (broker, project) = Checkout::applied(&file("empty: {}, full: {}, shorter: {}"));
+    let client = broker.client();
+    for name in ["full", "shorter"] {
+        send(&client, name, &json!(1));
+    }
+    project.edit(&file("shorter: {retention_seconds: 60}"));
+    assert_has(
+        &project.run("plan").ok(),
+        &[
+            "the deletion can destroy 1 message",
+            "the lower `retention_seconds`",
+        ],
+    );
+    let before = writes(&client);
+    assert_has(
+        &project.run("apply --destroy queue/full").exits(3).stderr,
+        &["--destroy queue/shorter"],
+    );
+    assert_eq!(writes(&client), before);
+    project
+        .run("apply --destroy queue/full --destroy queue/shorter")
+        .ok();
+    assert_eq!(
+        get(&client, "/v1/queues")["items"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+}
+
+#[test]
+fn the_resources_of_others_are_neither_taken_nor_deleted() {
+    let (broker, project) = Checkout::applied(&shop("1000"));
+    let client = broker.client();
+    queue(&client, "by-hand");
+    let other = Checkout::new(broker.url(), "project: other\nqueues: {small: {}}");
+    assert_has(
+        &other.run("apply").exits(3).stderr,
+        &["belongs to project shop"],
+    );
+    other.run("apply --overwrite queue/small").ok();
+    subscribe(
+        &client,
+        "orders",
+        "theirs",
+        &json!({"to": {"queue": "by-hand"}}),
+    );
+    project.edit("project: shop");
+    let before = writes(&client);
+    assert_has(
+        &project.run("apply").exits(1).stderr,
+        &["topic orders", "in_use"],
+    );
+    assert_eq!(writes(&client), before);
+    client
+        .delete("/v1/topics/orders/subscriptions/theirs")
+        .expect(204);
+    project.run("apply").ok();
+    let queues = get(&client, "/v1/queues")["items"].take();
+    assert_eq!(
+        Vec::from_iter(queues.as_array().unwrap().iter().map(|it| &it["name"])),
+        ["by-hand", "small"]
+    );
+}
+
+/// A project with many resources, whose queues have this visibility.
+fn large(visibility: u32) -> String {
+    let queues = (0..150).map(|at| format!("  q{at}: {{visibility_seconds: {visibility}}}\n"));
+    shop(&visibility.to_string()).replace(
+        "queues:\n",
+        &format!("queues:\n{}", queues.collect::<String>()),
+    )
+}
+
+#[test]
+fn a_repeat_completes_an_apply_that_lost_its_broker_or_raced_another() {
+    let mut broker = Broker::start();
+    let mut project = Checkout::new(broker.url(), &large(1));
+    let mut first = project.command("apply").spawn();
+    let client = Client::new(broker.url());
+    eventually("the first writes", Duration::from_secs(60), || {
+        writes(&client) > 0
+    });
+    broker.kill();
+    first.wait().unwrap();
+    broker.restart();
+    project.url = broker.url().to_owned();
+    project.run("apply").ok();
+    project.assert_in_sync();
+
+    let other = Checkout::new(broker.url(), &large(2));
+    project.edit(&large(3));
+    thread::scope(|scope| {
+        for checkout in [&project, &other] {
+            scope.spawn(|| {
+                let raced = checkout.run("apply");
+                assert!(
+                    raced.is_ok() || raced.stderr.contains("precondition_failed"),
+                    "{}",
+                    raced.text()
+                );
+            });
+        }
+    });
+    project.run("apply").ok();
+    project.assert_in_sync();
+}
