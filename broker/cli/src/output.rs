@@ -315,7 +315,10 @@ fn rows(items: &[Value], columns: &[&str]) -> String {
             let pipeline = item
                 .get("plugins")
                 .filter(|_| ["plugin", "to"].contains(column));
-            short(column, cell(column, value.or(pipeline)))
+            // So does the pause of a queue's push.
+            let push = item.pointer("/push/paused");
+            let push = push.filter(|it| *column == "paused" && **it == true);
+            short(column, cell(column, push.or(value).or(pipeline)))
         }));
     }
     table.to_string()

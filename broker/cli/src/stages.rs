@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use crate::choice::{PluginChoice, Subscription};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
-pub(crate) use options::read_expression;
+pub(crate) use options::{read_expression, typed_expression};
 use shorthand::Purpose;
 
 const POSITIONAL: &str = "stages";

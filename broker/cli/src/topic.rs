@@ -119,6 +119,9 @@ impl Resource for TopicConfig {
 
     fn fields(&self, present: &Value) -> Result<Fields, Usage> {
         let admission = self.admission.setting(&present["admission"])?;
+        let window = present["deduplication_seconds"].as_u64();
+        self.webhook
+            .check_window(self.deduplication_seconds.or(window));
         Ok(Fields::of(self)
             .with("retention_seconds", self.retention_seconds)
             .with("schema", self.schema.as_ref())

@@ -116,7 +116,10 @@ pub(crate) fn run() -> ExitCode {
 /// The help that was asked for, or what is wrong, with the right word where we know it.
 fn read(mut command: clap::Command, words: &[OsString]) -> Result<Cli, clap::Error> {
     let words = &early::behind_the_command(&command, words);
-    let matches = command.try_get_matches_from_mut(words);
+    let matches = command.try_get_matches_from_mut(words).or_else(|error| {
+        let split = mistakes::split_subscription(&error, words).ok_or(error)?;
+        command.try_get_matches_from_mut(split)
+    });
     let notes = matches.iter().flat_map(|it| ignored::notes(&command, it));
     notes.for_each(|note| failure::note(&note));
     matches

@@ -1,6 +1,6 @@
 //! A new user's first steps at a terminal: the greeting, the first commands, and common mistakes.
 
-use millrace_tests::{Broker, Cli, Terminal, closed_address, millrace};
+use millrace_tests::{Broker, Cli, Terminal, cli, closed_address, millrace};
 
 use crate::scene::{refused, said};
 
@@ -254,4 +254,26 @@ fn a_second_broker_on_the_same_port_or_data_is_told_what_to_do() {
     ];
     let text = refused(&broker, &used.concat());
     assert!(text.contains(data), "{text}");
+}
+
+#[test]
+fn likely_first_attempts_work_or_say_what_to_do() {
+    let (broker, dir) = (Broker::start(), tempfile::TempDir::new().unwrap());
+    let run = |line: &str| cli(line).server(broker.url()).dir(dir.path()).run();
+    run("subscription create orders/all --to q --create-missing").ok();
+    for verb in ["show", "pause", "resume", "delete"] {
+        run(&format!("subscription {verb} orders/all")).ok();
+    }
+    let hook = closed_address();
+    run(&format!("queue create hook --push-url http://{hook}")).ok();
+    assert!(!run("queue list").ok().contains("true"));
+    run("queue pause hook").ok();
+    assert!(run("queue list").ok().contains("true"));
+
+    std::fs::write(dir.path().join("route.jq"), "a-long-secret-or-expression").unwrap();
+    let refused = run("subscription create orders s --to q --jq route.jq").exits(2);
+    assert!(refused.stderr.contains("--jq-file"), "{}", refused.stderr);
+    let stripe = "topic create paid --webhook stripe --webhook-secret-file route.jq";
+    let note = run(stripe).exits(0).stderr;
+    assert!(note.contains("--deduplication-seconds 259200"), "{note}");
 }

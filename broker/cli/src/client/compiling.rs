@@ -17,7 +17,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(25 * 60);
 /// The pause before a request is repeated that found its plugin still being compiled.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-const WAITING: &str = "waiting for the broker to compile and check the plugin";
+const WAITING: &str = "compiling and checking the plugin";
 
 /// A terminal shows a spinner after this time. Most requests find their plugin compiled.
 const SPINNER_AFTER: Duration = Duration::from_millis(500);

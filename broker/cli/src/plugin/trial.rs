@@ -36,6 +36,7 @@ pub(crate) struct TryArgs {
     plugin: Option<PluginChoice>,
     /// jq expression to run on the events of --topic, instead of a plugin
     #[arg(long, value_name = "EXPRESSION", requires = "topic", conflicts_with_all = ["plugin", "config"])]
+    #[arg(value_parser = stages::typed_expression)]
     jq: Option<String>,
     /// As --jq, with the expression in a file
     #[arg(long, value_name = "FILE", value_parser = stages::read_expression, requires = "topic")]

@@ -24,6 +24,15 @@ pub(crate) fn read_expression(file: &str) -> Result<String, String> {
         .to_owned())
 }
 
+/// An expression on the command line, where `"$(cat FILE)"` keeps a byte order mark.
+pub(crate) fn typed_expression(text: &str) -> Result<String, &'static str> {
+    let is_jq_file = Path::new(text).extension().is_some_and(|it| it == "jq");
+    if is_jq_file && Path::new(text).is_file() {
+        return Err("this is a file: add `-file` to the name of the option, as in --jq-file");
+    }
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
 /// The values of an argument, each with its position on the command line.
 fn positioned<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Vec<(usize, T)> {
     let positions = matches.indices_of(id).into_iter().flatten();
@@ -106,6 +115,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
         ));
         let config = config.value_parser(value_parser!(JsonArg));
         let jq = repeated(JQ, "EXPRESSION").long(flags.jq);
+        let jq = jq.value_parser(typed_expression);
         let jq_file = repeated(JQ_FILE, "FILE").long(flags.jq_file);
         let jq_file = jq_file.value_parser(read_expression);
         let jq_file = jq_file.help(format!("As --{}, with the expression in a file", flags.jq));

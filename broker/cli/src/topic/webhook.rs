@@ -38,7 +38,20 @@ enum Scheme {
     Hmac,
 }
 
+/// Stripe retries a delivery for three days.
+const STRIPE_RETRY_SECONDS: u64 = 3 * 24 * 3_600;
+
 impl WebhookOptions {
+    /// Warns if the sender retries for longer than the topic's deduplication window.
+    pub(super) fn check_window(&self, seconds: Option<u64>) {
+        if matches!(self.webhook, Some(Scheme::Stripe)) && seconds < Some(STRIPE_RETRY_SECONDS) {
+            failure::note(&format!(
+                "Stripe retries for three days: to store each event once, add \
+                 --deduplication-seconds {STRIPE_RETRY_SECONDS}"
+            ));
+        }
+    }
+
     /// The topic's new `webhook`, if an option was given. The rest stays as it is `present`.
     pub(super) fn setting(&self, present: &Value) -> Result<Option<Value>, Usage> {
         let file = self.webhook_secret_file.as_deref();

@@ -185,7 +185,7 @@ pub const CODES: &[Code] = &[
     code(408, "request_timeout", "The body did not arrive in time.")
         .fix("Send smaller requests, or check for a slow network."),
     code(409, "already_exists", "The resource exists with a different value that cannot be changed.")
-        .fix("Do what the error's detail says. Otherwise, choose another name or version."),
+        .fix("Choose another name or version, or keep the existing value."),
     code(409, "cluster_conflict", "The current cluster membership does not allow the change.")
         .fix("`detail` gives the reason; `millrace cluster status` shows the members."),
     code(409, "consent_needed", "The plugin version needs more permissions than the current one, and `accept` does not list them all.")

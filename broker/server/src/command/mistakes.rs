@@ -357,6 +357,17 @@ pub(super) fn path<'a>(root: &'a Command, words: &[OsString]) -> Vec<&'a Command
     path
 }
 
+/// The words with `TOPIC/NAME` as two arguments, if that is all that `error` is about. Other
+/// commands and project files write a subscription that way.
+pub(super) fn split_subscription(error: &clap::Error, words: &[OsString]) -> Option<Vec<OsString>> {
+    let context = |kind| error.get(kind).map(ToString::to_string);
+    context(ContextKind::InvalidArg).filter(|it| it == "<TOPIC>")?;
+    let joined = context(ContextKind::InvalidValue)?;
+    let (topic, name) = joined.split_once('/')?;
+    let at = words.iter().position(|it| *it == *joined)?;
+    Some([&words[..at], &[topic.into(), name.into()], &words[at + 1..]].concat())
+}
+
 /// The suggestions of `table` for `word`, in the order of the table.
 fn rows<'a>(table: &'a [(&'a [&'a str], &'a str)], word: &'a str) -> impl Iterator<Item = &'a str> {
     table

@@ -78,7 +78,7 @@ fn a_push_reports_that_it_waits_also_without_a_terminal() {
     let read = BufReader::new(push.stderr.as_mut().unwrap()).read_line(&mut line);
     broker.signal("CONT");
     read.unwrap();
-    assert!(line.contains("waiting for the broker to compile"), "{line}");
+    assert!(line.contains("compiling and checking the plugin"), "{line}");
     let output = push.wait_with_output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(output.stdout.starts_with(b"p@1 is stored"), "{output:?}");
