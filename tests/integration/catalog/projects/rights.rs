@@ -1,9 +1,11 @@
 //! A plan needs no right to write, and shows no secret.
 
 use millrace_tests::{Broker, closed_address};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{Checkout, SECRET, assert_has, get, publish_orders, shop, totals, viewer, writes};
+use super::{
+    Checkout, SECRET, assert_has, change_by_hand, get, publish_orders, shop, totals, viewer, writes,
+};
 
 #[test]
 fn a_viewer_gets_the_fields_and_the_impact_needs_the_right_to_peek() {
@@ -107,6 +109,48 @@ fn only_apply_reads_secrets_and_they_do_not_follow_an_endpoint_that_was_set_by_h
     );
     let elsewhere = json!({"push": {"url": "https://elsewhere.invalid", "headers": {}}});
     client.put("/v1/queues/q", &elsewhere).expect(200);
-    assert_has(&apply("second-value"), &["drift"]);
+    assert_has(
+        &apply("second-value"),
+        &["drift", "secrets are NOT written"],
+    );
     assert_eq!(get(&client, "/v1/queues/q")["push"].get("headers"), None);
+}
+
+#[test]
+fn the_names_of_secrets_are_compared_and_a_secret_that_leaves_the_file_is_removed() {
+    let file = |port: u16, secrets: &str| {
+        let push = format!("url: 'https://hook.invalid:{port}', paused: true, {secrets}");
+        format!("project: p\nqueues: {{q: {{push: {{{push}}}}}}}")
+    };
+    let (broker, project) = Checkout::applied(&file(1, ""));
+    let client = broker.client();
+    let headers = || get(&client, "/v1/queues/q")["push"]["headers"].take();
+    project.write("key", SECRET);
+    project.edit(&file(
+        1,
+        "secrets: [{$file: key}], headers: {a: {$file: key}}",
+    ));
+    let added = ["+ push.headers: [\"a\"]", "+ push.secrets: (secret)"];
+    assert_has(&project.run("plan --check").exits(5).stdout, &added);
+    project.run("apply").ok();
+    project.assert_in_sync();
+
+    let with = |headers: Value| {
+        let mut push = get(&client, "/v1/queues/q")["push"].take();
+        push["headers"] = headers;
+        change_by_hand(&client, "/v1/queues/q", &json!({ "push": push }));
+    };
+    with(json!({"a": null, "urgent": "1"}));
+    assert_has(&project.run("apply").ok(), &["drift", "urgent"]);
+    assert_eq!(headers(), json!({"a": null, "urgent": null}));
+    with(json!({"a": null}));
+
+    // The broker refuses another port while it has a header for the old one.
+    project.edit(&file(2, ""));
+    assert_has(
+        &project.run("apply").ok(),
+        &["- push.headers", "- push.secrets"],
+    );
+    assert_eq!(headers(), Value::Null);
+    project.assert_in_sync();
 }

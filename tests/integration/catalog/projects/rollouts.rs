@@ -9,7 +9,7 @@ use millrace_tests::{Client, Cluster, eventually};
 use serde_json::{Value, json};
 
 use super::{BY_SIZE, Checkout, assert_has, get, publish_orders, shop, totals, writes};
-use crate::scene::receive_with;
+use crate::scene::{BATCH, receive_with};
 
 const QUICK: &str = "rollout: {steps: [50, 100], guard: {seconds: 1}}\n";
 
@@ -44,6 +44,10 @@ fn work(client: &Client, queue: &str) -> Vec<u64> {
         .collect()
 }
 
+fn work_both(client: &Client) -> Vec<u64> {
+    [work(client, "large"), work(client, "small")].concat()
+}
+
 #[test]
 fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
     let cluster = Cluster::start(3);
@@ -71,11 +75,7 @@ fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
         let worker = scope.spawn(|| {
             let (client, mut handled) = (Client::retrying(&cluster.url(2)), Vec::new());
             while !is_over.load(Ordering::Relaxed) {
-                handled.extend(
-                    ["large", "small"]
-                        .into_iter()
-                        .flat_map(|it| work(&client, it)),
-                );
+                handled.extend(work_both(&client));
                 thread::sleep(Duration::from_millis(100));
             }
             handled
@@ -108,11 +108,7 @@ fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
     });
     let published = published.into_inner();
     eventually("all orders", Duration::from_secs(60), || {
-        handled.extend(
-            ["large", "small"]
-                .into_iter()
-                .flat_map(|it| work(&client, it)),
-        );
+        handled.extend(work_both(&client));
         handled.len() as u64 >= published
     });
     assert_eq!(BTreeSet::from_iter(handled), (0..published).collect());
@@ -172,4 +168,54 @@ fn with_traffic_the_default_is_a_canary_that_outlasts_the_command() {
     project
         .run("apply --wait 0 --overwrite subscription/orders/by-size")
         .exits(4);
+}
+
+#[test]
+fn a_new_subscription_gets_no_event_of_the_old_admission() {
+    let file = |removed: &str, subscriptions: &str| {
+        format!(
+            "project: p\nrollout: {{steps: [10, 100]}}\nqueues: {{q: {{}}}}
+topics: {{orders: {{admission: {{jq: 'del({removed})'}}}}}}\nsubscriptions: {{{subscriptions}}}"
+        )
+    };
+    let (broker, project) = Checkout::applied(&file(".a", ""));
+    let client = broker.client();
+    let order = || std::iter::repeat_n(json!({"a": 1, "b": 2, "c": 3}), 3);
+    publish_orders(&client, order());
+    project.edit(&file(".b", ""));
+    let started = project.run("apply --wait 0").exits(4).text();
+    assert_has(&started, &["3 lose /b", "has had 0 of 20 events"]);
+    let vendor = "orders/vendor: {to: {queue: q}}";
+    project.edit(&file(".b", vendor));
+    assert_has(&project.run("apply").exits(4).stderr, &["still on trial"]);
+    project.edit(&file(".c", vendor));
+    assert_has(&project.run("apply").ok(), &["switch, together with"]);
+    publish_orders(&client, order());
+    let messages = receive_with(&client, "q", &json!({"max": 10}));
+    let data = Vec::from_iter(messages.iter().map(|it| it["event"]["data"].clone()));
+    assert_eq!(data, vec![json!({"a": 1, "b": 2}); 3]);
+    project.edit(&file(".d", vendor));
+    assert_has(&project.run("plan").ok(), &["CANNOT be checked"]);
+}
+
+#[test]
+fn with_few_partition_keys_the_default_is_a_guarded_switch() {
+    let (broker, project) = Checkout::applied(&shop("1000"));
+    let event = |at: u32| {
+        json!({"specversion": "1.0", "id": at.to_string(), "source": "/", "type": "order",
+            "partitionkey": (at % 3).to_string(), "data": {"total": 1}})
+    };
+    let batch = Value::from_iter((0..200).map(event)).to_string();
+    let (path, headers) = ("/v1/topics/orders/messages", [("content-type", BATCH)]);
+    let client = broker.client();
+    client
+        .send("POST", path, &headers, batch.as_bytes())
+        .expect(200);
+    project.edit(&shop("100"));
+    let started = project.run("apply --wait 0").exits(4).stdout;
+    assert_has(
+        &started,
+        &["rollout: guarded switch", "all 3 partition keys"],
+    );
+    assert_eq!(get(&client, BY_SIZE)["canary"]["fallback"], true);
 }

@@ -7,7 +7,7 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::json;
 
 use super::{BY_SIZE, Checkout, assert_has, change_by_hand, get, shop, writes};
-use crate::scene::{queue, send, subscribe};
+use crate::scene::{SHOP, queue, send, subscribe};
 
 #[test]
 fn an_unrelated_apply_keeps_a_trial_a_pause_and_more_partitions() {
@@ -167,4 +167,51 @@ fn a_repeat_completes_an_apply_that_lost_its_broker_or_raced_another() {
     });
     project.run("apply").ok();
     project.assert_in_sync();
+}
+
+#[test]
+fn another_environment_does_not_redirect_a_push() {
+    let broker = Broker::start();
+    let file = "project: p\nqueues: {q: {push: {url: {$var: url}, paused: true}}}
+environments: {dev: {url: 'https://dev.invalid'}, prod: {url: 'https://prod.invalid'}}";
+    let project = Checkout::new(broker.url(), file);
+    assert_has(&project.run("apply --env prod").ok(), &["Project p (prod)"]);
+    let refused = project.run("apply --env dev").exits(3).stderr;
+    assert_has(&refused, &["last applied in the environment prod, not dev"]);
+    project.run("apply --env dev --overwrite queue/q").ok();
+}
+
+#[test]
+fn a_deletion_names_what_it_takes_along_and_spares_other_projects() {
+    let (broker, project) = Checkout::applied("project: p\nqueues: {old: {}}");
+    let policy = "{statements: [{principals: [user/ann], actions: ['queue:send']}]}";
+    let file = format!("project: o\nusers: {{ann: {{}}}}\nqueue_policies: {{old: {policy}}}");
+    let other = Checkout::new(broker.url(), &file);
+    other.run("apply").ok();
+    project.run("queue pause old").ok();
+    project.edit("project: p\nqueues: {new: {}}");
+    let expected = [
+        "belongs to project o",
+        "it is paused",
+        "if this is a rename",
+    ];
+    assert_has(&project.run("apply").exits(1).stdout, &expected);
+    other.run("key create ann").exits(0);
+    other.edit("project: o");
+    assert_has(
+        &other.run("apply").exits(3).text(),
+        &["1 key", "--destroy user/ann"],
+    );
+}
+
+#[test]
+fn the_empty_section_of_an_account_deletes_its_resources() {
+    let broker = Broker::start();
+    let account = format!("/v1/accounts/{SHOP}");
+    broker.client().put(&account, &json!({})).expect(201);
+    let file = |section: &str| format!("project: p\naccount_resources: {{'{SHOP}': {section}}}");
+    let project = Checkout::new(broker.url(), &file("{queues: {q: {}}}"));
+    project.run("apply").ok();
+    project.edit(&file("{}"));
+    assert_has(&project.run("apply").ok(), &["deleted queue"]);
 }

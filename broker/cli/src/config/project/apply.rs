@@ -14,6 +14,7 @@ use super::follow::{self, Followed, State};
 use super::item::{Action, Exit, Item, Plan};
 use super::loss;
 use super::merge::Standing;
+use super::report::abridged;
 use crate::client::{Client, Endpoint, Payload};
 use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
@@ -134,8 +135,7 @@ impl<'r> Run<'r> {
         };
         if let Err(error) = result {
             if !self.remaining.is_empty() {
-                let remaining = Vec::from_iter(self.remaining.iter().map(String::as_str));
-                failure::note(&format!("not applied yet: {}", remaining.join(", ")));
+                failure::note(&format!("not applied yet: {}", abridged(&self.remaining)));
             }
             failure::note(
                 "nothing is undone, and rollouts go on in the broker: repeat the command to finish",
@@ -240,6 +240,10 @@ impl<'r> Run<'r> {
                     continue;
                 }
                 State::RolledBack => (Exit::Unsafe, "the file's version was rolled back"),
+                State::Replaced => (
+                    Exit::Unsafe,
+                    "another apply has replaced the file's version",
+                ),
                 State::Running => (
                     Exit::Running,
                     "the rollout goes on in the broker; repeat the command to follow it",
@@ -248,8 +252,13 @@ impl<'r> Run<'r> {
                     (Exit::Running, "the trial stays open until it is promoted")
                 }
             };
+            let running = self.rollouts.iter().find(|it| it.item.key == item.key);
+            let progress = match running.filter(|_| state == State::Running) {
+                Some(it) => it.progress(client).await.unwrap_or_default(),
+                None => String::new(),
+            };
             self.unfinished
-                .push((exit, format!("{}: {what}", item.key)));
+                .push((exit, format!("{}: {what}{progress}", item.key)));
         }
     }
 

@@ -9,17 +9,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::yaml::{self, Content, Entry, Invalid, Node, Position};
 use crate::config::document::{self, SECTIONS};
-use crate::config::fields::trial_field;
+use crate::config::fields::{Fields, trial_field};
 use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, kinds};
 use crate::failure::Usage;
 pub(super) use cases::{Case, Input, Message};
 use references::{Directory, Variables};
-pub(super) use secrets::Secret;
+use secrets::Secrets;
 use shorthand::Expander;
 pub(super) use shorthand::{Component, digest};
 
@@ -49,6 +49,9 @@ const OTHER_KEYS: [&str; 6] = [
 #[derive(Clone, Debug)]
 pub(in crate::config) struct Project {
     pub(super) name: String,
+    pub(super) environment: Option<String>,
+    /// The accounts that have a section, which may be empty.
+    pub(super) accounts: Vec<String>,
     /// The name of the file in messages.
     file: String,
     pub(super) resources: BTreeMap<Key, Resource>,
@@ -60,11 +63,24 @@ pub(in crate::config) struct Project {
 pub(super) struct Resource {
     /// The body of its `PUT`, without secrets.
     pub(super) body: Value,
-    pub(super) secrets: Vec<Secret>,
+    pub(super) secrets: Secrets,
     pub(super) components: Vec<Component>,
     pub(super) rollout: Rollout,
     /// Its text, for locating the broker's errors.
     source: Entry,
+}
+
+impl Resource {
+    /// Its fields as the file spells them, without defaults.
+    pub(super) fn declared(&self, kind: &str) -> Fields {
+        self.secrets.outlined(Fields::of(kind, &self.body))
+    }
+
+    /// Changes whenever the file changes anything but the value of a secret.
+    pub(super) fn digest(&self) -> String {
+        let outlines = self.secrets.outlined(Fields::default()).values;
+        digest(json!([self.body, outlines]).to_string().as_bytes())
+    }
 }
 
 /// The member `rollout`.
@@ -127,6 +143,7 @@ impl Project {
             resources: BTreeMap::new(),
         };
         reader.section(None, &root)?;
+        let mut accounts = Vec::new();
         for section in root
             .get(SECTIONS)
             .map_or(Ok(&[][..]), |it| it.entries(SECTIONS))?
@@ -140,6 +157,7 @@ impl Project {
                     .error(format!("an account cannot have {:?}", other.key)));
             }
             reader.section(Some(&section.key), &section.value)?;
+            accounts.push(section.key.clone());
         }
         let resources = reader.resources;
         let is_declared = |kind: &str, name: &str| {
@@ -153,6 +171,8 @@ impl Project {
             .map(|it| cases::read(it, directory, &is_declared));
         Ok(Self {
             name,
+            environment: environment.map(str::to_owned),
+            accounts,
             file: String::new(),
             tests: tests.transpose()?.unwrap_or_default(),
             resources,
@@ -161,9 +181,9 @@ impl Project {
 
     /// Reads the secrets, which replace their stand-ins.
     pub(in crate::config) fn read_secrets(&mut self) -> Result<()> {
-        let mut all = self.resources.values_mut().flat_map(|it| &mut it.secrets);
+        let mut all = self.resources.values_mut().map(|it| &mut it.secrets);
         Ok(all
-            .try_for_each(Secret::read)
+            .try_for_each(Secrets::read)
             .map_err(|error| located(&self.file, &error))?)
     }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::impact::Impact;
 use super::item::Item;
-use super::record::digest;
+use super::record::{Record, digest};
 use crate::choice::Subscription;
 use crate::client::Client;
 use crate::config::fields::{Fields, VERSION};
@@ -26,6 +26,8 @@ pub(super) enum State {
     AwaitsPromotion,
     Promoted,
     RolledBack,
+    /// Another apply has deployed another version.
+    Replaced,
 }
 
 /// The rollout of the file's version in one subscription or admission.
@@ -49,7 +51,8 @@ impl<'i> Followed<'i> {
 
     async fn poll(&self, client: &mut Client) -> Result<(State, String)> {
         let key = &self.item.key;
-        let now = Fields::of(&key.kind, &client.get(key.endpoint()).await?);
+        let shown = client.get(key.endpoint()).await?;
+        let now = Fields::of(&key.kind, &shown);
         let wanted = self.item.record.fields.get(VERSION);
         let is_wanted = |version: Option<&Value>| version.map(digest).as_ref() == wanted;
         if let Some((trial, name)) = now
@@ -70,6 +73,9 @@ impl<'i> Followed<'i> {
         if is_wanted(now.version()) {
             return Ok((State::Promoted, self.promoted(client)));
         }
+        if Record::of(&shown).is_some_and(|it| it.fields.get(VERSION) != wanted) {
+            return Ok((State::Replaced, "replaced by another apply".to_owned()));
+        }
         let latest = client
             .get(self.on.endpoint("deployments").then("latest"))
             .await?;
@@ -87,6 +93,18 @@ impl<'i> Followed<'i> {
                 reason.unwrap_or_default()
             ),
         ))
+    }
+
+    /// How far the guard of an open trial is, since a rollout without events looks like any other.
+    pub(super) async fn progress(&self, client: &mut Client) -> Option<String> {
+        let endpoint = self.on.endpoint("deployments").then("latest");
+        let get = async |client: &mut Client| client.get(endpoint).await;
+        let latest = in_account(client, self.item.key.account.as_ref(), get)
+            .await
+            .ok()?;
+        let needed = latest["guard"]["min_events"].as_u64()?;
+        let seen = latest["score"]["events"].as_u64().unwrap_or_default();
+        (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
     fn promoted(&self, client: &Client) -> String {

@@ -29,6 +29,9 @@ pub(super) struct Facts {
     pub(super) events_last_hour: u64,
     pub(super) stateful: bool,
     pub(super) added_permissions: Vec<String>,
+    /// The number of recent partition keys, if they are too few for a canary.
+    #[serde(skip)]
+    pub(super) few_keys: Option<usize>,
     backtest: Option<u64>,
     since: Option<String>,
     problem: Option<Problem>,
@@ -54,6 +57,11 @@ pub(super) struct Counts {
     /// The time and sequence of the first event.
     since: Option<String>,
     pub(super) from_sequence: u64,
+    #[serde(skip)]
+    pub(super) last_sequence: u64,
+    /// Whether the events have passed an admission that the change replaces.
+    #[serde(skip)]
+    pub(super) is_after_admission: bool,
     /// Events that match the filter of neither version.
     pub(super) filtered: u64,
     same: u64,
@@ -120,7 +128,11 @@ impl Vocabulary {
 
 fn is_field_name(key: &str) -> bool {
     let stem = key.trim_end_matches(|it: char| it.is_ascii_digit());
+    // Tokens, as in `Ab_live_x`, mix cases and separators. No naming convention does.
+    let has = |is_so: fn(&u8) -> bool| stem.as_bytes().iter().any(is_so);
+    let is_mixed = has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase);
     (1..=32).contains(&stem.len())
+        && !(is_mixed && stem.contains(['_', '-']))
         && key.len() - stem.len() <= 1
         && stem
             .chars()
@@ -215,6 +227,8 @@ impl Counts {
             timers: number("/state/timers/compared"),
             since,
             from_sequence: number("/from_sequence"),
+            last_sequence: number("/to_sequence"),
+            is_after_admission: false,
             filtered: number("/filtered"),
             same: number("/same"),
             changed,
@@ -264,11 +278,15 @@ impl Counts {
         let failures = self.failures.iter();
         lines.extend(failures.map(|it| format!("{} would {verb} ({})", it.count, it.code)));
         let unlisted = self.rerouted - self.moves.iter().map(|it| it.count).sum::<u64>();
+        let same = match self.is_after_admission {
+            true => "the same, but what the old admission removed or refused CANNOT be checked",
+            false => "the same",
+        };
         let others = [
             (unlisted, "move", "in other ways"),
             (self.other_edits, "change", "in other places"),
             (self.newly_passing, "no longer fail", ""),
-            (self.same, "stay", "the same"),
+            (self.same, "stay", same),
             (self.filtered, "remain", "filtered out"),
         ];
         let others = others.into_iter().filter(|(number, ..)| *number > 0);
@@ -361,6 +379,7 @@ mod tests {
             edit("/data/address2", 20),
             edit("/data/users/ann@example.com", 20),
             edit("/data/users/4111111111111111", 20),
+            edit("/data/users/Ab_live_x", 20),
             edit("/data/users/bob", 4),
             edit("/subject", 5),
         ];

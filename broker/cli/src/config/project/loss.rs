@@ -126,6 +126,11 @@ async fn holdings(client: &mut Client, key: &Key, present: &Fields) -> Result<Ve
                 counts.push((number(&state["keys"]), "state key"));
             }
         }
+        ("users", _) => {
+            let keys = client.get(key.endpoint().then("keys")).await?;
+            let keys = keys["items"].as_array().map_or(0, Vec::len);
+            counts.push((keys as u64, "key"));
+        }
         ("links", _) if present.get("direction") == "outbound" => {
             return Ok(vec![
                 "any events that it has not transferred yet".to_owned(),

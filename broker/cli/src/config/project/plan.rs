@@ -3,12 +3,14 @@
 //! 1. [`state`] reads the broker.
 //! 2. A dry run of the file fills in the defaults, which only the broker knows.
 //! 3. [`compare`] decides what to write.
-//! 4. [`review`] backtests the changed versions, chooses their rollouts, and finds losses.
+//! 4. [`together`] relates the changes to each other. [`review`] backtests the changed versions,
+//!    chooses their rollouts, and finds losses.
 //! 5. A second dry run checks the actual writes, and gives their order.
 
 mod compare;
 mod review;
 mod state;
+mod together;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +61,8 @@ pub(super) async fn make(
     };
     let mut items = planner.compare_all(client).await?;
     if !options.overwrites_all {
+        together::await_admissions(&mut items);
+        together::note_renames(&mut items);
         planner.review(client, &mut items).await?;
     }
     items.iter_mut().for_each(|it| planner.add_writes(it));
@@ -67,12 +71,12 @@ pub(super) async fn make(
         uploads: Vec::new(),
         notes: Vec::new(),
     };
-    if plan.blocked().is_none_or(|it| it == Exit::Unsafe) || options.overwrites_all {
+    if plan.blocked().is_none_or(|it| it >= Exit::Unsafe) || options.overwrites_all {
         planner.check_writes(client, &mut plan.items).await?;
     }
     if !options.is_for_apply && project.resources.values().any(|it| !it.secrets.is_empty()) {
         plan.notes
-            .push("Secrets were not compared. `apply` writes those that differ.".to_owned());
+            .push("Secrets were not compared. An apply writes the values that differ.".to_owned());
     }
     plan.uploads = planner.state.missing;
     Ok(plan)
@@ -172,6 +176,7 @@ impl Planner<'_> {
                 );
             }
             Some(error) => item.blockers.push(self.refusal(key, &error)),
+            None if action == Action::Delete => self.add_casualties(&mut item),
             None => {}
         }
         item
@@ -202,13 +207,19 @@ impl Planner<'_> {
     /// The `PUT` of a resource as the file has it.
     fn as_declared(&self, key: &Key, resource: &Resource) -> Value {
         let mut body = self.checkable(key, resource, resource.body.clone());
-        resource.secrets.iter().for_each(|it| it.add_to(&mut body));
+        let (none, declared) = (Fields::default(), resource.declared(&key.kind));
+        let present = self.state.resources.get(key).map_or(&none, |it| &it.fields);
+        resource
+            .secrets
+            .add_to(&mut body, [present, &declared], &[]);
         body
     }
 
     /// The file's fields, from the broker's response to [`Self::as_declared`].
     fn normalized(&self, key: &Key, resource: &Resource, after: &Value) -> Fields {
-        let mut fields = self.state.fields(&key.kind, after);
+        let mut fields = resource
+            .secrets
+            .outlined(self.state.fields(&key.kind, after));
         if self.lacks_component(key, resource) {
             let declared = Fields::of(&key.kind, &resource.body);
             let holder = declared.version().unwrap_or(&resource.body);

@@ -16,6 +16,9 @@ const SOURCE: &str = "_source";
 /// The digest of the version that the project's version has replaced, and that a rollback restores.
 const PREVIOUS: &str = "_previous";
 
+/// The environment of the last write, as a [`Record::word`].
+const ENVIRONMENT: &str = "_environment";
+
 /// Digests by field. An absent field has none.
 pub(super) type Digests = BTreeMap<String, String>;
 
@@ -25,6 +28,7 @@ pub(super) struct Record {
     pub(super) fields: Digests,
     pub(super) source: Option<String>,
     pub(super) previous: Option<String>,
+    pub(super) environment: Option<String>,
 }
 
 pub(super) fn digest(value: &Value) -> String {
@@ -51,13 +55,35 @@ impl Record {
             project: name,
             source: digests.remove(SOURCE),
             previous: digests.remove(PREVIOUS),
+            environment: digests.remove(ENVIRONMENT),
             fields: digests,
         })
     }
 
+    /// A name in the characters and the length that a record allows.
+    pub(super) fn word(name: &str) -> String {
+        let allowed = |it: char| {
+            if it.is_ascii_alphanumeric() {
+                it.to_ascii_lowercase()
+            } else {
+                '_'
+            }
+        };
+        let word: String = name.chars().take(32).map(allowed).collect();
+        if word.is_empty() {
+            "_".to_owned()
+        } else {
+            word
+        }
+    }
+
     /// The value of the header `Millrace-Project`.
     pub(super) fn header(&self) -> String {
-        let own = [(SOURCE, &self.source), (PREVIOUS, &self.previous)];
+        let own = [
+            (SOURCE, &self.source),
+            (PREVIOUS, &self.previous),
+            (ENVIRONMENT, &self.environment),
+        ];
         let own = own
             .into_iter()
             .filter_map(|(name, it)| Some((name, it.as_ref()?)));

@@ -13,7 +13,7 @@ use crate::config::fields::VERSION;
 use crate::config::listing::TOPICS;
 use crate::output::{self, Output, count, one_line};
 
-/// Adopted resources beyond this number are only counted, except in JSON.
+/// A longer list of resources is cut, except in JSON.
 const NAMED_MAX: usize = 10;
 
 pub(super) struct Report<'r> {
@@ -79,12 +79,7 @@ impl Report<'_> {
         );
         let adopted = self.adopted();
         if !adopted.is_empty() {
-            let mut names = adopted[..adopted.len().min(NAMED_MAX)].join(", ");
-            names += if adopted.len() > NAMED_MAX {
-                ", …"
-            } else {
-                ""
-            };
+            let names = abridged(&adopted);
             let existing = count(adopted.len() as u64, "existing resource");
             notes.push(format!("The project adopts {existing}: {names}"));
         }
@@ -92,8 +87,18 @@ impl Report<'_> {
         notes
     }
 
+    fn title(&self) -> String {
+        let Project {
+            name, environment, ..
+        } = self.project;
+        let environment = environment
+            .as_ref()
+            .map(|it| format!(" ({})", one_line(it)));
+        format!("{name}{}", environment.unwrap_or_default())
+    }
+
     fn text(&self) -> String {
-        let mut text = format!("Project {} on {}\n\n", self.project.name, self.server);
+        let mut text = format!("Project {} on {}\n\n", self.title(), self.server);
         let mut is_spaced = true;
         for item in self.items() {
             let lines = lines(item);
@@ -111,7 +116,7 @@ impl Report<'_> {
     }
 
     fn markdown(&self) -> String {
-        let (name, server) = (code(&self.project.name), code(&self.server));
+        let (name, server) = (code(&self.title()), code(&self.server));
         let mut text = format!(
             "### Millrace plan for {name} on {server}\n\n**{}**\n\n",
             self.summary()
@@ -155,6 +160,7 @@ impl Report<'_> {
             self.items().partition(|it| it.action != Action::Keep);
         json!({
             "project": self.project.name,
+            "environment": self.project.environment,
             "server": self.server,
             "summary": {"create": create, "change": change, "delete": delete, "unchanged": unchanged},
             "changes": Vec::from_iter(changes.into_iter().map(json)),
@@ -164,6 +170,15 @@ impl Report<'_> {
             "notes": self.plan.notes,
             "blocked": self.plan.blocked().is_some(),
         })
+    }
+}
+
+/// The first names of a list.
+pub(super) fn abridged<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    let mut names = Vec::from_iter(names.into_iter().map(String::as_str));
+    match names.drain(names.len().min(NAMED_MAX)..).count() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Situation<'s> {
     pub(super) facts: &'s Facts,
     pub(super) counts: Option<&'s Counts>,
     pub(super) is_paused: bool,
-    /// One of [`COUPLED`] that changes too.
+    /// What changes too, and must not meet the old version: one of [`COUPLED`], or new readers.
     pub(super) coupled: Option<&'s str>,
 }
 
@@ -53,7 +53,7 @@ impl Strategy {
     pub(super) fn choose(rollout: &Rollout, situation: &Situation<'_>) -> Self {
         let switch = |text: String, options| Self { text, options };
         let mut options = match (rollout, situation.coupled) {
-            (_, Some(field)) => return switch(format!("switch, together with `{field}`"), None),
+            (_, Some(field)) => return switch(format!("switch, together with {field}"), None),
             (Rollout::Switch, _) => return switch("switch".to_owned(), Some(Map::new())),
             (Rollout::Options(options), _) => options.clone(),
         };
@@ -82,10 +82,13 @@ impl Strategy {
                 return switch(format!("switch, because {why}"), Some(options));
             }
         }
-        let is_stateful = situation.facts.stateful;
+        let (is_stateful, mut why) = (situation.facts.stateful, String::new());
         if !has(&options, &["mode", "steps", "share_percent"]) {
             options.entry("guard").or_insert_with(|| json!({}));
-            if !is_stateful {
+            if let Some(keys) = situation.facts.few_keys.filter(|_| !is_stateful) {
+                let keys = count(keys as u64, "partition key");
+                why = format!("; a canary could miss all {keys} of the latest events");
+            } else if !is_stateful {
                 options.insert("steps".to_owned(), json!(STEPS));
             }
         } else if has(&options, &["share_percent"]) {
@@ -95,13 +98,10 @@ impl Strategy {
             .get("mode")
             .cloned()
             .unwrap_or_else(|| json!("switch"));
-        if has(&options, &["steps"]) || mode == "switch" && has(&options, &["guard"]) {
-            let guard = options.entry("guard").or_insert_with(|| json!({}));
-            if let Some(guard) = guard.as_object_mut() {
-                guard
-                    .entry("seconds")
-                    .or_insert_with(|| json!(STEP_SECONDS));
-            }
+        if (has(&options, &["steps"]) || mode == "switch" && has(&options, &["guard"]))
+            && let Value::Object(guard) = options.entry("guard").or_insert_with(|| json!({}))
+        {
+            guard.entry("seconds").or_insert(STEP_SECONDS.into());
         }
         if is_stateful {
             // The broker refuses it, and the options may be those of the whole file.
@@ -110,7 +110,7 @@ impl Strategy {
             options.entry("fallback").or_insert(true.into());
         }
         Self {
-            text: describe(&Value::Object(options.clone())),
+            text: describe(&Value::Object(options.clone())) + &why,
             options: Some(options),
         }
     }
@@ -120,6 +120,16 @@ impl Strategy {
         let options = self.options.as_ref().filter(|_| situation.facts.is_known)?;
         let guard = options.get("guard").filter(|it| !it["seconds"].is_null())?;
         let needed = guard["min_events"].as_u64().unwrap_or(STEP_EVENTS);
+        if let Some(keys) = situation
+            .facts
+            .few_keys
+            .filter(|_| options.contains_key("steps"))
+        {
+            let keys = count(keys as u64, "partition key");
+            return Some(format!(
+                "a step can miss all {keys} of the latest events, and never end"
+            ));
+        }
         let events = situation.matching_events();
         (events < needed.saturating_mul(TRIAL_EVENTS_MIN / STEP_EVENTS)).then(|| {
             let needed = count(needed, "event");

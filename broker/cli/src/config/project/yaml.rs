@@ -184,7 +184,13 @@ impl Copies {
 pub(super) fn parse(text: &str) -> Result<Node, Invalid> {
     let events = Parser::new_from_str(text).map(|next| match next {
         Ok((event, span)) => Ok((event, Position::from(&span.start))),
-        Err(error) => Err(Position::from(error.marker()).error(error.info())),
+        Err(error) => {
+            let at = Position::from(error.marker());
+            let line = text.lines().nth(at.line.saturating_sub(1));
+            let advice = "; in place of ${NAME}, write {$env: NAME} or {$var: NAME}";
+            let advice = line.filter(|it| it.contains("${")).map_or("", |_| advice);
+            Err(at.error(format!("{}{advice}", error.info())))
+        }
     });
     let mut reader = Reader {
         events: Box::new(events),

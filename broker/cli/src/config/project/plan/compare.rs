@@ -7,10 +7,14 @@ use crate::config::change::SECRETS_CHANGE;
 use crate::config::difference;
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
+use crate::config::listing::RESOURCE_POLICIES;
 use crate::config::project::file::Resource;
 use crate::config::project::item::{Action, Exit, Item, Present, Write};
 use crate::config::project::merge::{Baseline, Merge, Standing};
 use crate::config::project::record::{Record, digest, digests};
+
+/// The fields that send events out of the broker, or bring them in.
+const ENDPOINTS: [&str; 2] = ["push", "remote"];
 
 impl Planner<'_> {
     /// The project's own record of a resource.
@@ -28,7 +32,7 @@ impl Planner<'_> {
     /// Whether the file has not changed a resource since the last apply.
     fn has_same_source(&self, key: &Key, resource: &Resource) -> bool {
         let record = self.state.resources.get(key).and_then(|it| self.record(it));
-        record.is_some_and(|it| it.source == Some(digest(&resource.body)))
+        record.is_some_and(|it| it.source == Some(resource.digest()))
     }
 
     /// Whether a plan would write none of the file's fields to a resource.
@@ -62,14 +66,15 @@ impl Planner<'_> {
                 .map(digests)
                 .or_else(|| Some(own?.fields.clone()))
                 .unwrap_or_default(),
-            source: Some(digest(&resource.body)),
+            source: Some(resource.digest()),
             previous: own.and_then(|it| it.previous.clone()),
+            environment: self.project.environment.as_deref().map(Record::word),
         };
         item.wanted = wanted
             .or_else(|| Some(present?.fields.clone()))
             .unwrap_or_default();
         let Some(present) = present else {
-            let declared = Fields::of(&key.kind, &resource.body);
+            let declared = resource.declared(&key.kind);
             item.differences = difference::between(&key.kind, &Fields::default(), &declared);
             item.result = item.wanted.clone();
             return item;
@@ -98,7 +103,37 @@ impl Planner<'_> {
             item.merge.written.push(VERSION.to_owned());
         }
         complete(&mut item, present);
+        if let Some(own) = own.filter(|_| item.action == Action::Change) {
+            warn(&mut item, present, own, self.overwrites(key));
+        }
         item
+    }
+
+    /// Names what a deletion takes along. Another project's policy stops it.
+    pub(super) fn add_casualties(&self, item: &mut Item) {
+        let trial = item.present.as_ref().and_then(|it| it.fields.trial_name());
+        item.notes
+            .extend(trial.map(|it| format!("the open trial ends: {it}")));
+        if item
+            .present
+            .as_ref()
+            .is_some_and(|it| it.fields.is_paused())
+        {
+            item.notes.push("it is paused".to_owned());
+        }
+        let Some((kind, _)) = RESOURCE_POLICIES.iter().find(|it| it.1 == item.key.kind) else {
+            return;
+        };
+        let key = Key::new(item.key.account.as_deref(), kind, &item.key.name);
+        match self.state.resources.get(&key).map(|it| &it.record) {
+            Some(None) => item.notes.push("its policy is deleted with it".to_owned()),
+            Some(Some(other)) if other.project != self.project.name => {
+                let owner = &other.project;
+                let detail = format!("its policy belongs to project {owner}: remove that first");
+                item.block(Exit::Refused, "in_use", detail);
+            }
+            _ => {}
+        }
     }
 
     fn baseline<'r>(
@@ -151,12 +186,15 @@ impl Planner<'_> {
                 .is_none_or(|it| it.fields != record.fields);
         }
         let mut body = settings.body(&item.key.kind);
-        // A secret must not follow an endpoint that somebody has set by hand.
-        let is_drifted = |field: &str| item.merge.drifted.iter().any(|it| it == field);
-        for secret in resource.secrets.iter().filter(|it| !is_drifted(it.field)) {
-            secret.add_to(&mut body);
-            needs_put |= self.options.is_for_apply;
+        let before = item.present.as_ref().map_or(&settings, |it| &it.fields);
+        let secrets = &resource.secrets;
+        secrets.add_to(&mut body, [before, &settings], &item.merge.drifted);
+        if let Some(field) = item.merge.drifted.iter().find(|it| secrets.are_in(it)) {
+            item.notes.push(format!(
+                "its secrets are NOT written while `{field}` has drift"
+            ));
         }
+        needs_put |= self.options.is_for_apply && !secrets.is_empty();
         item.put = needs_put.then_some(Write { body, record });
     }
 }
@@ -184,7 +222,44 @@ fn complete(item: &mut Item, present: &Present) {
         item.action = Action::Change;
     }
     item.differences = difference::between(&item.key.kind, &present.fields, &result);
+    if let Some(tried) = present.fields.tried().filter(|_| item.merge.ends_trial)
+        && !item.merge.writes(VERSION)
+    {
+        let versions = [Some(&tried), result.version()];
+        item.differences
+            .extend(difference::in_field(&item.key.kind, VERSION, versions));
+    }
     item.result = result;
+}
+
+/// Notes or stops the changes that are probably not what their author wants.
+fn warn(item: &mut Item, present: &Present, last: &Record, is_overwritten: bool) {
+    let version = present.fields.version().map(digest);
+    let is_same = item.record.fields.get(VERSION) == last.fields.get(VERSION);
+    if item.merge.writes(VERSION) && is_same && version == last.previous {
+        let note = "this version was rolled back, and is deployed again";
+        item.notes.push(note.to_owned());
+    }
+    if let Some((old, new)) = last
+        .environment
+        .as_ref()
+        .zip(item.record.environment.as_ref())
+        && old != new
+    {
+        let last = format!("it was last applied in the environment {old}, not {new}");
+        if ENDPOINTS.iter().any(|it| item.merge.writes(it)) && !is_overwritten {
+            let id = item.key.id();
+            let advice = format!("check --env and the broker, or add `--overwrite {id}`");
+            item.block(Exit::Unsafe, "conflict", format!("{last}: {advice}"));
+        } else {
+            item.notes.push(last);
+        }
+    }
+    if item.merge.writes("start") && present.fields.get("run") == "from_events" {
+        let note = "`start` has no effect on a running subscription: `millrace subscription \
+                    replay` moves its cursor";
+        item.notes.push(note.to_owned());
+    }
 }
 
 /// Handles the `PUT` of an item in which only the secrets can differ. `is_changed` is the result of

@@ -1,11 +1,13 @@
 //! Reviews the changes of a plan against the broker's data.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use serde_json::json;
 
-use super::Planner;
+use super::{Planner, together};
 use crate::choice::Subscription;
-use crate::client::Client;
+use crate::client::{Client, Endpoint};
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run;
 use crate::config::fields::{Fields, VERSION};
@@ -25,6 +27,9 @@ const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_mes
 /// The kinds that a version can need as its destinations.
 const DESTINATIONS: [&str; 4] = [ACCOUNTS, "queues", TOPICS, "queue_policies"];
 
+/// With at most a quarter as many keys in these events, a share of 10 % can miss them all.
+const KEY_SAMPLE: u64 = 200;
+
 impl Planner<'_> {
     pub(super) async fn review(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
         let is_destination = |it: &&Item| {
@@ -40,6 +45,7 @@ impl Planner<'_> {
         });
         let created = Vec::from_iter(created);
         let known = self.vocabulary(items);
+        let with_new_readers = together::topics_with_new_readers(items);
         for item in items.iter_mut().filter(|it| it.blockers.is_empty()) {
             let Some(present) = item.present.clone() else {
                 continue;
@@ -57,7 +63,8 @@ impl Planner<'_> {
                 let facts = self
                     .backtest(client, item, (&on, resource), (&created, &known))
                     .await?;
-                choose_rollout(item, &resource.rollout, &facts);
+                let has_new_readers = with_new_readers.contains(&item.key);
+                choose_rollout(item, &resource.rollout, &facts, has_new_readers);
                 add_caveats(client, item, &on, &present.fields).await;
             }
             let cause = match item.action {
@@ -100,7 +107,7 @@ impl Planner<'_> {
             ..item.result.clone()
         };
         let mut body = settled.body(&item.key.kind);
-        resource.secrets.iter().for_each(|it| it.add_to(&mut body));
+        resource.secrets.add_to(&mut body, [&settled; 2], &[]);
         let own = Change::new(&item.key, Verb::Change(body));
         let mut wanted = json!({"topic": on.topic, "last": self.options.last});
         if !on.is_admission() {
@@ -115,24 +122,45 @@ impl Planner<'_> {
                 return Ok(Facts::default());
             }
         };
-        let facts: Facts = decode(&started)?;
-        let awaited = async |client: &mut Client| Impact::of(client, on, &facts, known).await;
-        item.impact = Some(in_account(client, account.as_ref(), awaited).await?);
+        let mut facts: Facts = decode(&started)?;
+        let awaited = async |client: &mut Client| {
+            let impact = Impact::of(client, on, &facts, known).await?;
+            let keys = few_keys(client, on, &impact).await;
+            anyhow::Ok((impact, keys))
+        };
+        let (impact, keys) = in_account(client, account.as_ref(), awaited).await?;
+        (item.impact, facts.few_keys) = (Some(impact), keys);
         Ok(facts)
     }
 }
 
+/// The number of partition keys in the latest events, if the first step of a canary may select none.
+async fn few_keys(client: &mut Client, on: &Subscription, impact: &Impact) -> Option<usize> {
+    let from = impact.counts()?.last_sequence.checked_sub(KEY_SAMPLE - 1)?;
+    let events = Endpoint::of(["v1", TOPICS, &on.topic, "events"]);
+    let events = events.query("from_sequence", Some(from.max(1)));
+    let page = client.get_events(events.query("limit", Some(KEY_SAMPLE)));
+    let page = page.await.ok()?.view();
+    let sample = page["items"].as_array()?;
+    let keys = sample.iter().map(|it| it["event"]["partitionkey"].as_str());
+    let keys = keys.collect::<Option<BTreeSet<_>>>()?.len();
+    (keys > 0 && keys * 4 <= sample.len()).then_some(keys)
+}
+
 /// Chooses the rollout of a changed version, and blocks one that its guard would roll back.
-fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &Facts) {
+fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &Facts, has_new_readers: bool) {
     if !item.merge.writes(VERSION) || !item.blockers.is_empty() {
         return;
     }
     let counts = item.impact.as_ref().and_then(Impact::counts);
+    let field = COUPLED.into_iter().find(|it| item.merge.writes(it));
+    let readers = has_new_readers.then(|| "the topic's subscriptions or links".to_owned());
+    let coupled = field.map(|it| format!("`{it}`")).or(readers);
     let situation = Situation {
         facts,
         counts,
         is_paused: item.result.is_paused(),
-        coupled: COUPLED.into_iter().find(|it| item.merge.writes(it)),
+        coupled: coupled.as_deref(),
     };
     let mut strategy = Strategy::choose(rollout, &situation);
     if !facts.is_known {
@@ -144,7 +172,7 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &Facts) {
         matches!(rollout, Rollout::Options(it) if it.get("state").is_some_and(|it| it != "keep"));
     if let Some(field) = situation.coupled.filter(|_| handles_state) {
         let detail = format!(
-            "`rollout.state` cannot apply while `{field}` changes: apply them one after the other"
+            "`rollout.state` cannot apply together with {field}: apply one after the other"
         );
         item.block(Exit::Refused, "conflicting_settings", detail);
     }
@@ -170,6 +198,9 @@ async fn add_caveats(client: &mut Client, item: &mut Item, on: &Subscription, pr
         let note = "retained events have passed the old admission, so the impact does not show what \
                     that has removed or refused";
         item.notes.push(note.to_owned());
+        if let Some(Impact::Checked(counts)) = &mut item.impact {
+            counts.is_after_admission = true;
+        }
     }
     if item.merge.writes("schema") && !present.get("schema").is_null() {
         let note = "events that the old schema has refused are not retained, and not counted";

@@ -35,7 +35,7 @@ impl State {
             .resources
             .iter()
             .filter(|(key, it)| key.kind == ACCOUNTS && is_of(it, project));
-        let sections = project.resources.keys().filter_map(|it| it.account.clone());
+        let sections = project.accounts.iter().cloned();
         for account in BTreeSet::from_iter(own.map(|(key, _)| key.name.clone()).chain(sections)) {
             match state.add_account(client, project, Some(&account)).await {
                 Err(error) if failure::is(&error, "account_not_found") => {}
@@ -72,14 +72,18 @@ impl State {
         for (kind, all) in in_account(client, account, listed).await? {
             // Operators see the list of accounts in each of them.
             for (name, shown) in all.iter().filter(|_| account.is_none() || kind != ACCOUNTS) {
+                let key = Key::new(account.map(String::as_str), &kind, name);
+                let mut fields = self.fields(&kind, shown);
+                if let Some(resource) = project.resources.get(&key) {
+                    resource.secrets.outline_stored(shown, &mut fields);
+                }
                 let present = Present {
-                    fields: self.fields(&kind, shown),
+                    fields,
                     record: Record::of(shown),
                     tag: format!("\"{}\"", shown["version"]),
                     updated_at: shown["updated_at"].as_str().map(str::to_owned),
                 };
-                self.resources
-                    .insert(Key::new(account.map(String::as_str), &kind, name), present);
+                self.resources.insert(key, present);
             }
         }
         Ok(())
