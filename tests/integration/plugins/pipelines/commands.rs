@@ -41,12 +41,12 @@ pub(super) fn commands_take_stages_in_order(broker: &Broker) {
         let subscription = json!({"to": {"queue": "cli-a"}, "plugins": plugins});
         let document = json!({"subscriptions": {"cli/s": subscription}});
         fs::write(&file, document.to_string()).expect("a file");
-        user.shown(&format!("config apply {path}"))["changes"][0]["change"].take()
+        user.shown(&format!("config apply {path}"))["changes"].take()
     };
     let short = json!({"name": "splits", "version": "1"});
     for plugins in [json!([short, short]), json!([short]), json!([])] {
-        assert_eq!(apply(plugins.clone()), "change", "{plugins}");
-        assert_ne!(apply(plugins), "change");
+        assert_eq!(apply(plugins.clone())[0]["change"], "change", "{plugins}");
+        assert_eq!(apply(plugins), json!([]));
     }
 
     user.run("subscription update cli s --plugin splits@1 --plugin splits@1");

@@ -101,6 +101,31 @@ pub(crate) struct DryRunResult {
     problem: Option<ProblemDocument>,
 }
 
+/// The time of a dry run. A request that waits for the compilation of a plugin can take minutes,
+/// which must not make a small dry run fail.
+struct Budget {
+    last: Instant,
+    spent: Duration,
+}
+
+impl Budget {
+    const REQUEST_CHARGE_MAX: Duration = Duration::from_secs(5);
+
+    fn new(now: Instant) -> Self {
+        Self {
+            last: now,
+            spent: Duration::ZERO,
+        }
+    }
+
+    /// Charges the time since the last call.
+    fn is_spent(&mut self, now: Instant) -> bool {
+        self.spent += (now - self.last).min(Self::REQUEST_CHARGE_MAX);
+        self.last = now;
+        self.spent > Duration::from_secs(limit::DRY_RUN_SECONDS_MAX)
+    }
+}
+
 /// Checks configuration requests, and changes nothing.
 pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
     let text = json::read_up_to(&mut call, limit::DRY_RUN_BYTES_MAX).await?;
@@ -127,10 +152,10 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
     let service = call.service().dry_run(rights).await?;
     let metrics = Metrics::new(Registry::default(), empty(), empty(), None);
     let copy = GatewayState::new(service, GatewayConfig::default(), metrics);
-    let deadline = Instant::now() + Duration::from_secs(limit::DRY_RUN_SECONDS_MAX);
+    let mut budget = Budget::new(Instant::now());
     let mut results = Vec::with_capacity(requests.len());
     for request in &requests {
-        if Instant::now() > deadline {
+        if budget.is_spent(Instant::now()) {
             return Err(too_much(&format!(
                 "a dry run may take {} seconds",
                 limit::DRY_RUN_SECONDS_MAX
@@ -207,5 +232,19 @@ impl DryRunRequest<'_> {
             let detail = format!("`path` or `account` is malformed: {error}");
             Failure::new("invalid_value", detail)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_compilation_does_not_use_up_a_dry_run_but_many_requests_do() {
+        let began = Instant::now();
+        let (mut budget, at) = (Budget::new(began), |it| began + Duration::from_secs(it));
+        assert!(!budget.is_spent(at(600)));
+        let spent = (601..700).find(|it| budget.is_spent(at(*it)));
+        assert_eq!(spent, Some(656));
     }
 }
