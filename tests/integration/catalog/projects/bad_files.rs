@@ -39,6 +39,7 @@ fn each_mistake_is_located_and_nothing_is_written() {
     for (rest, place, cause) in [
         ("  good: {}".to_owned(), "5:3", "appears twice"),
         ("  q:\n\tpaused: true".to_owned(), "6:", "tab"),
+        ("  q: x\n\ty".to_owned(), "6:", "tab"),
         ("  q: {paused: no}".to_owned(), "5:7", "true or false"),
         (
             "  q:\n    visibility_secs: 5".to_owned(),

@@ -107,6 +107,8 @@ fn only_apply_reads_secrets_and_they_do_not_follow_an_endpoint_that_was_set_by_h
         &apply("second-value"),
         &["its secrets change", "1 to change"],
     );
+    project.run("queue update q --push-max-in-flight 3").ok();
+    assert_has(&apply("third-value"), &["drift", "its secrets change"]);
     let elsewhere = json!({"push": {"url": "https://elsewhere.invalid", "headers": {}}});
     client.put("/v1/queues/q", &elsewhere).expect(200);
     assert_has(

@@ -219,3 +219,22 @@ fn with_few_partition_keys_the_default_is_a_guarded_switch() {
     );
     assert_eq!(get(&client, BY_SIZE)["canary"]["fallback"], true);
 }
+
+#[test]
+fn the_versions_before_a_new_subscription_switch_first_across_topics() {
+    let file = |jq: &str, reader: &str| {
+        format!(
+            "project: p\nrollout: {{steps: [10, 100]}}\nqueues: {{q: {{}}}}
+topics: {{orders: {{admission: {{jq: '{jq}'}}}}, all: {{}}}}
+subscriptions: {{orders/on: {{jq: '{jq}', to: {{topic: all}}}}, {reader}}}"
+        )
+    };
+    let (_broker, project) = Checkout::applied(&file(".", ""));
+    project.edit(&file("del(.card)", "all/vendor: {to: {queue: q}}"));
+    let done = [
+        "changed topic orders",
+        "changed subscription orders/on",
+        "created subscription all/vendor",
+    ];
+    assert_eq!(project.json("apply --wait 0", 0)["done"], json!(done));
+}

@@ -170,7 +170,7 @@ fn a_repeat_completes_an_apply_that_lost_its_broker_or_raced_another() {
 }
 
 #[test]
-fn another_environment_does_not_redirect_a_push() {
+fn another_environment_replaces_no_endpoint_or_secret() {
     let broker = Broker::start();
     let file = "project: p\nqueues: {q: {push: {url: {$var: url}, paused: true}}}
 environments: {dev: {url: 'https://dev.invalid'}, prod: {url: 'https://prod.invalid'}}";
@@ -179,6 +179,17 @@ environments: {dev: {url: 'https://dev.invalid'}, prod: {url: 'https://prod.inva
     let refused = project.run("apply --env dev").exits(3).stderr;
     assert_has(&refused, &["last applied in the environment prod, not dev"]);
     project.run("apply --env dev --overwrite queue/q").ok();
+
+    project.edit(&file.replace(
+        "{$var: url}",
+        "'https://a.invalid', headers: {a: {$env: KEY}}",
+    ));
+    let apply = |environment: &str| {
+        let apply = project.command(&format!("apply --env {environment}"));
+        apply.env("KEY", environment).run()
+    };
+    apply("dev").ok();
+    assert_has(&apply("prod").exits(3).stdout, &["its secrets change"]);
 }
 
 #[test]

@@ -306,7 +306,7 @@ impl<'r> Run<'r> {
         let step = format!("{verb} {}", item.key);
         self.remaining.remove(&item.key.id());
         // The status of its rollout follows at once.
-        if item.strategy.is_none() {
+        if item.deployment.is_none() {
             say(self.out, &step)?;
         }
         self.done.push(step);

@@ -10,7 +10,7 @@ use millrace_trust::text;
 
 use super::apply::{self, Run, Terms};
 use super::file::Project;
-use super::item::{Action, Exit, Plan};
+use super::item::{Action, Blocker, Exit, Plan};
 use super::merge::Standing;
 use super::plan::{self, Options};
 use super::report::Report;
@@ -245,9 +245,12 @@ fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
     };
     let mut sentence = consequence.to_owned();
     for item in &plan.items {
+        // A resource that is refused makes those that need it fail too.
+        let is_cause = |it: &&Blocker| exit != Exit::InvalidFile || it.exit == exit;
         sentence.extend(
             item.blockers
                 .iter()
+                .filter(is_cause)
                 .map(|it| format!("\n  {}: {it}", item.key)),
         );
     }

@@ -11,6 +11,7 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::{Map, Value, json};
 
+use super::record::digest;
 use super::yaml::{self, Content, Entry, Invalid, Node, Position};
 use crate::config::document::{self, SECTIONS};
 use crate::config::fields::{Fields, trial_field};
@@ -20,8 +21,8 @@ use crate::failure::Usage;
 pub(super) use cases::{Case, Input, Message};
 use references::{Directory, Variables};
 use secrets::Secrets;
+pub(super) use shorthand::Component;
 use shorthand::Expander;
-pub(super) use shorthand::{Component, digest};
 
 /// The options of a deployment that `rollout` may have.
 pub(super) const ROLLOUT_OPTIONS: [&str; 8] = [
@@ -79,7 +80,7 @@ impl Resource {
     /// Changes whenever the file changes anything but the value of a secret.
     pub(super) fn digest(&self) -> String {
         let outlines = self.secrets.outlined(Fields::default()).values;
-        digest(json!([self.body, outlines]).to_string().as_bytes())
+        digest(&json!([self.body, outlines]))
     }
 }
 

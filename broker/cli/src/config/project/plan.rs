@@ -61,7 +61,7 @@ pub(super) async fn make(
     };
     let mut items = planner.compare_all(client).await?;
     if !options.overwrites_all {
-        together::await_admissions(&mut items);
+        together::await_upstream(&mut items, project);
         together::note_renames(&mut items);
         planner.review(client, &mut items).await?;
     }
@@ -74,6 +74,8 @@ pub(super) async fn make(
     if plan.blocked().is_none_or(|it| it >= Exit::Unsafe) || options.overwrites_all {
         planner.check_writes(client, &mut plan.items).await?;
     }
+    let items = plan.items.iter_mut();
+    items.for_each(|it| planner.check_environment(it));
     if !options.is_for_apply && project.resources.values().any(|it| !it.secrets.is_empty()) {
         plan.notes
             .push("Secrets were not compared. An apply writes the values that differ.".to_owned());
@@ -108,7 +110,9 @@ impl Planner<'_> {
                 .iter()
                 .filter(|(key, it)| !self.is_in_sync(key, it)),
         );
-        open.sort_by_cached_key(|(key, _)| key.rank());
+        // A new subscription may rely on the change of an existing one.
+        let is_new = |key: &Key| !self.state.resources.contains_key(key);
+        open.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
         let mut removed = Vec::from_iter(
             self.state
                 .removed(self.project)

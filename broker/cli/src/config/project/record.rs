@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
-use super::file;
 use crate::config::fields::Fields;
 
 /// The digest of the resource as the file spells it. While that stays, so do those of its fields,
@@ -32,7 +32,16 @@ pub(super) struct Record {
 }
 
 pub(super) fn digest(value: &Value) -> String {
-    file::digest(value.to_string().as_bytes())
+    digest_of_bytes(value.to_string().as_bytes())
+}
+
+/// The first 64 bits of the SHA-256, in hex.
+pub(super) fn digest_of_bytes(bytes: &[u8]) -> String {
+    let mut hex = String::new();
+    for byte in &Sha256::digest(bytes)[..8] {
+        let _ = write!(hex, "{byte:02x}");
+    }
+    hex
 }
 
 pub(super) fn digests(fields: &Fields) -> Digests {

@@ -185,7 +185,15 @@ pub(super) fn parse(text: &str) -> Result<Node, Invalid> {
     let events = Parser::new_from_str(text).map(|next| match next {
         Ok((event, span)) => Ok((event, Position::from(&span.start))),
         Err(error) => {
-            let at = Position::from(error.marker());
+            let mut at = Position::from(error.marker());
+            // The parser can report a tab at the end of the line before it.
+            let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');
+            let mut lines = text.lines().skip(at.line.saturating_sub(1)).map(is_tabbed);
+            if error.info().contains("tab")
+                && (lines.next(), lines.next()) == (Some(false), Some(true))
+            {
+                (at.line, at.column) = (at.line + 1, 1);
+            }
             let line = text.lines().nth(at.line.saturating_sub(1));
             let advice = "; in place of ${NAME}, write {$env: NAME} or {$var: NAME}";
             let advice = line.filter(|it| it.contains("${")).map_or("", |_| advice);

@@ -1,17 +1,16 @@
 //! Expands the short forms of a project file: `jq`, `wasm` and `destinations`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use millrace_trust::text;
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 use super::references::Directory;
 use crate::config::difference::jq_stage;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::config::project::record::digest_of_bytes;
 use crate::config::project::yaml::{Content, Invalid, Node};
 use crate::stages;
 
@@ -23,15 +22,6 @@ pub(in crate::config::project) struct Component {
     /// The digest of its bytes.
     pub(in crate::config::project) version: String,
     pub(in crate::config::project) bytes: Bytes,
-}
-
-/// The first 64 bits of the SHA-256, in hex.
-pub(in crate::config::project) fn digest(bytes: &[u8]) -> String {
-    let mut hex = String::new();
-    for byte in &Sha256::digest(bytes)[..8] {
-        let _ = write!(hex, "{byte:02x}");
-    }
-    hex
 }
 
 /// Turns resources into the bodies of their `PUT`.
@@ -164,7 +154,7 @@ impl Expander<'_> {
         }
         let component = Component {
             name: plugin_name(Path::new(node.text("a path")?)),
-            version: digest(&bytes),
+            version: digest_of_bytes(&bytes),
             bytes: bytes.into(),
         };
         self.read.insert(path, component.clone());

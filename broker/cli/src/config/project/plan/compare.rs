@@ -13,8 +13,8 @@ use crate::config::project::item::{Action, Exit, Item, Present, Write};
 use crate::config::project::merge::{Baseline, Merge, Standing};
 use crate::config::project::record::{Record, digest, digests};
 
-/// The fields that send events out of the broker, or bring them in.
-const ENDPOINTS: [&str; 2] = ["push", "remote"];
+/// The fields that connect the broker to another system.
+const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];
 
 impl Planner<'_> {
     /// The project's own record of a resource.
@@ -104,9 +104,33 @@ impl Planner<'_> {
         }
         complete(&mut item, present);
         if let Some(own) = own.filter(|_| item.action == Action::Change) {
-            warn(&mut item, present, own, self.overwrites(key));
+            warn(&mut item, present, own);
         }
         item
+    }
+
+    /// Notes a change of a resource that has the values of another environment. It is stopped if it
+    /// would replace that environment's endpoints or secrets.
+    pub(super) fn check_environment(&self, item: &mut Item) {
+        let last = item.present.as_ref().and_then(|it| self.record(it));
+        let last = last.and_then(|it| it.environment.as_ref());
+        let Some((old, new)) = last.zip(item.record.environment.as_ref()) else {
+            return;
+        };
+        if old == new || item.action != Action::Change {
+            return;
+        }
+        let sentence = format!("it was last applied in the environment {old}, not {new}");
+        let resource = self.project.resources.get(&item.key);
+        let is_external = resource.is_some_and(|it| !it.secrets.is_empty())
+            || ENDPOINTS.iter().any(|it| item.merge.writes(it));
+        if is_external && !self.overwrites(&item.key) {
+            let id = item.key.id();
+            let advice = format!("check --env and the broker, or add `--overwrite {id}`");
+            item.block(Exit::Unsafe, "conflict", format!("{sentence}: {advice}"));
+        } else {
+            item.notes.push(sentence);
+        }
     }
 
     /// Names what a deletion takes along. Another project's policy stops it.
@@ -188,12 +212,20 @@ impl Planner<'_> {
         let mut body = settings.body(&item.key.kind);
         let before = item.present.as_ref().map_or(&settings, |it| &it.fields);
         let secrets = &resource.secrets;
-        secrets.add_to(&mut body, [before, &settings], &item.merge.drifted);
-        if let Some(field) = item.merge.drifted.iter().find(|it| secrets.are_in(it)) {
-            item.notes.push(format!(
-                "its secrets are NOT written while `{field}` has drift"
-            ));
-        }
+        let is_at_same_url = |field: &str| {
+            let (own, stored) = (&resource.body[field], settings.get(field));
+            own["url"].is_string() && ["url", "ca"].iter().all(|it| own[it] == stored[it])
+        };
+        let mut moved = item.merge.drifted.clone();
+        moved.retain(|it| secrets.are_in(it) && !is_at_same_url(it));
+        secrets.add_to(&mut body, [before, &settings], &moved);
+        item.notes.extend(moved.iter().map(|field| {
+            format!(
+                "its secrets are NOT written while `{field}` has drift: take that into the file, \
+                 or use `--overwrite {}`",
+                item.key.id()
+            )
+        }));
         needs_put |= self.options.is_for_apply && !secrets.is_empty();
         item.put = needs_put.then_some(Write { body, record });
     }
@@ -212,8 +244,8 @@ fn complete(item: &mut Item, present: &Present) {
     }
     if !item.merge.conflicting.is_empty() {
         let detail = format!(
-            "the file and the broker have both changed since the last apply: take the broker's \
-             value into the file, or let the file win with `millrace apply --overwrite {}`",
+            "the file has changed, and the broker has a value that it did not get from the project: \
+             take that into the file, or let the file win with `millrace apply --overwrite {}`",
             item.key.id()
         );
         item.block(Exit::Unsafe, "conflict", detail);
@@ -232,28 +264,13 @@ fn complete(item: &mut Item, present: &Present) {
     item.result = result;
 }
 
-/// Notes or stops the changes that are probably not what their author wants.
-fn warn(item: &mut Item, present: &Present, last: &Record, is_overwritten: bool) {
+/// Notes the changes that are probably not what their author wants.
+fn warn(item: &mut Item, present: &Present, last: &Record) {
     let version = present.fields.version().map(digest);
     let is_same = item.record.fields.get(VERSION) == last.fields.get(VERSION);
     if item.merge.writes(VERSION) && is_same && version == last.previous {
         let note = "this version was rolled back, and is deployed again";
         item.notes.push(note.to_owned());
-    }
-    if let Some((old, new)) = last
-        .environment
-        .as_ref()
-        .zip(item.record.environment.as_ref())
-        && old != new
-    {
-        let last = format!("it was last applied in the environment {old}, not {new}");
-        if ENDPOINTS.iter().any(|it| item.merge.writes(it)) && !is_overwritten {
-            let id = item.key.id();
-            let advice = format!("check --env and the broker, or add `--overwrite {id}`");
-            item.block(Exit::Unsafe, "conflict", format!("{last}: {advice}"));
-        } else {
-            item.notes.push(last);
-        }
     }
     if item.merge.writes("start") && present.fields.get("run") == "from_events" {
         let note = "`start` has no effect on a running subscription: `millrace subscription \

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use serde_json::json;
 
-use super::{Planner, together};
+use super::Planner;
+use super::together::Upstream;
 use crate::choice::Subscription;
 use crate::client::{Client, Endpoint};
 use crate::config::change::{Change, Verb};
@@ -45,7 +46,7 @@ impl Planner<'_> {
         });
         let created = Vec::from_iter(created);
         let known = self.vocabulary(items);
-        let with_new_readers = together::topics_with_new_readers(items);
+        let with_new_readers = Upstream::of(self.project).of_readers(&*items);
         for item in items.iter_mut().filter(|it| it.blockers.is_empty()) {
             let Some(present) = item.present.clone() else {
                 continue;
@@ -154,7 +155,7 @@ fn choose_rollout(item: &mut Item, rollout: &Rollout, facts: &Facts, has_new_rea
     }
     let counts = item.impact.as_ref().and_then(Impact::counts);
     let field = COUPLED.into_iter().find(|it| item.merge.writes(it));
-    let readers = has_new_readers.then(|| "the topic's subscriptions or links".to_owned());
+    let readers = has_new_readers.then(|| "the subscriptions or links after it".to_owned());
     let coupled = field.map(|it| format!("`{it}`")).or(readers);
     let situation = Situation {
         facts,

@@ -1,10 +1,11 @@
 //! The changes of a plan that affect each other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::config::project::file::Project;
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::merge::Standing;
 
@@ -22,25 +23,62 @@ fn source(item: &Item) -> Option<Key> {
     Some(Key::new(item.key.account.as_deref(), TOPICS, topic))
 }
 
-/// The topics that get new readers. These may rely on the file's admission, such as on a redaction,
-/// so no event of another admission may reach them.
-pub(super) fn topics_with_new_readers(items: &[Item]) -> BTreeSet<Key> {
-    items.iter().filter_map(source).collect()
+/// The project's topics and subscriptions through which events reach each topic.
+pub(super) struct Upstream(BTreeMap<Key, Vec<Key>>);
+
+impl Upstream {
+    pub(super) fn of(project: &Project) -> Self {
+        let mut feeders = BTreeMap::<Key, Vec<Key>>::new();
+        let all = project.resources.iter();
+        for (key, resource) in all.filter(|it| it.0.kind == SUBSCRIPTIONS) {
+            let topic = |name: &str| Key::new(key.account.as_deref(), TOPICS, name);
+            let to = &resource.body["to"];
+            let named = to["destinations"].as_object().into_iter().flatten();
+            for name in named
+                .map(|it| it.1)
+                .chain([to])
+                .filter_map(|it| it["topic"].as_str())
+            {
+                let own = key.name.split_once('/').map(|it| topic(it.0));
+                let entry = feeders.entry(topic(name)).or_default();
+                entry.extend(own.into_iter().chain([key.clone()]));
+            }
+        }
+        Self(feeders)
+    }
+
+    /// The versions that the new readers among the items may rely on, such as for a redaction. No
+    /// event of another version than the file's may reach those readers.
+    pub(super) fn of_readers<'i>(
+        &self,
+        items: impl IntoIterator<Item = &'i Item>,
+    ) -> BTreeSet<Key> {
+        let mut open = Vec::from_iter(items.into_iter().filter_map(source));
+        let mut found = BTreeSet::new();
+        while let Some(key) = open.pop() {
+            let feeders = self.0.get(&key).filter(|_| !found.contains(&key));
+            open.extend(feeders.into_iter().flatten().cloned());
+            found.insert(key);
+        }
+        found
+    }
 }
 
-/// Stops the new readers of a topic in which the file's admission is not in force yet.
-pub(super) fn await_admissions(items: &mut [Item]) {
-    let open = items.iter().filter(|it| it.key.kind == TOPICS);
-    let open = Vec::from_iter(open.filter_map(|it| Some((it.key.clone(), it.merge.standing?))));
+/// Stops the new readers that may rely on a version of the file that is not in force.
+pub(super) fn await_upstream(items: &mut [Item], project: &Project) {
+    let open = items
+        .iter()
+        .filter_map(|it| Some((it.key.clone(), it.merge.standing?)));
+    let (open, upstream) = (Vec::from_iter(open), Upstream::of(project));
     for item in items {
-        let topic = source(item);
-        if let Some((topic, standing)) = open.iter().find(|it| Some(&it.0) == topic.as_ref()) {
+        let needed = upstream.of_readers([&*item]);
+        if let Some((key, standing)) = open.iter().find(|it| needed.contains(&it.0)) {
             let (exit, state) = match standing {
                 Standing::OnTrial => (Exit::Running, "is still on trial: repeat the command later"),
                 Standing::RolledBack => (Exit::Unsafe, "was rolled back: fix or revert it"),
             };
-            let detail = format!("it may rely on the file's admission of {topic}, which {state}");
-            item.block(exit, "admission_not_in_force", detail);
+            let detail = format!("it may rely on the file's version of {key}, which {state}");
+            item.block(exit, "upstream_not_in_force", detail);
         }
     }
 }
