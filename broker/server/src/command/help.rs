@@ -26,8 +26,8 @@ const GROUPS: [(&str, &str, &str); 4] = [
     ),
     (
         "Tools",
-        "top doctor config backup bench",
-        "restore import check error console completions",
+        "top doctor config backup",
+        "bench restore import check error console completions",
     ),
 ];
 
