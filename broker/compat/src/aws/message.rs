@@ -10,7 +10,7 @@ mod digest;
 use std::fmt::Write as _;
 
 use millrace_gateway::rfc3339;
-use millrace_model::event::message::{ATTRIBUTES, MESSAGE, TRACE, escaped_len};
+use millrace_model::event::message::{ATTRIBUTES, MESSAGE, MessageAttribute, TRACE, escaped_len};
 use millrace_model::event::{Attribute as Extension, is_attribute_char, is_extension};
 use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp, limit};
 use serde::Serialize;
@@ -112,7 +112,25 @@ pub(crate) fn extension_json(value: &impl Serialize) -> String {
 pub(crate) fn attributes(event: &Event) -> Attributes {
     let attributes = event.delivered_attributes().into_iter();
     let attributes = attributes.map(|it| (it.name.clone(), Attribute::of(it)));
-    attributes.collect()
+    let mut attributes: Attributes = attributes.collect();
+    if is_untyped_event(event) {
+        for name in ["id", "source", "subject", "time"] {
+            if let Some(value) = event.attribute(name).filter(|it| !it.is_empty()) {
+                let (name, value) = (format!("ce_{name}"), value.into_owned());
+                let entry = attributes.entry(name.clone());
+                let kind = "String".to_owned();
+                entry.or_insert(Attribute::of(MessageAttribute { name, kind, value }));
+            }
+        }
+    }
+    attributes
+}
+
+/// Whether a producer wrote the event, although it has the type of a message. The client libraries
+/// use that type by default. For a real message, the broker sets the source to its queue or topic.
+fn is_untyped_event(event: &Event) -> bool {
+    let is_own = ["/queues/", "/topics/"].map(|it| event.source.starts_with(it));
+    event.kind == MESSAGE && !is_own.contains(&true)
 }
 
 /// Whether a text has only characters of XML 1.0, in which older clients read messages. The loop
@@ -187,6 +205,22 @@ mod tests {
         native.extensions.push(extension);
         assert_eq!(super::attributes(&native), trace);
         assert_eq!(native.message_attributes(), []);
+    }
+
+    #[test]
+    fn an_event_with_the_default_type_of_a_library_shows_its_id_and_subject() {
+        let mut event = sent("x", Attributes::new());
+        (event.subject, event.time) = (Some("customer-7".to_owned()), None);
+        assert_eq!(super::attributes(&event), Attributes::new());
+        event.source = "/millrace/client".to_owned();
+        let expected = [
+            ("ce_id", "1"),
+            ("ce_source", "/millrace/client"),
+            ("ce_subject", "customer-7"),
+        ];
+        let expected = expected.map(|(name, value)| (name.to_owned(), Attribute::text(value)));
+        assert_eq!(super::attributes(&event), Attributes::from(expected));
+        assert_eq!(event.message_attributes(), []);
     }
 
     #[test]
