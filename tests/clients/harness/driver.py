@@ -83,6 +83,8 @@ class Driver(Program):
     def __init__(self, stack: ExitStack, path: Path, variables: dict[str, str]) -> None:
         super().__init__(stack, path, variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.calls: list[Call] = []
+        self.failures: list[tuple[str, str]] = []
+        """The event's id and the error's text, for each call of the hook `on_error`."""
         self.on_call: Callable[[Call], None] = lambda _: None
         self._refs = itertools.count(1)
         self._replies: dict[int, Reply] = {}
@@ -137,6 +139,8 @@ class Driver(Program):
             self._replies.pop(line["ref"]).line = line
         elif "cancelled" in line:
             {it.number: it for it in self.calls}[line["cancelled"]].is_cancelled = True
+        elif "failure" in line:
+            self.failures.append((line["id"], line["failure"]))
         else:
             running = [it.id for it in self.calls if not it.is_finished]
             self.calls.append(call := Call(self, line["call"], line["message"], running))

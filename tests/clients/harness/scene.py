@@ -31,8 +31,10 @@ def equal(actual: object, expected: object) -> None:
 
 
 class Scene:
-    def __init__(self, stack: ExitStack, binary: str, installed: Path, shared: brokers.Node):
-        self.stack, self.binary, self.installed = stack, binary, installed
+    def __init__(
+        self, stack: ExitStack, binary: str, language: str, installed: Path, shared: brokers.Node
+    ):
+        self.stack, self.binary, self.language, self.installed = stack, binary, language, installed
         self.broker, self.own_nodes = shared, []
         self.programs: list[Program] = []
         self.proxy = Proxy(stack, [shared.port])

@@ -10,6 +10,9 @@ from harness.waiting import eventually
 
 from .consuming import wait_for_long_poll
 
+# These libraries drop a cancelled handler after 5 s. The others cannot end one.
+DROP_HANDLERS = {"rust"}
+
 
 @scenario
 def blocked_extensions_cancel_the_handler_and_its_outcome_is_ignored(scene: Scene):
@@ -64,6 +67,10 @@ def a_handler_that_hangs_is_cancelled_and_blocks_its_key_until_it_returns(scene:
     assert time.monotonic() - scene.proxy.record[0].at >= 2, "it was cancelled too early"
     ((name, _, detail),) = scene.dead_letters(dead)
     equal((name, "timed out" in detail), ("a1", True))
+    if scene.language in DROP_HANDLERS:
+        equal(client.call(2).id, "a2")
+        assert scene.proxy.requests("nack")[0].at - scene.proxy.record[0].at >= 7, "dropped early"
+        return
     # The broker now offers a2. A message that is sent after a2 was leased overtakes it.
     eventually(
         "a2's lease",
@@ -77,11 +84,16 @@ def a_handler_that_hangs_is_cancelled_and_blocks_its_key_until_it_returns(scene:
 
 
 @scenario
-def a_worker_whose_handlers_all_hang_ends_with_an_error(scene: Scene):
+def a_worker_whose_handlers_all_hang_drops_them_or_ends_with_an_error(scene: Scene):
     queue, client = scene.queue(), scene.client()
     scene.fill(queue, "a1", "b1", "c1")
-    scene.work(client, queue, concurrency=2, handler_timeout=1, grace=1).error("HandlersStuck")
-    equal([it.is_cancelled for it in client.calls], [True, True])
+    worker = scene.work(client, queue, concurrency=2, handler_timeout=1, grace=1)
+    if scene.language in DROP_HANDLERS:
+        client.call(4)
+        equal(([it.is_cancelled for it in client.calls[:2]], worker.line), ([True, True], None))
+    else:
+        worker.error("HandlersStuck")
+        equal([it.is_cancelled for it in client.calls], [True, True])
     equal(scene.ids(queue), ["a1", "b1", "c1"])
 
 
