@@ -3,7 +3,6 @@ package millrace
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"log"
 	"net/url"
 	"os"
@@ -23,8 +22,14 @@ type Config struct {
 	TokenFunc func(context.Context) (string, error)
 	// CAFile has the authority to trust, as PEM. It defaults to $MILLRACE_CA.
 	CAFile string
-	// CertFile has the client's certificate and key, as PEM. It defaults to $MILLRACE_CERT.
+	// CertFile has the client's certificate, as PEM. It defaults to $MILLRACE_CERT.
 	CertFile string
+	// KeyFile has the private key, unless CertFile does. All three files are reloaded when they
+	// change.
+	KeyFile string
+	// TLS is the base for https connections, and is copied. The three files replace its
+	// authorities and its certificate. Their variables apply only where it has none.
+	TLS *tls.Config
 	// Account is the account to work in. It defaults to $MILLRACE_ACCOUNT.
 	Account string
 	// Timeout is how long a call is retried, by default 60 s. Keep it well below the
@@ -39,11 +44,21 @@ type Config struct {
 	// DisableFollowLeader keeps all requests at one node until it fails. By default, those for
 	// a topic or queue go to the URL of the node that leads it.
 	DisableFollowLeader bool
-	// Logger is told what is being retried. It defaults to the standard logger.
+	// Slog gets the log, with levels and fields. It takes a *slog.Logger.
+	Slog StructuredLogger
+	// Logger gets the log as lines if Slog is nil. It defaults to the standard logger.
 	Logger *log.Logger
+	// Marshal replaces encoding/json for an event's data, unless that is a string, a []byte or a
+	// json.RawMessage. It must return JSON.
+	Marshal func(value any) ([]byte, error)
+	// Unmarshal replaces encoding/json in [Message.Decode].
+	Unmarshal func(data []byte, target any) error
 	// Trace returns the trace for an event that has none. It defaults to [TraceFrom].
 	Trace func(context.Context) Trace
 }
+
+// tokenFileError may be shown, unlike the error of an application's function.
+type tokenFileError struct{ error }
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T
@@ -57,13 +72,21 @@ func (c *Config) complete() *Error {
 	if c.Timeout < 0 || c.RequestTimeout < 0 || c.BufferBytes < 0 {
 		return failure(ErrInvalidArgument, "the timeouts and BufferBytes cannot be negative")
 	}
-	setDefault(&c.CAFile, os.Getenv("MILLRACE_CA"))
-	setDefault(&c.CertFile, os.Getenv("MILLRACE_CERT"))
+	c.TLS = c.TLS.Clone()
+	if c.TLS == nil || c.TLS.RootCAs == nil {
+		setDefault(&c.CAFile, os.Getenv("MILLRACE_CA"))
+	}
+	if c.TLS == nil || len(c.TLS.Certificates) == 0 && c.TLS.GetClientCertificate == nil {
+		setDefault(&c.CertFile, os.Getenv("MILLRACE_CERT"))
+	}
 	setDefault(&c.Account, os.Getenv("MILLRACE_ACCOUNT"))
 	setDefault(&c.Timeout, time.Minute)
 	setDefault(&c.RequestTimeout, 10*time.Second)
 	setDefault(&c.BufferBytes, 32<<20)
 	setDefault(&c.Logger, log.Default())
+	if c.Slog == nil {
+		c.Slog = plainLogger{c.Logger}
+	}
 	c.RequestTimeout = least(c.RequestTimeout, c.Timeout/3)
 	if c.Trace == nil {
 		c.Trace = TraceFrom
@@ -71,7 +94,10 @@ func (c *Config) complete() *Error {
 	if file := os.Getenv("MILLRACE_TOKEN_FILE"); file != "" && c.Token == "" && c.TokenFunc == nil {
 		c.TokenFunc = func(context.Context) (string, error) {
 			text, err := os.ReadFile(file)
-			return string(text), err
+			if err != nil {
+				return "", tokenFileError{err}
+			}
+			return string(text), nil
 		}
 	}
 	setDefault(&c.Token, os.Getenv("MILLRACE_TOKEN"))
@@ -99,10 +125,7 @@ func checkURLs(texts []string) ([]string, *Error) {
 	var nodes []string
 	for _, text := range texts {
 		node, err := url.Parse(strings.TrimSpace(text))
-		if err != nil || node.Scheme != "http" && node.Scheme != "https" || node.Hostname() == "" {
-			return nil, malformed
-		}
-		if _, err := strconv.ParseUint("0"+node.Port(), 10, 16); err != nil {
+		if err != nil || node.Scheme != "http" && node.Scheme != "https" || !hasHostAndPort(node) {
 			return nil, malformed
 		}
 		if node.User != nil || strings.ContainsAny(text, "?#") {
@@ -119,30 +142,8 @@ func checkURLs(texts []string) ([]string, *Error) {
 	return nodes, nil
 }
 
-func (c *Config) loadTLS() (*tls.Config, *Error) {
-	if strings.HasPrefix(c.URLs[0], "http:") {
-		return nil, nil
-	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if c.CAFile != "" {
-		pem, err := os.ReadFile(c.CAFile)
-		if err != nil {
-			return nil, failure(ErrCertificate, "cannot load CAFile: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, failure(ErrCertificate, "CAFile %s has no certificate", c.CAFile)
-		}
-	}
-	if c.CertFile != "" {
-		pair, err := tls.LoadX509KeyPair(c.CertFile, c.CertFile)
-		if err != nil {
-			return nil, failure(ErrCertificate, "cannot load CertFile %s: %w", c.CertFile, err)
-		}
-		// Certificates would withhold one of another authority, and the error would not name it.
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return &pair, nil
-		}
-	}
-	return config, nil
+// hasHostAndPort accepts an absent port.
+func hasHostAndPort(address *url.URL) bool {
+	_, err := strconv.ParseUint("0"+address.Port(), 10, 16)
+	return err == nil && address.Hostname() != ""
 }

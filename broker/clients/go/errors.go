@@ -109,6 +109,15 @@ func interrupted(ctx context.Context) *Error {
 	return &Error{Code: "cancelled", Detail: ctx.Err().Error(), cause: ctx.Err()}
 }
 
+// interruptedAfter also names the failure that the call was retrying, if there is one.
+func interruptedAfter(ctx context.Context, last *Error) *Error {
+	err := interrupted(ctx)
+	if last != nil {
+		err.Detail += " after " + last.Code + ": " + last.Detail
+	}
+	return err
+}
+
 // unknown is the final error of a request of which an attempt may have taken effect.
 func unknown(last *Error) *Error {
 	const format = "the request may have taken effect; it ended with %s: %s"

@@ -1,9 +1,7 @@
 package millrace
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"time"
@@ -13,7 +11,10 @@ import (
 // Event is a CloudEvent to publish or send. All fields are optional.
 type Event struct {
 	// Data is text if it is a string, and binary if it is a []byte. Anything else is encoded as
-	// JSON, so use json.RawMessage for JSON text.
+	// JSON, and it is an error if that would lose a string's bytes or a whole struct.
+	//
+	// With a JSON ContentType, a []byte of valid JSON and a string with a JSON object or array are
+	// sent as that JSON. A json.RawMessage always is.
 	Data        any
 	ID          string // By default a random UUID.
 	Type        string // By default "millrace.message".
@@ -56,7 +57,7 @@ func TraceFrom(ctx context.Context) Trace {
 }
 
 // encode returns the event's JSON form and its key. The broker checks the values.
-func (e Event) encode() (body []byte, key string, err *Error) {
+func (e Event) encode(marshal func(any) ([]byte, error)) (*entry, *Error) {
 	const layout = "2006-01-02T15:04:05.000Z"
 	now := time.Now().UTC()
 	fields := map[string]any{"specversion": "1.0", "time": now.Format(layout)}
@@ -64,25 +65,15 @@ func (e Event) encode() (body []byte, key string, err *Error) {
 		switch name {
 		case "specversion", "id", "type", "source", "subject", "datacontenttype", "data",
 			"data_base64":
-			return nil, "", failure(ErrInvalidArgument, "%s cannot be an extension", name)
+			return nil, failure(ErrInvalidArgument, "%s cannot be an extension", name)
 		}
 		fields[name] = value
 	}
-	switch data := e.Data.(type) {
-	case nil:
-	case []byte:
-		if data == nil {
-			data = []byte{} // It would be encoded as null.
-		}
-		fields["datacontenttype"], fields["data_base64"] = "application/octet-stream", data
-	case string:
-		if !utf8.ValidString(data) {
-			return nil, "", failure(ErrInvalidArgument, "the text is not UTF-8; pass a []byte")
-		}
-		fields["datacontenttype"], fields["data"] = "text/plain; charset=utf-8", data
-	default:
-		fields["datacontenttype"], fields["data"] = "application/json", data
+	data, err := e.payload(marshal)
+	if err != nil {
+		return nil, err
 	}
+	setDefault(&e.ContentType, data.contentType)
 	if e.ID == "" {
 		e.ID = newUUID()
 	}
@@ -102,31 +93,23 @@ func (e Event) encode() (body []byte, key string, err *Error) {
 		text := reflect.Indirect(reflect.ValueOf(value))
 		isInvalid := text.Kind() == reflect.String && !utf8.ValidString(text.String())
 		if isInvalid || !utf8.ValidString(name) {
-			return nil, "", failure(ErrInvalidArgument, "the attribute %q is not UTF-8", name)
+			return nil, failure(ErrInvalidArgument, "the attribute %q is not UTF-8", name)
 		}
 	}
 	if e.Delay != 0 {
 		fields["deliverat"] = now.Add(e.Delay).Format(layout)
 	}
+	encoded := &entry{isBytes: data.field == "data_base64"}
 	if value := fields["partitionkey"]; value != nil {
-		key = fmt.Sprint(value)
+		encoded.key = fmt.Sprint(value)
 	}
-	body, err = encodeJSON(fields)
-	return body, key, err
-}
-
-func encodeJSON(value any) ([]byte, *Error) {
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(value); err != nil {
-		return nil, failure(ErrInvalidArgument, "cannot encode the value: %w", err)
+	if data.field != "" {
+		fields[data.field] = data.value
 	}
-	// A json.RawMessage is not checked for this, and would fail the other events of its batch.
-	if !utf8.Valid(text.Bytes()) {
-		return nil, failure(ErrInvalidArgument, "the JSON is not UTF-8")
+	if encoded.body, err = encodeJSON(fields); err != nil {
+		return nil, err
 	}
-	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
+	return encoded, checkIntact(data.value, encoded.body)
 }
 
 func newUUID() string {

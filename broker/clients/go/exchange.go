@@ -20,6 +20,7 @@ import (
 
 // response is the outcome of an attempt. Its status is zero if no node answered.
 type response struct {
+	node       string // Its URL.
 	status     int
 	body       []byte
 	requestID  string
@@ -36,6 +37,19 @@ func decode[T any](r *response, target any, list *[]T) *Error {
 	return r.err
 }
 
+var errSilence = errors.New("timed out")
+
+// progress reports each read.
+type progress struct {
+	reader io.Reader
+	report func()
+}
+
+func (p progress) Read(buffer []byte) (int, error) {
+	p.report()
+	return p.reader.Read(buffer)
+}
+
 // exchange makes one HTTP request, and gives up when the node has been silent for too long.
 func exchange(caller context.Context, conns *http.Transport, node string, r request) *response {
 	ctx, cancel := context.WithCancel(caller)
@@ -48,27 +62,37 @@ func exchange(caller context.Context, conns *http.Transport, node string, r requ
 		GetConn: func(string) { connected.Store(false) },
 		GotConn: func(got httptrace.GotConnInfo) {
 			connected.Store(true)
-			silence.Reset(r.timeout)
+			silence.Reset(r.timeout + r.uploadTime())
 			if r.poll != nil {
 				go r.poll.watch(ctx, got.Conn)
 			}
 		},
-		WroteRequest: func(httptrace.WroteRequestInfo) { silence.Reset(r.timeout + r.wait) },
+		WroteRequest: func(httptrace.WroteRequestInfo) {
+			silence.Reset(r.timeout + r.uploadTime() + r.wait)
+			if r.onSent != nil {
+				r.onSent()
+			}
+		},
 	})
 	sent, err := http.NewRequestWithContext(traced, r.method, node+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return &response{err: failure(ErrInvalidArgument, "the method or the path is malformed")}
 	}
 	sent.Header = r.header
+	// A small body is one piece, and net/http writes it with the header only if it is not wrapped.
+	if len(r.body) > slowUplink {
+		written := func() { silence.Reset(r.timeout + r.uploadTime()) }
+		sent.GetBody = func() (io.ReadCloser, error) {
+			return io.NopCloser(progress{bytes.NewReader(r.body), written}), nil
+		}
+		sent.Body, _ = sent.GetBody()
+	}
 	answer, err := conns.RoundTrip(sent)
 	if err == nil {
 		defer answer.Body.Close()
 		var body bytes.Buffer
-		for err == nil {
-			silence.Reset(r.timeout)
-			_, err = io.CopyN(&body, answer.Body, 32<<10)
-		}
-		if err == io.EOF {
+		_, err = body.ReadFrom(progress{answer.Body, func() { silence.Reset(r.timeout) }})
+		if err == nil {
 			return interpret(node, r.method, answer, body.Bytes())
 		}
 	}
@@ -79,7 +103,7 @@ func exchange(caller context.Context, conns *http.Transport, node string, r requ
 	}
 	// A timeout of the dialer would pass for the end of the caller's context.
 	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
-		err = errors.New("timed out")
+		err = errSilence
 	}
 	return &response{err: connectionError(node, err, connected.Load())}
 }
@@ -128,6 +152,10 @@ func interpret(node, method string, answer *http.Response, body []byte) *respons
 		r.err = bare("a proxy at " + node + " failed")
 		// Only the broker's own 503 promises that nothing has happened.
 		r.err.inDoubt = status >= 500
+	case status == 407:
+		const format = "the proxy for %s answers 407; check the credentials in MILLRACE_PROXY"
+		r.err = failure(ErrBadAddress, format, node)
+		r.err.Status = status
 	default:
 		const format = "%s answers %d, and not as a Millrace broker; check the URL"
 		r.err = failure(ErrBadAddress, format, node, status)

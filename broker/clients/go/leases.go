@@ -17,6 +17,7 @@ type leases struct {
 	transport *transport
 	path      string
 	timeout   time.Duration // Of each attempt. Zero for the client's.
+	health    *health       // That of the worker, if there is one.
 }
 
 type receiveBody struct {
@@ -64,7 +65,14 @@ func (l leases) post(ctx context.Context, verb string, body any, r request) *res
 	if r.body, err = encodeJSON(body); err != nil {
 		return &response{err: err}
 	}
-	return l.transport.attempt(ctx, r)
+	if l.health != nil && r.wait > 0 {
+		r.onSent = l.health.pollSent
+	}
+	answer := l.transport.attempt(ctx, r)
+	if l.health != nil {
+		l.health.finished(answer.err)
+	}
+	return answer
 }
 
 // receive makes one attempt, and also returns the acks that failed.
@@ -82,6 +90,7 @@ func (l leases) receive(
 	messages := make([]*Message, len(answer.Messages))
 	for at, it := range answer.Messages {
 		messages[at] = it.message()
+		messages[at].unmarshal = l.transport.config.Unmarshal
 	}
 	return messages, answer.Failed, nil
 }
@@ -97,10 +106,11 @@ func (l leases) apply(ctx context.Context, v verdict, r request) ([]failedReceip
 func (l leases) settle(
 	ctx context.Context, v verdict, receipts []string, tries *retries,
 ) (lost []failedReceipt, _ *Error) {
+	var how request
 	for len(receipts) > 0 {
 		body, feature := l.adapt(v, tries.inDoubt)
 		body.Receipts = receipts[:least(len(receipts), receiptsMax)]
-		failed, err := l.apply(ctx, body, request{})
+		failed, err := l.apply(ctx, body, how)
 		if err == nil {
 			var again []string
 			for _, it := range failed {
@@ -114,6 +124,10 @@ func (l leases) settle(
 					err.Code, err.inDoubt = it.Code, it.Code == "outcome_unknown"
 				}
 			}
+			if err != nil {
+				l.transport.log.warn(l.path+err.Code, "retrying to settle messages",
+					"path", l.path, "error", err)
+			}
 			receipts = append(again, receipts[len(body.Receipts):]...)
 		}
 		if err == nil || (feature != "" && l.transport.dropIfUnsupported(feature, err)) {
@@ -122,7 +136,7 @@ func (l leases) settle(
 		if final := tries.after(ctx, err); final != nil {
 			return lost, final
 		}
-		l.transport.warn("retrying requests to "+l.path, err)
+		how.noteFailure(err)
 	}
 	return lost, nil
 }

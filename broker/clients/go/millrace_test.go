@@ -60,13 +60,18 @@ func connect(t *testing.T, config millrace.Config) *millrace.Client {
 	return client
 }
 
-func realQueue(t *testing.T, events ...millrace.Event) (*millrace.Client, *millrace.Queue) {
+func newQueue(t *testing.T, config millrace.Config, body any) (*millrace.Client, string) {
 	if os.Getenv("MILLRACE_SERVER") == "" {
 		t.Skip("needs a broker in MILLRACE_SERVER")
 	}
-	client, name := connect(t, millrace.Config{}), fmt.Sprint("go-", time.Now().UnixNano())
-	create := millrace.Request{Method: "PUT", Path: "/v1/queues/" + name, Body: struct{}{}}
+	client, name := connect(t, config), fmt.Sprint("go-", time.Now().UnixNano())
+	create := millrace.Request{Method: "PUT", Path: "/v1/queues/" + name, Body: body}
 	must(t, client.Do(background, create, nil))
+	return client, name
+}
+
+func realQueue(t *testing.T, events ...millrace.Event) (*millrace.Client, *millrace.Queue) {
+	client, name := newQueue(t, millrace.Config{}, struct{}{})
 	for _, event := range events {
 		_, err := client.Queue(name).Send(background, event)
 		must(t, err)

@@ -17,14 +17,34 @@ type job struct {
 	renewed      time.Time // When the request that set the lease was sent. It began no earlier.
 	since        time.Time // When it arrived, and then when its handler started.
 
-	started, running, cancelled bool
-	leased, settling            bool
-	cancel                      context.CancelFunc
+	handler handlerState
+	lease   leaseState
+	cancel  context.CancelFunc
 	// How to settle it when its cancelled handler returns, and when to stop waiting for that.
 	parting   verdict
 	partingAt time.Time
 	outcome   verdict // Set once it is settling.
 }
+
+type handlerState int
+
+const (
+	unstarted handlerState = iota
+	running
+	cancelled // It still runs, and its outcome will be ignored.
+	returned
+)
+
+type leaseState int
+
+const (
+	held     leaseState = iota
+	settling            // Its verdict waits for a request or a response.
+	over
+)
+
+func (j *job) isLeased() bool  { return j.lease != over }
+func (j *job) isRunning() bool { return j.handler == running || j.handler == cancelled }
 
 // pool is a running worker. One goroutine owns its state. Requests and handlers run in others,
 // and send it a function that applies their result. After each change, review starts what is due.
@@ -38,8 +58,6 @@ type pool struct {
 	requests   sync.WaitGroup
 
 	now, next time.Time // Of this review and the next.
-	stopping  bool
-	graceOver bool
 	giveUpAt  time.Time
 	err       *Error
 
@@ -67,20 +85,25 @@ func runPool(ctx context.Context, w *Worker) *Error {
 	p := &pool{
 		Worker: w, requestCtx: requestCtx, handlerCtx: handlerCtx, results: make(chan func()),
 		// A frozen node must leave time to try the others before a lease ends.
-		leases: leases{t, w.queue.path, least(t.config.RequestTimeout, w.options.Lease/6)},
-		polls:  &pollLine{t.newConns(), w.stopped},
+		leases: leases{
+			t, w.queue.path, least(t.config.RequestTimeout, w.options.Lease/6), &w.health,
+		},
+		polls: t.newPollLine(w.stopped),
 	}
 	defer func() {
 		endHandlers()
 		endRequests()
 		p.requests.Wait()
-		p.polls.conns.CloseIdleConnections()
+		p.polls.conns.close()
 	}()
-	ended, closing := ctx.Done(), client.closing
+	done, closing := ctx.Done(), client.closing
 	for requestCtx.Err() == nil {
-		if isClosed(ended) || isClosed(closing) {
-			w.Stop(w.options.Grace)
-			ended, closing = nil, nil
+		if isClosed(done) {
+			w.stop(w.options.Grace, "its context ended")
+			done, closing = nil, nil
+		} else if isClosed(closing) {
+			w.stop(w.options.Grace, "the client was closed")
+			done, closing = nil, nil
 		}
 		if p.review(); p.isFinished() {
 			return p.err
@@ -92,7 +115,7 @@ func runPool(ctx context.Context, w *Worker) *Error {
 			p.applyReady()
 		case <-timer.C:
 		case <-w.wake:
-		case <-ended:
+		case <-done:
 		case <-closing:
 		case <-requestCtx.Done():
 		}
@@ -145,65 +168,76 @@ func (p *pool) fail(err *Error) {
 	p.Stop(p.options.Grace)
 }
 
-func (p *pool) warn(subject string, detail any) {
-	p.leases.transport.warn(subject+" "+p.queue.path, detail)
+func (p *pool) warn(message string, reason any) {
+	p.leases.transport.log.warn(p.queue.name, message, "queue", p.queue.name, "reason", reason)
 }
 
+func (p *pool) isStopping() bool { return p.state.Load() != working }
+
 func (p *pool) review() {
-	graceEnds, stopping := p.stopState()
+	graceEnds, isStopped := p.stopState()
 	p.now = time.Now()
 	p.next = p.now.Add(time.Minute)
-	p.stopping, p.graceOver = stopping, stopping && p.reached(graceEnds)
+	if isStopped && p.reached(graceEnds) {
+		p.state.Store(cancelling)
+	} else if isStopped {
+		p.state.Store(draining)
+	}
 	for _, j := range p.jobs {
 		p.reviewJob(j)
 	}
-	p.jobs = filter(p.jobs, func(j *job) bool { return j.leased || j.running })
+	p.jobs = filter(p.jobs, func(j *job) bool { return j.isLeased() || j.isRunning() })
 	p.startHandlers()
 	p.receiveIfDue()
 	p.ackIfDue()
 	p.sendVerdictsIfDue()
 	p.extendIfDue()
-	if !p.stopping && p.isStuck() {
+	if !p.isStopping() && p.isStuck() {
 		p.fail(failure(ErrHandlersStuck, "the handlers of %s ignore their context", p.queue.path))
 	}
 }
 
 func (p *pool) reviewJob(j *job) {
-	if !j.leased || j.settling {
+	if j.lease != held {
 		return
 	}
 	timedOut := p.reached(j.since.Add(p.options.HandlerTimeout))
 	switch {
 	case p.reached(j.renewed.Add(p.options.Lease)):
 		p.lose(j, "it could not be extended in time")
-	case !j.started:
-		if p.stopping || timedOut {
+	case j.handler == unstarted:
+		if p.isStopping() || timedOut {
 			p.settle(j, verdict{verb: "release"})
 		}
-	case j.cancelled:
+	case j.handler == cancelled:
 		if p.reached(j.partingAt) {
 			p.settle(j, j.parting)
 		}
 	case timedOut:
-		reason := fmt.Sprint("the handler timed out after ", p.options.HandlerTimeout)
-		p.warn("cancelling a handler of", reason)
-		p.dismiss(j, verdict{verb: "nack", Reason: reason})
-	case p.graceOver:
+		p.timeOut(j)
+	case p.state.Load() == cancelling:
 		p.dismiss(j, verdict{verb: "release"})
+		j.cancel()
 	}
 }
 
+// timeOut leaves the handler's context to its deadline, so that its error is DeadlineExceeded.
+func (p *pool) timeOut(j *job) {
+	reason := fmt.Sprint("the handler timed out after ", p.options.HandlerTimeout)
+	p.warn("cancelling a handler", reason)
+	p.dismiss(j, verdict{verb: "nack", Reason: reason})
+}
+
 func (p *pool) dismiss(j *job, parting verdict) {
-	j.cancelled, j.parting, j.partingAt = true, parting, p.now.Add(windDown)
-	j.cancel()
+	j.handler, j.parting, j.partingAt = cancelled, parting, p.now.Add(windDown)
 	p.reached(j.partingAt)
 }
 
 func (p *pool) lose(j *job, why string) {
-	j.leased = false
-	p.warn("lost a lease of", why)
-	if j.running {
-		j.cancelled = true
+	j.lease = over
+	p.warn("lost a lease", why)
+	if j.isRunning() {
+		j.handler = cancelled
 		j.cancel()
 	}
 }
@@ -213,12 +247,12 @@ func (p *pool) startHandlers() {
 	// Messages that a subscription delivered without a key are ordered too, under its name.
 	busy := map[string]bool{}
 	for _, j := range p.jobs {
-		if p.options.Ordered && j.running && (j.key != "" || j.cancelled) {
+		if p.options.Ordered && j.isRunning() && (j.key != "" || j.handler == cancelled) {
 			busy[j.key] = true
 		}
 	}
 	for _, j := range p.jobs {
-		if !j.started && !j.settling && !busy[j.key] {
+		if j.handler == unstarted && j.lease == held && !busy[j.key] {
 			busy[j.key] = p.options.Ordered && j.key != ""
 			p.start(j)
 		}
@@ -226,17 +260,20 @@ func (p *pool) startHandlers() {
 }
 
 func (p *pool) start(j *job) {
-	ctx, cancel := context.WithCancel(WithTrace(p.handlerCtx, j.message.Trace))
-	j.started, j.running, j.since, j.cancel = true, true, p.now, cancel
-	p.reached(j.since.Add(p.options.HandlerTimeout))
-	go p.call(ctx, j.message, func(outcome verdict) {
+	deadline := p.now.Add(p.options.HandlerTimeout)
+	ctx, cancel := context.WithDeadline(WithTrace(p.handlerCtx, j.message.Trace), deadline)
+	j.handler, j.since, j.cancel = running, p.now, cancel
+	p.reached(deadline)
+	go p.call(ctx, j.message, func(outcome verdict, late bool) {
 		cancel()
 		p.report(func() {
-			j.running = false
-			if j.cancelled {
+			if late && j.handler == running {
+				p.timeOut(j) // It saw its deadline before a review did.
+			}
+			if j.handler == cancelled {
 				outcome = j.parting // Returning does not mean that it has done its work.
 			}
-			if j.leased && !j.settling {
+			if j.handler = returned; j.lease == held {
 				p.settle(j, outcome)
 			}
 		})
@@ -249,10 +286,10 @@ func (p *pool) freeSlots() int { return p.options.Concurrency - len(p.jobs) + le
 func (p *pool) isStuck() bool {
 	var latest time.Time
 	for _, j := range p.jobs {
-		if j.settling {
+		if j.lease == settling {
 			return false
 		}
-		if j.running && j.since.After(latest) {
+		if j.isRunning() && j.since.After(latest) {
 			latest = j.since
 		}
 	}
@@ -261,15 +298,16 @@ func (p *pool) isStuck() bool {
 }
 
 func (p *pool) isFinished() bool {
-	if !p.stopping {
+	if !p.isStopping() {
 		return false
 	}
-	leased := filter(p.jobs, func(j *job) bool { return j.leased })
+	leased := filter(p.jobs, (*job).isLeased)
 	receiving := p.receiver.busy || p.receiver.mayHoldLeases
 	if len(leased) == 0 && !receiving {
 		return true
 	}
-	if p.giveUpAt.IsZero() && len(filter(leased, func(j *job) bool { return !j.settling })) == 0 {
+	isHeld := func(j *job) bool { return j.lease == held }
+	if p.giveUpAt.IsZero() && len(filter(leased, isHeld)) == 0 {
 		// With the broker away, a stop waits no longer than a lease lasts.
 		p.giveUpAt = p.now.Add(least(p.options.Lease, p.leases.transport.config.Timeout))
 	}
@@ -277,7 +315,7 @@ func (p *pool) isFinished() bool {
 		return false
 	}
 	if len(leased) > 0 {
-		p.warn("stopped working on", fmt.Sprint(len(leased), " messages are not settled"))
+		p.warn("gave up settling", fmt.Sprint(len(leased), " messages are not settled"))
 	}
 	if receiving {
 		p.warnOfLeases("no node responded in time")

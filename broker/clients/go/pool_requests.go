@@ -28,8 +28,9 @@ func (p *pool) receiveIfDue() {
 	r := &p.receiver
 	switch {
 	case r.busy:
-	case !p.stopping:
-		if p.freeSlots() > 0 && p.reached(r.notBefore) {
+	case !p.isStopping():
+		mayBeDone := p.options.UntilEmpty && r.failures == 0 && len(p.jobs) == len(p.acks)
+		if p.freeSlots() > 0 && (mayBeDone || p.reached(r.notBefore)) {
 			p.receive()
 		}
 	case r.mayHoldLeases && (!r.recovering || p.reached(r.notBefore)):
@@ -53,7 +54,7 @@ func (p *pool) receive() {
 	}
 	how := request{urgent: true}
 	// Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
-	if len(acks) == 0 && !p.stopping {
+	if len(acks) == 0 && !p.isStopping() && !p.options.UntilEmpty {
 		body.Wait, how.poll = least(body.Lease/3, pollSecondsMax), p.polls
 	}
 	// A name costs the acks a commit of their own, so a busy unordered worker goes without.
@@ -61,6 +62,8 @@ func (p *pool) receive() {
 		setDefault(&r.attempt, newUUID())
 		body.Attempt = r.attempt
 	}
+	// A message that it holds now may return to the queue, or unblock its key, after this receive.
+	heldNone := len(p.jobs) == 0
 	p.acks, r.busy, r.polling = nil, true, body.Wait > 0
 	p.spawn(func(ctx context.Context) func() {
 		sent := time.Now()
@@ -73,7 +76,11 @@ func (p *pool) receive() {
 			}
 			p.confirm(acks, failed)
 			*r = receiver{}
-			if body.Wait > 0 && len(messages) == 0 {
+			if p.options.UntilEmpty && len(messages) == 0 {
+				if r.notBefore = sent.Add(pollInterval); heldNone {
+					p.stop(p.options.Grace, "the queue is empty")
+				}
+			} else if body.Wait > 0 && len(messages) == 0 {
 				r.notBefore = sent.Add(pollInterval)
 				// An interrupted poll can come back empty although the leader has leased.
 				if isClosed(p.stopped) {
@@ -83,7 +90,7 @@ func (p *pool) receive() {
 			for _, m := range messages {
 				p.jobs = append(p.jobs, &job{
 					message: m, receipt: m.Receipt, key: m.Key,
-					renewed: sent, since: time.Now(), leased: true,
+					renewed: sent, since: time.Now(),
 				})
 			}
 		}
@@ -100,9 +107,6 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 		r.mayHoldLeases = false
 		p.warnOfLeases(err)
 	case err.transient:
-		if !isClosed(p.stopped) {
-			p.warn("retrying requests to", err)
-		}
 		r.failures++
 		if body.Attempt != "" && (err.inDoubt || err.Status == 503) {
 			r.mayHoldLeases = true
@@ -119,8 +123,7 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 }
 
 func (p *pool) warnOfLeases(cause any) {
-	subject := "the last receive of " + p.queue.path + " may have left messages leased"
-	p.leases.transport.warn(subject, cause)
+	p.warn("the last receive may have left messages leased", cause)
 }
 
 // confirm applies the results of the acks that a receive carried.
@@ -130,9 +133,8 @@ func (p *pool) confirm(acks []*job, failed []failedReceipt) {
 	for _, j := range acks {
 		switch code := codes[j.receipt]; {
 		case code == "":
-			j.leased, j.settling = false, false
+			j.lease = over
 		case isLost(code):
-			j.settling = false
 			p.lose(j, "it ended before the ack")
 		default:
 			again = append(again, j)
@@ -142,7 +144,7 @@ func (p *pool) confirm(acks []*job, failed []failedReceipt) {
 }
 
 func (p *pool) settle(j *job, outcome verdict) {
-	j.settling, j.outcome = true, outcome
+	j.lease, j.outcome = settling, outcome
 	if outcome.verb == "ack" {
 		p.acks = append(p.acks, j)
 	} else {
@@ -152,7 +154,7 @@ func (p *pool) settle(j *job, outcome verdict) {
 
 // ackIfDue gives acks a request of their own, unless a receive is about to leave.
 func (p *pool) ackIfDue() {
-	receiveFollows := p.receiver.busy && !p.receiver.polling && !p.stopping
+	receiveFollows := p.receiver.busy && !p.receiver.polling && !p.isStopping()
 	if len(p.acks) == 0 || p.acking || receiveFollows {
 		return
 	}
@@ -196,7 +198,7 @@ func (p *pool) sendNow(ctx context.Context, jobs []*job, outcome verdict, inDoub
 	lost, err := p.leases.settle(ctx, outcome, receiptsOf(jobs), tries)
 	return func() {
 		for _, j := range jobs {
-			j.leased, j.settling = false, false
+			j.lease = over
 		}
 		switch {
 		case err != nil && err.last != nil:
@@ -204,7 +206,7 @@ func (p *pool) sendNow(ctx context.Context, jobs []*job, outcome verdict, inDoub
 		case err != nil:
 			p.fail(err)
 		case len(lost) > 0 && (outcome.verb == "ack" || !tries.inDoubt):
-			p.warn("lost a lease of", "it ended before the "+outcome.verb)
+			p.warn("lost a lease", "it ended before the "+outcome.verb)
 		}
 	}
 }
@@ -212,12 +214,12 @@ func (p *pool) sendNow(ctx context.Context, jobs []*job, outcome verdict, inDoub
 // extendIfDue extends all leases as soon as a third of one has passed.
 func (p *pool) extendIfDue() {
 	e, lease := &p.extension, p.options.Lease
-	isDue := func(j *job) bool { return j.leased && p.reached(j.renewed.Add(lease/3)) }
+	isDue := func(j *job) bool { return j.isLeased() && p.reached(j.renewed.Add(lease/3)) }
 	if e.busy || len(filter(p.jobs, isDue)) == 0 || !p.reached(e.notBefore) {
 		return
 	}
 	e.busy = true
-	jobs := filter(p.jobs, func(j *job) bool { return j.leased })
+	jobs := filter(p.jobs, (*job).isLeased)
 	// Unconfirmed acks can take the leases beyond Concurrency. The oldest go first.
 	sort.SliceStable(jobs, func(a, b int) bool { return jobs[a].renewed.Before(jobs[b].renewed) })
 	jobs = jobs[:least(len(jobs), receiptsMax)]
@@ -233,9 +235,7 @@ func (p *pool) extendIfDue() {
 			e.busy = false
 			e.failures++
 			e.notBefore = time.Now().Add(least(backoff(e.failures), lease/12))
-			if err != nil && err.transient {
-				p.warn("retrying requests to", err)
-			} else if err != nil {
+			if err != nil && !err.transient {
 				p.fail(err)
 			}
 		}
@@ -248,11 +248,11 @@ func (p *pool) renew(jobs []*job, codes map[string]string, sent time.Time) bool 
 	for _, j := range jobs {
 		switch code := codes[j.receipt]; {
 		// If it is being settled, that request reports the loss or has caused it.
-		case code == "", isLost(code) && j.settling:
+		case code == "", isLost(code) && j.lease == settling:
 			j.renewed = sent
 		case !isLost(code):
 			complete = false
-		case j.leased:
+		case j.lease == held:
 			p.lose(j, code)
 		}
 	}

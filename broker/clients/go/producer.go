@@ -9,18 +9,21 @@ import (
 // What the bookkeeping of an event and its caller's goroutine take, roughly.
 const eventOverhead = 2048
 
+const reportedErrors = 10
+
 // producer is the buffer of a client.
 type producer struct {
 	ctx       context.Context
 	transport *transport
 	senders   sync.WaitGroup
 
-	mu         sync.Mutex // Also guards the arrivals and bytes of each sender.
+	mu         sync.Mutex // Also guards the arrivals, expected and bytes of each sender.
 	byPath     map[string]*sender
 	outside    map[string][]*entry // Events wait in turn, so that a large one is not starved.
 	unfinished map[*Pending]struct{}
 	bytes      int
 	closed     bool
+	failures   Report // Since the last report.
 }
 
 // entry is an event in the buffer. It is apart from Pending, which must not keep the body alive.
@@ -130,7 +133,9 @@ func (p *producer) enter(path string, e *entry) {
 	}
 	s.bytes += e.size()
 	s.arrivals = append(s.arrivals, e)
-	notify(s.arrived)
+	if len(s.arrivals) >= s.expected {
+		notify(s.arrived)
+	}
 	e.admitted <- nil
 }
 
@@ -142,6 +147,11 @@ func (p *producer) finish(s *sender, entries []*entry) {
 		p.bytes -= e.size()
 		s.bytes -= e.size()
 		delete(p.unfinished, e.result)
+		if e.result.err != nil {
+			if p.failures.Failed++; p.failures.Failed <= reportedErrors {
+				p.failures.Errors = append(p.failures.Errors, e.result.err)
+			}
+		}
 		close(e.result.done)
 	}
 	for path := range p.outside {
@@ -159,15 +169,28 @@ func (p *producer) snapshot() []*Pending {
 	return all
 }
 
-// close refuses new events, and waits for the results of the others.
-func (p *producer) close() {
+// report takes the failures since the last report, and counts the events without a result.
+func (p *producer) report(awaited []*Pending) Report {
 	p.mu.Lock()
+	defer p.mu.Unlock()
+	report := p.failures
+	p.failures = Report{}
+	for _, pending := range awaited {
+		if !isClosed(pending.done) {
+			report.Pending++
+		}
+	}
+	return report
+}
+
+// refuseMore fails new events, and those that wait for room.
+func (p *producer) refuseMore() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.closed = true
 	for path := range p.outside {
 		p.admit(path)
 	}
-	p.mu.Unlock()
-	p.senders.Wait()
 }
 
 func notify(signal chan<- struct{}) {

@@ -72,12 +72,10 @@ func (c *Client) submit(ctx context.Context, path string, event Event) (*Pending
 	if event.Trace.Parent == "" && event.Extensions["traceparent"] == nil {
 		event.Trace = c.transport.config.Trace(ctx)
 	}
-	body, key, err := event.encode()
+	e, err := event.encode(c.transport.config.Marshal)
 	if err != nil {
 		return nil, err
 	}
-	_, isBytes := event.Data.([]byte)
-	e := &entry{body: body, key: key, isBytes: isBytes}
 	pending, err := c.producer.add(ctx, path+"/messages", e)
 	return pending, err.orNil()
 }

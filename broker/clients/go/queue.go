@@ -9,42 +9,13 @@ import (
 // Queue is a queue of the broker. The methods that settle messages fail with [ErrLeaseLost] if
 // leases have ended. Durations are rounded up to seconds, and reasons are cut to 256 bytes.
 type Queue struct {
-	client *Client
-	path   string
+	client     *Client
+	name, path string
 }
 
 // Queue returns the queue with this name. It sends no request.
 func (c *Client) Queue(name string) *Queue {
-	return &Queue{c, "/v1/queues/" + url.PathEscape(name)}
-}
-
-// ReceiveOptions are the options of [Queue.Receive].
-type ReceiveOptions struct {
-	Max   int           // The most messages to return, by default 1.
-	Wait  time.Duration // How long to wait for the first.
-	Lease time.Duration // By default the queue's visibility_seconds.
-}
-
-// Receive leases messages. Nothing extends these leases: a [Worker] does.
-func (q *Queue) Receive(ctx context.Context, options ReceiveOptions) ([]*Message, error) {
-	setDefault(&options.Max, 1)
-	body := receiveBody{
-		Max: options.Max, Wait: seconds(options.Wait), Lease: seconds(options.Lease),
-	}
-	if body.Wait > 0 {
-		body.Attempt = newUUID()
-	}
-	tries := q.client.retries(options.Wait)
-	tries.readOnly = true
-	for {
-		messages, _, err := q.leases().receive(ctx, body, request{})
-		if err == nil {
-			return messages, nil
-		}
-		if err := tries.after(ctx, err); err != nil {
-			return nil, err
-		}
-	}
+	return &Queue{c, name, "/v1/queues/" + url.PathEscape(name)}
 }
 
 // Ack deletes messages.

@@ -26,9 +26,7 @@ func (r *retries) after(ctx context.Context, err *Error) *Error {
 		defer timer.Stop()
 		select {
 		case <-ctx.Done():
-			last := err
-			err = interrupted(ctx)
-			err.Detail += " after " + last.Code + ": " + last.Detail
+			err = interruptedAfter(ctx, err)
 		case <-timer.C:
 			// A stopped process may wake up after the broker has forgotten the request.
 			if r.allows(0) {
@@ -100,17 +98,11 @@ func (c *cooldowns) has(name string) bool {
 	return time.Now().Before(c.ends[name])
 }
 
-// add reports whether the name was absent.
-func (c *cooldowns) add(name string, length time.Duration) bool {
+func (c *cooldowns) add(name string, length time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := time.Now()
-	if now.Before(c.ends[name]) {
-		return false
-	}
-	if c.ends == nil || len(c.ends) >= 1000 {
+	if c.ends == nil {
 		c.ends = map[string]time.Time{}
 	}
-	c.ends[name] = now.Add(length)
-	return true
+	c.ends[name] = time.Now().Add(length)
 }

@@ -17,6 +17,7 @@ type sender struct {
 	producer *producer
 	path     string
 	bytes    int      // Its part of the buffer. Guarded by producer.mu.
+	expected int      // While it lingers, the arrivals that wake it. Guarded by producer.mu.
 	arrivals []*entry // Guarded by producer.mu. The goroutine owns the fields after arrived.
 	arrived  chan struct{}
 
@@ -25,6 +26,7 @@ type sender struct {
 	lastAccepted time.Time
 	stalls       int // The batches since the last progress.
 	wasRefused   bool
+	lingerSkips  int
 }
 
 func (s *sender) run() {
@@ -43,7 +45,10 @@ func (s *sender) run() {
 			}
 			timer.Stop()
 		}
-		s.conclude()
+		lingers := s.expectCallers()
+		if s.conclude(); lingers {
+			s.linger()
+		}
 	}
 }
 
@@ -118,11 +123,20 @@ func (s *sender) deliver(batch []*entry) {
 	r.body = append(r.body, ']')
 	r.body[0] = '['
 	for {
-		results, err := readResults(t.attempt(ctx, r), len(batch), tries.inDoubt)
+		answer := t.attempt(ctx, r)
+		results, err := readResults(answer, len(batch), tries.inDoubt)
 		if err == nil {
+			for _, result := range results {
+				// The transport logs only a request that fails as a whole.
+				if answer.err == nil && result.err != nil && result.err.transient {
+					t.logFailure(answer.node, r, result.err)
+					break
+				}
+			}
 			s.judge(batch, results, tries.inDoubt)
 			return
 		}
+		r.noteFailure(err)
 		if r.path != s.path && t.dropIfUnsupported("ordered", err) {
 			if !tries.inDoubt {
 				s.waiting = append(batch, s.waiting...)
@@ -281,7 +295,8 @@ func (s *sender) conclude() {
 	for _, e := range s.finished {
 		if e.result.err != nil && failed[e.key] == nil {
 			failed[e.key] = e.result.err
-			s.producer.transport.warn("events for "+s.path+" failed", e.result.err)
+			s.producer.transport.log.error(s.path+e.result.err.Code, "events failed",
+				"path", s.path, "error", e.result.err)
 		}
 	}
 	if delete(failed, ""); len(failed) > 0 {

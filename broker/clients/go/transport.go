@@ -4,8 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"fmt"
-	"net"
+	"errors"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -15,21 +14,22 @@ import (
 const (
 	concurrentRequests = 32
 	featureRetry       = 5 * time.Minute
-	warningInterval    = 10 * time.Second
-	// Below the broker's 75 s, so that it never closes a connection under a request.
-	idleTimeout = 50 * time.Second
+	version            = "0.4.0-dev"
+	userAgent          = "millrace-go/" + version
+	// The slowest uplink, in bytes per second, on which a first attempt succeeds.
+	slowUplink = 32 << 10
 )
 
 // transport chooses the node, adds the token, and remembers what an older broker lacks.
 type transport struct {
-	config  Config
-	tls     *tls.Config
-	conns   *http.Transport
-	turns   chan struct{}
-	nodes   *nodes
-	closed  atomic.Bool
-	dropped cooldowns
-	warned  cooldowns
+	config       Config
+	log          *throttledLog
+	certificates *certificates
+	conns        *connections
+	turns        chan struct{}
+	nodes        *nodes
+	closed       atomic.Bool
+	dropped      cooldowns
 
 	lookups    context.Context
 	endLookups context.CancelFunc
@@ -43,31 +43,55 @@ type request struct {
 	wait         time.Duration // The time that the broker may take on purpose.
 	urgent       bool          // It does not wait for its turn.
 	poll         *pollLine
+	timeouts     int    // The earlier attempts that timed out.
+	onSent       func() // If set, it is called when the request has been written.
+}
+
+// uploadTime is how long the body may still be on its way, hidden by buffers.
+func (r request) uploadTime() time.Duration {
+	return time.Second / slowUplink * time.Duration(len(r.body)) << least(r.timeouts, 6)
+}
+
+func (r *request) noteFailure(err *Error) {
+	if errors.Is(err.cause, errSilence) {
+		r.timeouts++
+	}
 }
 
 // pollLine has connections of its own, so that hanging up cannot hit another request.
 type pollLine struct {
-	conns  *http.Transport
+	conns  *connections
 	hangUp <-chan struct{}
 }
 
-func newTransport(config Config, tlsConfig *tls.Config) *transport {
-	t := &transport{config: config, tls: tlsConfig, turns: make(chan struct{}, concurrentRequests)}
-	t.conns = t.newConns()
-	t.nodes = newNodes(len(config.URLs), !config.DisableFollowLeader)
+func newTransport(config Config) (*transport, *Error) {
+	scheme, _, _ := strings.Cut(config.URLs[0], ":")
+	proxy, err := proxyFor(scheme)
+	if err != nil {
+		return nil, err
+	}
+	t := &transport{
+		config: config, log: newThrottledLog(config.Slog),
+		conns: &connections{timeout: config.RequestTimeout, proxy: proxy},
+		turns: make(chan struct{}, concurrentRequests),
+		nodes: newNodes(len(config.URLs), !config.DisableFollowLeader),
+	}
+	if t.certificates, err = loadCertificates(config, t.log); err != nil {
+		return nil, err
+	}
 	t.lookups, t.endLookups = context.WithCancel(context.Background())
-	return t
+	return t, nil
 }
 
-func (t *transport) newConns() *http.Transport {
-	return &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: t.config.RequestTimeout}).DialContext,
-		TLSClientConfig:     t.tls,
-		TLSHandshakeTimeout: t.config.RequestTimeout,
-		DisableCompression:  true,
-		MaxIdleConnsPerHost: concurrentRequests,
-		IdleConnTimeout:     idleTimeout,
-	}
+func (t *transport) newPollLine(hangUp <-chan struct{}) *pollLine {
+	return &pollLine{&connections{timeout: t.conns.timeout, proxy: t.conns.proxy}, hangUp}
+}
+
+func (t *transport) close() {
+	t.closed.Store(true)
+	t.endLookups()
+	t.conns.close()
+	t.log.flush()
 }
 
 func (t *transport) supports(feature string) bool { return !t.dropped.has(feature) }
@@ -82,12 +106,15 @@ func (t *transport) dropIfUnsupported(feature string, err *Error) bool {
 	return false
 }
 
-// warn leaves out repetitions of a subject, so that an outage does not flood the log.
-func (t *transport) warn(subject string, detail any) {
-	if t.warned.add(subject, warningInterval) {
-		text := strings.TrimPrefix(fmt.Sprint(detail), "millrace: ")
-		t.config.Logger.Printf("millrace: %s: %s", subject, text)
+// logFailure logs a failed attempt. Its cause is the innermost error, which names no local port.
+func (t *transport) logFailure(node string, r request, err *Error) {
+	cause := err.Code
+	for inner := err.cause; inner != nil; inner = errors.Unwrap(inner) {
+		cause = err.Code + inner.Error()
 	}
+	route, _, _ := strings.Cut(r.path, "?")
+	t.log.warn(node+cause, "a request failed",
+		"url", node, "method", r.method, "path", route, "error", err)
 }
 
 // attempt sends a request to one node.
@@ -111,20 +138,35 @@ func (t *transport) attempt(ctx context.Context, r request) *response {
 	if ctx.Err() != nil {
 		return &response{err: interrupted(ctx)}
 	}
-	token, err := t.token(ctx, r.timeout)
+	used, err := t.credentials(ctx, r.timeout, reloadInterval)
 	if err != nil {
 		return &response{err: err}
 	}
-	answer := t.send(ctx, r, token)
-	if answer.status == 401 {
-		// The token may have been rotated while the request was on its way.
-		if newer, err := t.token(ctx, r.timeout); err != nil {
+	answer := t.send(ctx, r, used)
+	if answer.status == 401 || answer.err != nil && answer.err.kind == ErrCertificate {
+		// They may have been renewed while the request was on its way.
+		if newer, err := t.credentials(ctx, r.timeout, 0); err != nil {
 			return &response{err: err}
-		} else if newer != token {
+		} else if newer != used {
 			return t.send(ctx, r, newer)
 		}
 	}
 	return answer
+}
+
+type credentials struct {
+	token string
+	tls   *tls.Config
+}
+
+func (t *transport) credentials(
+	ctx context.Context, timeout, maxAge time.Duration,
+) (credentials, *Error) {
+	token, err := t.token(ctx, timeout)
+	if err != nil && ctx.Err() == nil {
+		t.log.warn(err.Detail, "there is no usable token", "error", err)
+	}
+	return credentials{token, t.certificates.current(maxAge)}, err
 }
 
 func (t *transport) token(ctx context.Context, timeout time.Duration) (string, *Error) {
@@ -136,6 +178,9 @@ func (t *transport) token(ctx context.Context, timeout time.Duration) (string, *
 		if token, cause = t.config.TokenFunc(ctx); cause != nil {
 			// Its text could contain the token.
 			err := failure(ErrAuth, "getting the token failed with %T", cause)
+			if file, isOwn := cause.(tokenFileError); isOwn {
+				err = failure(ErrAuth, "cannot read MILLRACE_TOKEN_FILE: %w", file.error)
+			}
 			err.transient = true
 			return "", err
 		}
@@ -154,8 +199,8 @@ func (t *transport) token(ctx context.Context, timeout time.Duration) (string, *
 	return token, nil
 }
 
-func (t *transport) send(ctx context.Context, r request, token string) *response {
-	header := http.Header{}
+func (t *transport) send(ctx context.Context, r request, as credentials) *response {
+	header := http.Header{"User-Agent": {userAgent}}
 	if len(r.body) > 0 {
 		header.Set("Content-Type", "application/json")
 	}
@@ -170,8 +215,8 @@ func (t *transport) send(ctx context.Context, r request, token string) *response
 		}
 		header[name] = values
 	}
-	if token != "" {
-		header.Set("Authorization", "Bearer "+token)
+	if as.token != "" {
+		header.Set("Authorization", "Bearer "+as.token)
 	}
 	r.header = header
 	conns, urls := t.conns, t.config.URLs
@@ -180,7 +225,8 @@ func (t *transport) send(ctx context.Context, r request, token string) *response
 	}
 	node, tries := t.nodes.choose(r.path)
 	for tried := 1; ; tried++ {
-		answer := exchange(ctx, conns, urls[node], r)
+		answer := exchange(ctx, conns.using(as.tls), urls[node], r)
+		answer.node = urls[node]
 		if answer.err == nil {
 			for _, unknown := range t.nodes.hinted(node, r.path, answer.leader) {
 				go t.lookUp(unknown, header)
@@ -188,6 +234,11 @@ func (t *transport) send(ctx context.Context, r request, token string) *response
 		}
 		if answer.err == nil || ctx.Err() != nil {
 			return answer
+		}
+		// The broker's final refusals go to the caller at once, and some are expected.
+		isRefusal := !answer.err.transient && errors.Is(answer.err, ErrRefused)
+		if isHungUp := r.poll != nil && isClosed(r.poll.hangUp); !isRefusal && !isHungUp {
+			t.logFailure(urls[node], r, answer.err)
 		}
 		if answer.status == 0 || answer.status >= 500 || answer.err.kind == ErrBadAddress {
 			t.nodes.failed(node)
@@ -206,10 +257,12 @@ func (t *transport) lookUp(node int, sent http.Header) {
 		method: http.MethodGet, path: "/v1/me", timeout: t.config.RequestTimeout,
 		header: http.Header{
 			"Authorization": sent["Authorization"], "Millrace-Account": sent["Millrace-Account"],
+			"User-Agent": {userAgent},
 		},
 	}
 	var me struct{ Node json.Number }
-	answer := exchange(t.lookups, t.conns, t.config.URLs[node], r)
+	conns := t.conns.using(t.certificates.current(reloadInterval))
+	answer := exchange(t.lookups, conns, t.config.URLs[node], r)
 	if answer.err == nil && json.Unmarshal(answer.body, &me) == nil {
 		t.nodes.identified(node, me.Node.String())
 	}

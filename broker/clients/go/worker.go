@@ -2,10 +2,13 @@ package millrace
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 )
+
+const defaultLease = 30 * time.Second
 
 // WorkerOptions are the options of a worker. A field with its zero value gets the default.
 type WorkerOptions struct {
@@ -21,11 +24,16 @@ type WorkerOptions struct {
 	// Grace is how long handlers go on after a stop, by default 20 s. They are then cancelled, and
 	// their messages released. A negative value means no grace.
 	Grace time.Duration
+	// UntilEmpty ends the worker once a receive finds nothing while it holds no message. It does
+	// not wait for delayed messages, such as those of a retry.
+	UntilEmpty bool
+	// OnError gets the errors and panics of the handler, instead of the log. See [ErrorFunc].
+	OnError ErrorHandler
 }
 
 func (o *WorkerOptions) complete() *Error {
 	setDefault(&o.Concurrency, 1)
-	setDefault(&o.Lease, 30*time.Second)
+	setDefault(&o.Lease, defaultLease)
 	setDefault(&o.HandlerTimeout, time.Hour)
 	setDefault(&o.Grace, 20*time.Second)
 	switch {
@@ -40,17 +48,50 @@ func (o *WorkerOptions) complete() *Error {
 	return nil
 }
 
+// workerState only ever advances.
+type workerState = int32
+
+const (
+	created    workerState = iota
+	working                // It receives messages.
+	draining               // It was stopped, and the handlers have their grace.
+	cancelling             // The grace is over.
+	ended
+)
+
+// health follows the outcomes of a worker's requests.
+type health struct{ state atomic.Int32 }
+
+const (
+	untried = iota
+	reachable
+	unreachable
+)
+
+// pollSent counts only before the first outcome, since a frozen node accepts requests too.
+func (h *health) pollSent() { h.state.CompareAndSwap(untried, reachable) }
+
+func (h *health) finished(err *Error) {
+	if err == nil || errors.Is(err, ErrRefused) {
+		h.state.Store(reachable)
+	} else {
+		h.state.Store(unreachable)
+	}
+}
+
 // Worker calls a handler for the messages of a queue. It runs once.
 type Worker struct {
 	queue   *Queue
 	handler Handler
 	options WorkerOptions
-	started atomic.Bool
+	state   atomic.Int32 // A workerState.
+	health  health
 	stopped chan struct{} // Closed by the first stop.
 	wake    chan struct{} // Notified by each stop.
 
-	mu        sync.Mutex
-	graceEnds time.Time // Zero before the first stop.
+	mu         sync.Mutex
+	graceEnds  time.Time // Zero before the first stop.
+	stopReason string    // Set once, before stopped is closed.
 }
 
 // Worker returns a worker for the queue. [Worker.Run] checks the options and starts it.
@@ -65,31 +106,58 @@ func (q *Queue) Worker(handler Handler, options WorkerOptions) *Worker {
 // running handlers their grace, settles all messages, and returns nil.
 //
 // It waits out an absent broker. An error with a permanent cause stops it in the same way, and is
-// returned. Only handlers that ignore their context outlive it.
+// returned. Only handlers that ignore their context outlive it. Workers that share ctx stop
+// together.
 func (w *Worker) Run(ctx context.Context) error {
+	if !w.state.CompareAndSwap(created, working) {
+		return failure(ErrInvalidArgument, "a worker runs only once")
+	}
+	err := w.run(ctx)
+	w.state.Store(ended)
+	log := w.queue.client.transport.log
+	log.flush()
+	if err != nil {
+		log.out.Error("millrace: the worker failed", "queue", w.queue.name, "error", err)
+		return err
+	}
+	log.out.Info("millrace: the worker stopped", "queue", w.queue.name, "reason", w.stopReason)
+	return nil
+}
+
+func (w *Worker) run(ctx context.Context) *Error {
 	if w.handler == nil {
 		return failure(ErrInvalidArgument, "the handler is nil")
-	}
-	if w.started.Swap(true) {
-		return failure(ErrInvalidArgument, "a worker runs only once")
 	}
 	if err := w.options.complete(); err != nil {
 		return err
 	}
-	if !w.queue.client.addWorker() {
+	if !w.queue.client.addTask() {
 		return closedError()
 	}
-	defer w.queue.client.workers.Done()
-	return runPool(ctx, w).orNil()
+	defer w.queue.client.endTask()
+	return runPool(ctx, w)
 }
+
+// Running reports whether [Worker.Run] has begun and not ended.
+func (w *Worker) Running() bool {
+	state := w.state.Load()
+	return state != created && state != ended
+}
+
+// Connected reports whether the worker is running and the broker served its latest request. After
+// an outage, it becomes true with the next response, which an idle worker gets within 20 s.
+func (w *Worker) Connected() bool { return w.Running() && w.health.state.Load() == reachable }
 
 // Stop ends the receiving, and cancels the handlers that still run after grace. It returns at
 // once, so a handler can call it. A later call can shorten the grace.
-func (w *Worker) Stop(grace time.Duration) {
+func (w *Worker) Stop(grace time.Duration) { w.stop(grace, "Stop was called") }
+
+func (w *Worker) stop(grace time.Duration, reason string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	ends := time.Now().Add(grace)
 	if w.graceEnds.IsZero() {
+		w.stopReason = reason
 		close(w.stopped)
 	} else if w.graceEnds.Before(ends) {
 		return

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,17 +23,19 @@ type command struct {
 	Ref, Concurrency, Max                           int
 	Call                                            int64
 	Op, Topic, Queue, Outcome, Reason, Method, Path string
-	Token, CA, Cert                                 string
+	Token, CA, Cert, Key                            string
 	URLs, Receipts                                  []string
 	Ordered, Idempotent                             bool
 	Header                                          string
 	Timeout, Lease, Wait                            seconds
-	Grace, Delay                                    *seconds
+	Grace, Delay, Limit                             *seconds
 	TokenFile                                       string  `json:"token_file"`
 	RequestTimeout                                  seconds `json:"request_timeout"`
 	HandlerTimeout                                  seconds `json:"handler_timeout"`
 	BufferBytes                                     int     `json:"buffer_bytes"`
 	FollowLeader                                    *bool   `json:"follow_leader"`
+	UntilEmpty                                      bool    `json:"until_empty"`
+	OnError                                         bool    `json:"on_error"`
 	Body                                            json.RawMessage
 	Event                                           struct {
 		ID, Type, Source, Subject, Key, Traceparent, Tracestate string
@@ -140,6 +143,8 @@ func obey(c command) {
 			worker.Stop(c.Grace.duration())
 		}
 		c.reply(nil, nil)
+	case "status":
+		c.reply(object{"running": worker.Running(), "connected": worker.Connected()}, nil)
 	case "finish":
 		order, _ := calls.LoadAndDelete(c.Call)
 		order.(chan command) <- c
@@ -151,8 +156,9 @@ func obey(c command) {
 
 func connect(c command) (err error) {
 	config := millrace.Config{
-		URLs: c.URLs, Token: c.Token, CAFile: c.CA, CertFile: c.Cert, BufferBytes: c.BufferBytes,
-		Timeout: c.Timeout.duration(), RequestTimeout: c.RequestTimeout.duration(),
+		URLs: c.URLs, Token: c.Token, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
+		BufferBytes: c.BufferBytes,
+		Timeout:     c.Timeout.duration(), RequestTimeout: c.RequestTimeout.duration(),
 		DisableFollowLeader: c.FollowLeader != nil && !*c.FollowLeader,
 	}
 	if c.TokenFile != "" {
@@ -206,13 +212,19 @@ func publish(c command) {
 
 func work(c command) {
 	options := millrace.WorkerOptions{
-		Concurrency: c.Concurrency, Ordered: c.Ordered,
+		Concurrency: c.Concurrency, Ordered: c.Ordered, UntilEmpty: c.UntilEmpty,
 		Lease: c.Lease.duration(), HandlerTimeout: c.HandlerTimeout.duration(),
 	}
 	if c.Grace != nil {
 		if options.Grace = c.Grace.duration(); options.Grace == 0 {
 			options.Grace = -1
 		}
+	}
+	if c.OnError {
+		hook := func(_ context.Context, message *millrace.Message, err error) {
+			emit(object{"failure": err.Error(), "id": message.ID})
+		}
+		options.OnError = millrace.ErrorFunc(hook)
 	}
 	running, stop := context.WithCancel(ctx)
 	worker, stopWorker = client.Queue(c.Queue).Worker(handle, options), stop
@@ -224,8 +236,14 @@ func block(client *millrace.Client, c command) (any, error) {
 	queue := client.Queue(c.Queue)
 	switch c.Op {
 	case "flush":
+		if c.Limit != nil {
+			return report(client.FlushWithReport, *c.Limit)
+		}
 		return nil, client.Flush(ctx)
 	case "close":
+		if c.Limit != nil {
+			return report(client.CloseWithReport, *c.Limit)
+		}
 		return nil, client.Close(ctx)
 	case "receive":
 		messages, err := queue.Receive(ctx, millrace.ReceiveOptions{
@@ -265,6 +283,16 @@ func block(client *millrace.Client, c command) (any, error) {
 	return nil, errors.New("unknown op " + c.Op)
 }
 
+func report(call func(context.Context) (millrace.Report, error), limit seconds) (any, error) {
+	limited, cancel := context.WithTimeout(ctx, limit.duration())
+	defer cancel()
+	it, err := call(limited)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = nil
+	}
+	return object{"failed": it.Failed, "pending": it.Pending}, err
+}
+
 func handle(ctx context.Context, message *millrace.Message) error {
 	number, order := numbers.Add(1), make(chan command, 1)
 	calls.Store(number, order)
@@ -288,6 +316,8 @@ func handle(ctx context.Context, message *millrace.Message) error {
 	}
 }
 
+var jsonType = regexp.MustCompile(`(?i)^[^;]*[/+]json\s*(;|$)`)
+
 func show(m *millrace.Message) object {
 	attributes := object{}
 	for name, value := range m.Event {
@@ -305,7 +335,7 @@ func show(m *millrace.Message) object {
 	case m.Data == nil:
 	case m.Event["data_base64"] != nil:
 		shown["base64"] = m.Data
-	case m.ContentType == "" || strings.Contains(m.ContentType, "/json"):
+	case m.ContentType == "" || jsonType.MatchString(m.ContentType):
 		shown["json"] = string(m.Data)
 	default:
 		shown["text"] = string(m.Data)
