@@ -7,11 +7,13 @@ use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
+use tokio_util::task::AbortOnDropHandle;
 
 /// The thread ends when this is dropped.
 pub(crate) struct Background {
     handle: Handle,
+    thread: thread::ThreadId,
     _alive: oneshot::Sender<()>,
 }
 
@@ -21,9 +23,10 @@ impl Background {
         let handle = runtime.handle().clone();
         let (alive, dropped) = oneshot::channel();
         let builder = thread::Builder::new().name("millrace".into());
-        builder.spawn(move || runtime.block_on(dropped))?;
+        let thread = builder.spawn(move || runtime.block_on(dropped))?;
         Ok(Self {
             handle,
+            thread: thread.thread().id(),
             _alive: alive,
         })
     }
@@ -33,5 +36,18 @@ impl Background {
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
         self.handle.spawn(task)
+    }
+
+    /// Runs work on the thread, until it ends or this future is dropped.
+    ///
+    /// For a caller on that thread, dropping takes effect at once.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, JoinError> {
+        if thread::current().id() == self.thread {
+            return Ok(Box::pin(work).await);
+        }
+        AbortOnDropHandle::new(self.spawn(work)).await
     }
 }

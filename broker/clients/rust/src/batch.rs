@@ -3,15 +3,18 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, ErrorKind, Problem, Result};
 use crate::http::{Answer, not_a_broker};
+use crate::linger::{LINGER, Linger};
 use crate::retry::{Retries, backoff};
 use crate::room::Room;
 use crate::transport::{Call, Feature, Transport};
@@ -68,6 +71,8 @@ impl Buffered {
 pub(crate) struct Batcher {
     transport: Arc<Transport>,
     room: Arc<Room>,
+    /// Cancelled when the time limit of a close has run out.
+    abandoned: CancellationToken,
     destination: String,
     path: String,
     inbox: UnboundedReceiver<Buffered>,
@@ -82,6 +87,7 @@ impl Batcher {
     pub(crate) fn new(
         transport: Arc<Transport>,
         room: Arc<Room>,
+        abandoned: CancellationToken,
         destination: &str,
         first: Buffered,
         inbox: UnboundedReceiver<Buffered>,
@@ -89,6 +95,7 @@ impl Batcher {
         Self {
             transport,
             room,
+            abandoned,
             destination: destination.to_owned(),
             path: format!("{destination}/messages"),
             inbox,
@@ -104,19 +111,53 @@ impl Batcher {
     }
 
     /// Sends one batch, or rests until there may be one.
-    pub(crate) async fn step(&mut self) {
+    pub(crate) async fn step(&mut self, linger: &mut Linger) {
+        if self.abandoned.is_cancelled() {
+            let outcomes = self.abandon(Vec::new(), false);
+            return self.conclude(outcomes);
+        }
         self.collect();
         let now = Instant::now();
         let batch = self.take(now);
         if batch.is_empty() {
             let resting = self.waiting.iter().map(|it| it.not_before);
             let due = resting.filter(|it| *it > now).min().unwrap_or(now);
-            let arrived = timeout_at(due, self.inbox.recv()).await;
-            self.waiting.extend(arrived.ok().flatten());
+            let arrival = self.abandoned.run_until_cancelled(self.inbox.recv());
+            let arrived = timeout_at(due, arrival).await;
+            self.waiting.extend(arrived.ok().flatten().flatten());
         } else {
             let outcomes = self.deliver(batch).await;
+            let accepted = outcomes.iter().filter(|it| it.1.is_ok()).count();
+            // Counted before their callers can add more.
+            let expected = self.waiting.len() + self.inbox.len() + accepted;
             self.conclude(outcomes);
+            if accepted > 1 && linger.is_due() {
+                linger.record(timeout(LINGER, self.gather(expected)).await.is_ok());
+            }
         }
+    }
+
+    /// Waits until so many events are waiting, or enough for a full batch.
+    async fn gather(&mut self, count: usize) {
+        let waiting = self.waiting.iter().take(BATCH_EVENTS);
+        let mut size: usize = waiting.map(|it| it.body.len()).sum();
+        while self.waiting.len() < count.min(BATCH_EVENTS)
+            && size < BATCH_BYTES
+            && let Some(event) = self.inbox.recv().await
+        {
+            size += event.body.len();
+            self.waiting.push_back(event);
+        }
+    }
+
+    /// Fails a batch and all that waits, since the client has closed.
+    fn abandon(&mut self, batch: Vec<Buffered>, in_doubt: bool) -> Outcomes {
+        let detail = "the time limit of close ran out before the event had a result";
+        let closed = Error::new(ErrorKind::Closed, detail);
+        let error = closed.clone().unknown_if(in_doubt);
+        let failed = batch.into_iter().map(|it| (it, Err(error.clone())));
+        let waiting = self.remove_waiting(|_, _| Some(closed.clone()));
+        failed.chain(waiting).collect()
     }
 
     fn collect(&mut self) {
@@ -188,8 +229,13 @@ impl Batcher {
         }
         let deadline = batch.iter().map(|it| self.deadline(it)).max();
         let mut retries = Retries::until(deadline.unwrap_or_else(Instant::now), true);
+        let abandoned = self.abandoned.clone();
         loop {
-            let answer = self.transport.attempt(&call).await;
+            call.has_left.store(false, Relaxed);
+            let attempt = self.transport.attempt(&call);
+            let Some(answer) = abandoned.run_until_cancelled(attempt).await else {
+                return self.abandon(batch, retries.in_doubt || call.has_left.load(Relaxed));
+            };
             let error = match answer.and_then(|it| results(it, batch.len(), retries.in_doubt)) {
                 Ok(results) => return self.judge(batch, results, retries.in_doubt),
                 Err(error) => error,
@@ -201,7 +247,12 @@ impl Batcher {
                 }
                 // Only the same bytes and key can reveal what the earlier attempt did.
                 (call.path, is_ordered) = (self.path.clone(), false);
-            } else if let Err(last) = retries.after(&error).await {
+                continue;
+            }
+            let Some(paused) = abandoned.run_until_cancelled(retries.after(&error)).await else {
+                return self.abandon(batch, retries.in_doubt || error.in_doubt);
+            };
+            if let Err(last) = paused {
                 let failed = batch.into_iter().map(|it| (it, Err(last.clone())));
                 // Events that have waited for an absent broker for their whole time fail too.
                 let now = Instant::now();
@@ -209,8 +260,6 @@ impl Batcher {
                     (error.is_transient && this.deadline(it) <= now).then(|| error.clone())
                 });
                 return failed.chain(expired).collect();
-            } else {
-                self.transport.warn("retrying", &self.path, &error);
             }
         }
     }
@@ -265,7 +314,11 @@ impl Batcher {
                 (event.since, event.not_before) = (self.start(&event), due);
                 event.first_refused.get_or_insert(now);
                 event.refusals += 1;
-                self.was_refused = true;
+                // If no event was accepted, the attempt as a whole is already in the log.
+                if !mem::replace(&mut self.was_refused, true) && !accepted.is_empty() {
+                    self.transport
+                        .warn_of("retrying events", &self.path, &error);
+                }
                 again.push(event);
             } else {
                 outcomes.push((
@@ -298,7 +351,7 @@ impl Batcher {
         let failed: HashMap<_, _> = failed.collect();
         let mut followers = Vec::new();
         if let Some(error) = failed.values().next() {
-            self.transport.warn("events failed", &self.path, error);
+            self.transport.warn_of("events failed", &self.path, error);
             let failure = |key: &Option<String>| {
                 let cause = failed.get(key).filter(|_| key.is_some())?;
                 let detail = format!("an earlier event with this key failed with {cause}");

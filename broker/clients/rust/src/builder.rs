@@ -1,21 +1,21 @@
 //! The options of a client, and their defaults from the environment.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fmt, fs};
 
+use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderValue};
-use reqwest::{Certificate, Identity, Url, redirect};
+use tokio::task::spawn_blocking;
 
 use crate::background::Background;
 use crate::client::Client;
+use crate::connector::{Connector, Settings};
 use crate::error::{Error, ErrorKind, Result};
+use crate::proxy;
 use crate::retry::FOREVER;
 use crate::transport::{Token, Transport};
-
-/// Below the broker's 75 s, so that it never closes a connection under a request.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// The options of a [`Client`]. [`Client::builder`] makes one.
 #[derive(Clone)]
@@ -25,6 +25,7 @@ pub struct ClientBuilder {
     token: Option<Token>,
     ca: Option<PathBuf>,
     cert: Option<PathBuf>,
+    key: Option<PathBuf>,
     account: Option<String>,
     timeout: Duration,
     request_timeout: Duration,
@@ -58,6 +59,7 @@ impl Client {
             token: variable("TOKEN").map(Token::Fixed),
             ca: variable("CA").map(Into::into),
             cert: variable("CERT").map(Into::into),
+            key: None,
             account: variable("ACCOUNT"),
             timeout: Duration::from_secs(60),
             request_timeout: Duration::from_secs(10),
@@ -91,18 +93,23 @@ impl ClientBuilder {
     {
         self.token = Some(Token::Function(Arc::new(move || {
             let token = get();
-            Box::pin(async { token.await.ok() })
+            // The error could contain the token.
+            Box::pin(async { token.await.map_err(|_| "its function failed".into()) })
         })));
         self
     }
 
     /// Reads the token of each request from a file, so that it can be rotated.
-    pub fn token_file(self, file: impl Into<PathBuf>) -> Self {
+    pub fn token_file(mut self, file: impl Into<PathBuf>) -> Self {
         let file = file.into();
-        self.token_fn(move || {
+        self.token = Some(Token::Function(Arc::new(move || {
             let file = file.clone();
-            async { tokio::task::spawn_blocking(|| fs::read_to_string(file)).await? }
-        })
+            let read = move || {
+                fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))
+            };
+            Box::pin(async { spawn_blocking(read).await.map_err(|it| it.to_string())? })
+        })));
+        self
     }
 
     /// Trusts the authorities in a PEM file instead of the system's. By default `$MILLRACE_CA`.
@@ -112,8 +119,17 @@ impl ClientBuilder {
     }
 
     /// Sets the PEM file with the client's certificate and key, by default `$MILLRACE_CERT`.
+    ///
+    /// When this file or that of `key` or `ca` changes, requests use it within about a second, on
+    /// new connections. While a file is unusable, the previous ones stay in use.
     pub fn cert(mut self, file: impl Into<PathBuf>) -> Self {
         self.cert = Some(file.into());
+        self
+    }
+
+    /// Sets the PEM file with the private key, if that is not in the file of `cert`.
+    pub fn key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.key = Some(file.into());
         self
     }
 
@@ -133,7 +149,9 @@ impl ClientBuilder {
 
     /// Sets how long a node may be silent before it is left for the next, by default 10 s.
     ///
-    /// At most a third of `timeout`, and in a worker a sixth of `lease`, apply.
+    /// At most a third of `timeout`, and in a worker a sixth of `lease`, apply. Since buffers hide
+    /// the progress of an upload, each 32 KiB of a body add a second. That allowance doubles after
+    /// each attempt that timed out.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.request_timeout = timeout;
         self
@@ -151,7 +169,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Checks the options, and loads the certificates. This sends no request.
+    /// Checks the options, reads `$MILLRACE_PROXY` and loads the certificates. This sends nothing.
     pub fn build(self) -> Result<Client> {
         if self.timeout.is_zero() || self.request_timeout.is_zero() || self.buffer_bytes == 0 {
             return Err(Error::invalid(
@@ -159,14 +177,14 @@ impl ClientBuilder {
             ));
         }
         let nodes = check_urls(&self.urls)?;
-        let http = self.http(nodes.iter().any(|it| it.starts_with("https:")))?;
+        let connector = self.connector(nodes.iter().any(|it| it.starts_with("https:")))?;
         let background = Background::start().map_err(|error| {
             let detail = format!("cannot start the client's thread: {error}");
             Error::new(ErrorKind::Unavailable, detail)
         })?;
         let transport = Transport::new(
             background,
-            http,
+            connector,
             nodes,
             self.follow_leader,
             self.token,
@@ -176,57 +194,28 @@ impl ClientBuilder {
         Ok(Client::new(transport, self.buffer_bytes))
     }
 
-    fn http(&self, is_tls: bool) -> Result<reqwest::Client> {
+    fn connector(&self, is_tls: bool) -> Result<Connector> {
+        if self.key.is_some() && self.cert.is_none() {
+            let detail = "`key` needs its certificate in `cert`";
+            return Err(Error::new(ErrorKind::Certificate, detail));
+        }
         let mut headers = HeaderMap::new();
         if let Some(account) = &self.account {
             let value = HeaderValue::try_from(account);
             let value = value.map_err(|_| Error::invalid("the account's name is invalid"))?;
             headers.insert("millrace-account", value);
         }
-        // Another crate of the application may turn on more features of reqwest.
-        let mut http = reqwest::Client::builder()
-            .use_rustls_tls()
-            .http1_only()
-            .no_gzip()
-            .no_proxy()
-            .redirect(redirect::Policy::none())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .default_headers(headers)
-            .tls_built_in_root_certs(is_tls && self.ca.is_none());
-        if is_tls && let Some(file) = &self.ca {
-            let parse = |pem: &[u8]| {
-                Certificate::from_pem_bundle(pem)
-                    .ok()
-                    .filter(|it| !it.is_empty())
-            };
-            for authority in load(file, "certificate", parse)? {
-                http = http.add_root_certificate(authority);
-            }
-        }
-        if is_tls && let Some(file) = &self.cert {
-            let parse = |pem: &[u8]| Identity::from_pem(pem).ok();
-            http = http.identity(load(file, "certificate with a key", parse)?);
-        }
-        http.build().map_err(|error| {
-            let cause = std::error::Error::source(&error).unwrap_or(&error);
-            Error::new(
-                ErrorKind::Certificate,
-                format!("cannot use the certificates: {cause}"),
-            )
+        let [ca, cert, key] =
+            [&self.ca, &self.cert, &self.key].map(|it| it.clone().filter(|_| is_tls));
+        Connector::new(Settings {
+            is_tls,
+            ca,
+            cert,
+            key,
+            proxy: proxy::from_env(is_tls)?,
+            headers,
         })
     }
-}
-
-fn load<T>(file: &Path, what: &str, parse: impl Fn(&[u8]) -> Option<T>) -> Result<T> {
-    let reason = match fs::read(file).map(|pem| parse(&pem)) {
-        Ok(Some(loaded)) => return Ok(loaded),
-        Ok(None) => format!("it has no {what} in PEM format"),
-        Err(error) => error.to_string(),
-    };
-    Err(Error::new(
-        ErrorKind::Certificate,
-        format!("cannot load {}: {reason}", file.display()),
-    ))
 }
 
 /// The errors do not quote a URL, which could contain a secret.

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::Method;
-use serde_json::json;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::batch::Accepted;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
 use crate::leases::{Leases, Verdict};
+use crate::ledger::Report;
 use crate::message::Message;
 use crate::producer::{Pending, Producer};
+use crate::receive::{Arguments, Receives};
 use crate::request::{Request, escape};
-use crate::retry::{FOREVER, Retries, seconds};
+use crate::retry::{FOREVER, Retries};
 use crate::transport::Transport;
 use crate::worker::{Worker, Workers};
 
@@ -26,6 +27,7 @@ use crate::worker::{Worker, Workers};
 pub struct Client {
     transport: Arc<Transport>,
     producer: Arc<Producer>,
+    receives: Arc<Receives>,
     workers: Workers,
 }
 
@@ -39,10 +41,12 @@ impl Client {
     pub(crate) fn new(transport: Transport, buffer_bytes: usize) -> Self {
         let transport = Arc::new(transport);
         let producer = Arc::new(Producer::new(transport.clone(), buffer_bytes));
+        let workers = Workers::default();
         Self {
             transport,
             producer,
-            workers: Workers::default(),
+            receives: Arc::new(Receives::new(workers.clone())),
+            workers,
         }
     }
 
@@ -62,6 +66,7 @@ impl Client {
             transport: self.transport.clone(),
             path: format!("/v1/queues/{}", escape(name)).into(),
             limit: FOREVER,
+            health: None,
         };
         Queue {
             client: self.clone(),
@@ -71,6 +76,8 @@ impl Client {
     }
 
     /// Prepares a call of any route, such as `/v1/queues`.
+    ///
+    /// It refuses what it cannot send unchanged as one request with one JSON response.
     pub fn request(&self, method: Method, path: &str) -> Request {
         Request::new(
             self.transport.clone(),
@@ -82,7 +89,16 @@ impl Client {
 
     /// Waits until the events that are in the buffer now have their results.
     pub async fn flush(&self) {
-        self.producer.ledger.flush().await;
+        let ledger = &self.producer.ledger;
+        ledger.flush(ledger.end()).await;
+    }
+
+    /// Like [`flush`](Self::flush), for at most `limit`. Pending events are still being sent.
+    pub async fn flush_within(&self, limit: Duration) -> Report {
+        let ledger = &self.producer.ledger;
+        let end = ledger.end();
+        let _ = timeout(limit, ledger.flush(end)).await;
+        ledger.report(end)
     }
 
     /// Stops the workers and flushes. Later calls fail with [`ErrorKind::Closed`], on all clones.
@@ -93,6 +109,15 @@ impl Client {
         self.workers.close().await?;
         self.producer.ledger.close().await;
         Ok(())
+    }
+
+    /// Like [`close`](Self::close), for at most `limit`.
+    ///
+    /// Pending events then fail with [`ErrorKind::Closed`], or [`ErrorKind::OutcomeUnknown`] if
+    /// they may have been stored. Workers that are still stopping go on until their `run` returns.
+    pub async fn close_within(&self, limit: Duration) -> Result<Report> {
+        timeout(limit, self.close()).await.unwrap_or(Ok(()))?;
+        Ok(self.producer.abandon().await)
     }
 }
 
@@ -157,7 +182,12 @@ impl Queue {
     /// Leases up to `max` messages, waiting up to `wait` for the first.
     ///
     /// Nothing extends these leases, which by default last the queue's `visibility_seconds`.
-    /// Dropping the future ends the wait.
+    ///
+    /// # Cancel safety
+    ///
+    /// This is safe in `select!`. If the future is dropped, the next call with the same arguments
+    /// takes over its request. Without such a call in half a second, or when the client closes,
+    /// the wait is ended and any messages are released. Close the client before the process ends.
     pub async fn receive(
         &self,
         max: usize,
@@ -165,20 +195,9 @@ impl Queue {
         lease: Option<Duration>,
     ) -> Result<Vec<Message>> {
         self.client.producer.ledger.check_open()?;
-        let fields = json!({
-            "max": max,
-            "wait_seconds": seconds(wait),
-            "visibility_seconds": lease.map(seconds),
-            "attempt": (!wait.is_zero()).then(|| uuid::Uuid::new_v4().to_string()),
-        });
-        let deadline = Instant::now() + self.client.transport.timeout + wait.min(FOREVER);
-        let mut retries = Retries::until(deadline, false);
-        loop {
-            match self.leases.receive(fields.clone(), Arc::default()).await {
-                Ok(it) => return Ok(it.messages.into_iter().map(Message::new).collect()),
-                Err(error) => retries.after(&error).await?,
-            }
-        }
+        let wait = wait.min(FOREVER);
+        let arguments = Arguments { max, wait, lease };
+        self.client.receives.receive(&self.leases, arguments).await
     }
 
     /// Deletes the messages.

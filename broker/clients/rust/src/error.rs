@@ -38,7 +38,7 @@ pub enum ErrorKind {
     Refused,
     /// The event was not stored, since it would have overtaken a failed event with its key.
     EarlierEventFailed,
-    /// Handlers that ignore their cancellation occupy the whole worker.
+    /// Handlers that block their threads, and so cannot be dropped, occupy the whole worker.
     HandlersStuck,
     /// The client is closed.
     Closed,
@@ -60,6 +60,8 @@ pub struct Error {
     pub(crate) is_transient: bool,
     /// Whether this attempt may have taken effect.
     pub(crate) in_doubt: bool,
+    /// Whether the node was silent for too long after it had taken the request.
+    pub(crate) is_timeout: bool,
     #[source]
     pub(crate) cause: Option<Arc<Error>>,
 }
@@ -128,6 +130,7 @@ impl Error {
             receipts: Box::default(),
             is_transient: kind == ErrorKind::Unavailable,
             in_doubt: false,
+            is_timeout: false,
             cause: None,
         }
     }

@@ -4,10 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
+use crate::json::{is_json, not_json, to_json};
 use crate::retry::FOREVER;
 
 /// The payload of an event.
@@ -44,9 +45,12 @@ impl Event {
         }
     }
 
-    /// An event with JSON data.
+    /// An event with JSON data. Fails for NaN and infinity, which JSON does not have.
+    ///
+    /// A string becomes a JSON string. For text that is already JSON, see
+    /// [`content_type`](Self::content_type).
     pub fn json(data: &(impl Serialize + ?Sized)) -> Result<Self> {
-        Ok(Self::new(Data::Json(to_raw_value(data).map_err(not_json)?)))
+        Ok(Self::new(Data::Json(to_json(data)?)))
     }
 
     /// An event with text.
@@ -85,6 +89,9 @@ impl Event {
     }
 
     /// Sets the `datacontenttype`, by default JSON, plain text or `application/octet-stream`.
+    ///
+    /// With a JSON type, bytes that are valid JSON and text that is a JSON object or array are
+    /// sent as that JSON.
     pub fn content_type(self, content_type: impl Into<String>) -> Self {
         self.with("datacontenttype", content_type)
     }
@@ -135,6 +142,9 @@ impl Event {
         if let Some(name) = self.reserved {
             return Err(Error::invalid(format!("`{name}` cannot be an extension")));
         }
+        if let Some(json) = self.encoded_json() {
+            self.data = Data::Json(json);
+        }
         let now = SystemTime::now();
         let time = |later| humantime::format_rfc3339_millis(now + later).to_string();
         let mut default = |name: &str, value: &str| {
@@ -155,6 +165,18 @@ impl Event {
             None => self,
             Some(delay) => self.with("deliverat", time(delay)),
         })
+    }
+
+    /// The data, if it is text or bytes that the application has encoded as JSON.
+    fn encoded_json(&self) -> Option<Box<RawValue>> {
+        let content_type = self.attributes.get("datacontenttype")?.as_str()?;
+        let encoded = match &self.data {
+            _ if !is_json(content_type) => return None,
+            Data::Text(text) if text.trim_start().starts_with(['{', '[']) => text.as_bytes(),
+            Data::Bytes(bytes) => bytes,
+            _ => return None,
+        };
+        serde_json::from_slice(encoded).ok()
     }
 
     /// The JSON form.
@@ -196,8 +218,4 @@ pub(crate) fn text_of(value: &Value) -> Option<String> {
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
     }
-}
-
-pub(crate) fn not_json(error: serde_json::Error) -> Error {
-    Error::invalid(format!("cannot write the data as JSON: {error}"))
 }

@@ -1,17 +1,22 @@
 //! What a handler returns, and how that settles its message.
 
-use std::any::Any;
+use std::any::{Any, type_name};
 use std::error::Error as StdError;
-use std::iter;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, iter};
 
 use crate::leases::Verdict;
+use crate::log::Log;
 use crate::message::Message;
 use crate::telemetry::Span;
 use crate::transport::BoxFuture;
 
 pub(crate) type Handler = Box<dyn Fn(Message) -> BoxFuture<Result<(), Failure>> + Send + Sync>;
+
+type AnyError = dyn StdError + Send + Sync;
+type Hook = Box<dyn Fn(&AnyError, &Message) + Send + Sync>;
 
 /// Why a handler has not handled its message.
 ///
@@ -19,8 +24,8 @@ pub(crate) type Handler = Box<dyn Fn(Message) -> BoxFuture<Result<(), Failure>> 
 #[derive(Debug)]
 pub struct Failure {
     pub(crate) verdict: Verdict,
-    /// The text of an error or a panic. What a handler asks for on purpose is not logged.
-    pub(crate) unexpected: Option<String>,
+    /// An error or a panic, with the name of its type. A deliberate retry or reject has none.
+    unexpected: Option<(&'static str, Box<AnyError>)>,
 }
 
 impl Failure {
@@ -42,25 +47,76 @@ impl Failure {
         }
     }
 
-    pub(crate) fn panicked(payload: &(dyn Any + Send)) -> Self {
-        let text = payload.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-        format!("the handler panicked: {}", text.unwrap_or("no message")).into()
+    /// Whether the message is rejected rather than retried.
+    pub fn is_reject(&self) -> bool {
+        matches!(self.verdict, Verdict::Reject(_))
     }
+
+    /// The reason for the broker. For an error, this is its text with those of its sources.
+    pub fn reason(&self) -> Option<&str> {
+        match &self.verdict {
+            Verdict::Nack(_, reason) | Verdict::Reject(reason) => reason.as_deref(),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn panicked(payload: &(dyn Any + Send)) -> Self {
+        format!("the handler panicked: {}", panic_text(payload)).into()
+    }
+}
+
+fn panic_text(payload: &(dyn Any + Send)) -> &str {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+    text.unwrap_or("no message")
 }
 
 impl<E: Into<Box<dyn StdError + Send + Sync>>> From<E> for Failure {
     fn from(error: E) -> Self {
-        let error: Box<dyn StdError> = error.into();
-        let chain = iter::successors(Some(&*error), |&it| it.source());
-        let text = chain
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(": ");
+        let error: Box<AnyError> = error.into();
+        let chain = iter::successors(Some::<&dyn StdError>(&*error), |&it| it.source());
+        let texts: Vec<_> = chain.map(ToString::to_string).collect();
         Self {
-            unexpected: Some(text.clone()),
-            ..Self::retry(text, None)
+            unexpected: Some((type_name::<E>(), error)),
+            ..Self::retry(texts.join(": "), None)
         }
+    }
+}
+
+/// Gives the errors of a worker's handlers to the application's hook, or else to the log.
+#[derive(Default)]
+pub(crate) struct Reporter {
+    pub(crate) hook: Option<Hook>,
+    /// Its own, so that many distinct errors do not displace the client's other warnings.
+    log: Log,
+}
+
+impl Reporter {
+    /// The message is needed only if there is a hook.
+    pub(crate) fn report(&self, path: &str, failure: &Failure, message: Option<&Message>) {
+        let Some((kind, error)) = &failure.unexpected else {
+            return;
+        };
+        let mut text = format!("a handler failed: {}", failure.reason().unwrap_or(kind));
+        if let Some((hook, message)) = self.hook.as_ref().zip(message) {
+            match catch_unwind(AssertUnwindSafe(|| hook(&**error, message))) {
+                Ok(()) => return,
+                Err(panic) => text += &format!("; on_error panicked: {}", panic_text(&*panic)),
+            }
+        }
+        self.log.warn(path, (kind, &text), &text);
+    }
+}
+
+impl Drop for Reporter {
+    fn drop(&mut self) {
+        self.log.flush();
+    }
+}
+
+impl fmt::Debug for Reporter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reporter").finish_non_exhaustive()
     }
 }
 
@@ -76,7 +132,10 @@ where
         Box::pin(async move {
             let span = Span::process(&queue, &message);
             let result = span.around(move || handler(message)).await;
-            result.inspect_err(|it| span.fail(it.unexpected.as_deref().unwrap_or("not handled")))
+            result.inspect_err(|it| {
+                let text = it.reason().filter(|_| it.unexpected.is_some());
+                span.fail(text.unwrap_or("not handled"));
+            })
         })
     })
 }

@@ -106,6 +106,12 @@ impl Answer {
             .ok()
     }
 
+    /// Whether the node has failed, rather than served or refused the request.
+    pub(crate) fn is_faulty(&self) -> bool {
+        let kind = self.error.as_ref().map(Error::kind);
+        self.response.status >= 500 || kind == Some(ErrorKind::BadAddress)
+    }
+
     pub(crate) fn success(self) -> Result<Response> {
         self.error.map_or(Ok(self.response), Err)
     }
@@ -155,16 +161,26 @@ impl Body for Upload {
     }
 }
 
-/// Sends a request. The node may be silent for `limit`, and for `wait` more before it responds.
+/// How long a node may be silent.
+#[derive(Clone, Copy)]
+pub(crate) struct Patience {
+    pub(crate) limit: Duration,
+    /// Added from the connection to the response, since buffers hide the progress of an upload.
+    pub(crate) upload: Duration,
+    /// Added before the response, for the time that the broker may take on purpose.
+    pub(crate) wait: Duration,
+}
+
+/// Sends a request. Each piece that is written or read restarts the time limit.
 pub(crate) async fn exchange(
     node: &str,
     method: &Method,
     request: RequestBuilder,
     body: Bytes,
     has_left: Arc<AtomicBool>,
-    limit: Duration,
-    wait: Duration,
+    patience: Patience,
 ) -> Result<Answer> {
+    let limit = patience.limit;
     let (progress, mut chunks) = mpsc::unbounded_channel();
     let upload = Upload {
         rest: body,
@@ -174,13 +190,20 @@ pub(crate) async fn exchange(
     let mut sending = pin!(request.body(reqwest::Body::wrap(upload)).send());
     let (mut is_connected, mut is_sent) = (false, false);
     let mut incoming = loop {
+        let silence = match (is_connected, is_sent) {
+            (false, _) => limit,
+            (true, false) => limit + patience.upload,
+            (true, true) => limit + patience.upload + patience.wait,
+        };
         tokio::select! {
             biased;
             result = &mut sending => break result.map_err(|it| classify(node, &it))?,
             chunk = chunks.recv(), if !is_sent => (is_connected, is_sent) = (true, chunk.is_none()),
-            () = sleep(if is_sent { limit + wait } else { limit }) => {
+            () = sleep(silence) => {
                 chunks.close();
-                return Err(broken(node, is_connected || !chunks.is_empty(), "timed out"));
+                let mut error = broken(node, is_connected || !chunks.is_empty(), "timed out");
+                error.is_timeout = is_connected;
+                return Err(error);
             }
         }
     };

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::Health;
 use crate::message::Leased;
 use crate::retry::{Retries, seconds};
 use crate::transport::{Call, Feature, Transport};
@@ -60,6 +61,8 @@ pub(crate) struct Leases {
     pub(crate) path: Arc<str>,
     /// Bounds each attempt.
     pub(crate) limit: Duration,
+    /// That of the worker whose requests these are.
+    pub(crate) health: Option<Health>,
 }
 
 impl Leases {
@@ -75,7 +78,7 @@ impl Leases {
     ) -> Result<Received> {
         let mut call = self.call("receive", fields);
         call.has_left = has_left;
-        self.transport.attempt(&call).await?.parse()
+        self.attempt(call).await
     }
 
     /// Makes one attempt.
@@ -102,6 +105,7 @@ impl Leases {
                     lost.extend(gone);
                     receipts.splice(part, again.iter().map(|it| it.receipt.clone()));
                     let Some(first) = again.first() else { continue };
+                    self.warn("retrying some receipts", &first.code);
                     Error {
                         code: first.code.as_str().into(),
                         in_doubt: again.iter().any(|it| it.code == "outcome_unknown"),
@@ -112,7 +116,6 @@ impl Leases {
             };
             if !feature.is_some_and(|it| self.transport.drop_if_unsupported(it, &error)) {
                 retries.after(&error).await?;
-                self.warn("retrying", &error);
             }
         }
         Ok(lost)
@@ -147,8 +150,15 @@ impl Leases {
     }
 
     async fn post<T: DeserializeOwned>(&self, verb: &str, fields: Value) -> Result<T> {
-        let call = self.call(verb, fields);
-        self.transport.attempt(&call).await?.parse()
+        self.attempt(self.call(verb, fields)).await
+    }
+
+    async fn attempt<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
+        let result = self.transport.attempt(&call).await;
+        if let Some(health) = &self.health {
+            health.record(result.as_ref().is_ok_and(|it| !it.is_faulty()));
+        }
+        result?.parse()
     }
 
     /// Fields that are null are left out.

@@ -6,10 +6,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 use tokio_util::sync::CancellationToken;
 
-use crate::event::{Data, text_of};
+use crate::error::Result;
+use crate::event::{Data, Event, text_of};
+use crate::json::{is_json, not_json};
 
 /// A leased message.
 #[derive(Clone, Debug)]
@@ -35,8 +37,11 @@ pub struct Message {
     pub receive_count: u64,
     /// The origin of a dead letter.
     pub dead_letter: Option<DeadLetter>,
-    /// Cancelled when the handler should stop. The worker then ignores its outcome.
+    /// Cancelled when the handler should stop. The worker then ignores its outcome, and drops it
+    /// after 5 s.
     pub cancellation: CancellationToken,
+    /// The text of each number in `attributes`, for `attribute` to lend.
+    numbers: Vec<(Number, String)>,
 }
 
 /// Where a dead letter comes from, and why.
@@ -64,6 +69,20 @@ pub(crate) struct Leased {
 }
 
 impl Message {
+    /// The message that a handler would get for this event on its first attempt, for unit tests.
+    ///
+    /// It has no receipt. Fails if the event has an extension with a reserved name.
+    pub fn of(event: Event) -> Result<Self> {
+        let encoded = event.complete()?.encode()?;
+        Ok(Self::new(Leased {
+            event: serde_json::from_slice(&encoded).map_err(not_json)?,
+            receipt: String::new(),
+            sequence: 1,
+            receive_count: 1,
+            dead_letter: None,
+        }))
+    }
+
     /// Parses the data as JSON, whatever its content type. No data counts as `null`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
         match &self.data {
@@ -74,9 +93,14 @@ impl Message {
         }
     }
 
-    /// An attribute that is a string, such as `subject`, `datacontenttype` or `traceparent`.
+    /// An attribute such as `subject`, as text. An integer gives its digits, and a boolean
+    /// `true` or `false`.
     pub fn attribute(&self, name: &str) -> Option<&str> {
-        self.attributes.get(name)?.as_str()
+        match self.attributes.get(name)? {
+            Value::Bool(is_true) => Some(if *is_true { "true" } else { "false" }),
+            Value::Number(number) => Some(&self.numbers.iter().find(|it| it.0 == *number)?.1),
+            other => other.as_str(),
+        }
     }
 
     pub(crate) fn new(mut leased: Leased) -> Self {
@@ -100,7 +124,9 @@ impl Message {
             (None, Some(raw)) => string(&raw).map_or(Data::Json(raw), Data::Text),
             (None, None) => Data::None,
         };
+        let numbers = attributes.values().filter_map(Value::as_number);
         Self {
+            numbers: numbers.map(|it| (it.clone(), it.to_string())).collect(),
             id: text("id").unwrap_or_default(),
             event_type: text("type").unwrap_or_default(),
             source: text("source").unwrap_or_default(),
@@ -114,10 +140,4 @@ impl Message {
             cancellation: CancellationToken::new(),
         }
     }
-}
-
-fn is_json(content_type: &str) -> bool {
-    let essence = content_type.split(';').next().unwrap_or_default();
-    let essence = essence.trim().to_ascii_lowercase();
-    essence.ends_with("/json") || essence.ends_with("+json")
 }

@@ -6,17 +6,20 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 
 use crate::batch::{Accepted, Batcher, Buffered};
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, Report};
+use crate::linger::Linger;
 use crate::room::Room;
 use crate::telemetry::Span;
 use crate::transport::{Transport, lock};
 
 /// What an event's channel and bookkeeping take, generously.
 const EVENT_OVERHEAD: usize = 2048;
+const LINGERS_MAX: usize = 1000;
 
 /// The result of an event in the buffer. Dropping it does not withdraw the event.
 #[derive(Debug)]
@@ -37,6 +40,9 @@ pub(crate) struct Producer {
     transport: Arc<Transport>,
     room: Arc<Room>,
     destinations: Mutex<HashMap<String, mpsc::UnboundedSender<Buffered>>>,
+    /// Of the idle destinations whose last wait was a miss, for their next burst.
+    lingers: Mutex<HashMap<String, Linger>>,
+    abandoned: CancellationToken,
 }
 
 impl Producer {
@@ -46,7 +52,20 @@ impl Producer {
             transport,
             room: Arc::new(Room::new(capacity)),
             destinations: Mutex::default(),
+            lingers: Mutex::default(),
+            abandoned: CancellationToken::new(),
         }
+    }
+
+    /// Closes the buffer, and fails the events in it. They are reported as pending only.
+    pub(crate) async fn abandon(&self) -> Report {
+        self.ledger.refuse_entries();
+        let end = self.ledger.end();
+        let report = self.ledger.report(end);
+        self.abandoned.cancel();
+        self.ledger.flush(end).await;
+        drop(self.ledger.report(end));
+        report
     }
 
     pub(crate) async fn add(
@@ -68,6 +87,7 @@ impl Producer {
                 if is_bytes && error.kind == ErrorKind::TooLarge {
                     error.detail += "; bytes travel as base64, so about 768 KiB of them fill 1 MiB";
                 }
+                entry.fail(error);
                 span.fail(error);
             }
             // The caller need not wait for the result.
@@ -92,6 +112,7 @@ impl Producer {
             let batcher = Batcher::new(
                 self.transport.clone(),
                 self.room.clone(),
+                self.abandoned.clone(),
                 path,
                 event,
                 inbox,
@@ -103,14 +124,22 @@ impl Producer {
     }
 
     async fn serve(self: Arc<Self>, path: String, mut batcher: Batcher) {
+        let mut linger = lock(&self.lingers).remove(&path).unwrap_or_default();
         loop {
-            batcher.step().await;
+            batcher.step(&mut linger).await;
             // Under the lock, so that no event arrives between the check and the removal.
             let mut destinations = lock(&self.destinations);
             if batcher.is_empty() {
                 destinations.remove(&path);
-                return;
+                break;
             }
+        }
+        if linger.has_missed() {
+            let mut lingers = lock(&self.lingers);
+            if lingers.len() >= LINGERS_MAX {
+                lingers.clear();
+            }
+            lingers.insert(path, linger);
         }
     }
 }

@@ -11,8 +11,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
-use crate::event::not_json;
 use crate::http::{Answer, Response};
+use crate::json::to_json;
 use crate::ledger::Ledger;
 use crate::retry::{FOREVER, Retries};
 use crate::transport::{Call, Transport};
@@ -39,39 +39,36 @@ const OWN_HEADERS: [&str; 7] = [
     "upgrade",
 ];
 
-/// Refuses what would reach another route, never end, or have an effect as a read.
-fn check(call: &Call) -> Result<(), &'static str> {
+/// The part of a call that keeps it from going unchanged as one request with one JSON response.
+fn obstacle(call: &Call) -> Option<&'static str> {
     let path = &call.path;
-    if !METHODS.contains(&call.method.as_str()) {
-        return Err("the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE");
-    }
-    if path.len() > 65_000 {
-        return Err("the path and query may have at most 65000 bytes");
-    }
-    if OWN_HEADERS.iter().any(|it| call.headers.contains_key(*it)) {
-        return Err("the library sets the headers for framing and encoding itself");
-    }
-    let is_plain = |it: u8| it.is_ascii_graphic() && !b"#\\".contains(&it);
-    if !path.starts_with('/') || path.starts_with("//") || !path.bytes().all(is_plain) {
-        return Err("the path must start with one / and be percent-encoded, as in /v1/queues");
-    }
     let (route, query) = path.split_once('?').unwrap_or((path, ""));
     let [route, query] = [route, query].map(|it| percent_decode_str(it).decode_utf8_lossy());
     let segments: Vec<_> = route.split('/').collect();
-    if segments.iter().any(|it| matches!(*it, "." | "..")) {
-        return Err("a path cannot have the segment . or ..");
-    }
+    let is_plain = |it: u8| it.is_ascii_graphic() && !b"#\\".contains(&it);
+    let is_kept = path.starts_with('/')
+        && !path.starts_with("//")
+        && path.len() <= 65_000
+        && path.bytes().all(is_plain)
+        && !segments.iter().any(|it| matches!(*it, "." | ".."));
     let accept = call.headers.get(ACCEPT).and_then(|it| it.to_str().ok());
-    if matches!(segments[..], ["", "v1", "queues", _, "stream"])
-        || accept.is_some_and(|it| it.to_lowercase().contains("text/event-stream"))
-    {
-        return Err("a stream has no end; use receive or a worker, or poll the route");
-    }
-    let has_action = query.split('&').any(|it| it.starts_with("Action="));
-    if call.method != Method::POST && !route.starts_with("/v1/") && has_action {
-        return Err("an Action of the AWS or CMQ API may have an effect; use POST");
-    }
-    Ok(())
+    let is_stream = matches!(segments[..], ["", "v1", "queues", _, "stream"])
+        || accept.is_some_and(|it| it.to_lowercase().contains("text/event-stream"));
+    // Any other method than POST would be repeated, although an action may have an effect.
+    let is_action =
+        !route.starts_with("/v1/") && query.split('&').any(|it| it.starts_with("Action="));
+    let has_own_header = OWN_HEADERS.iter().any(|it| call.headers.contains_key(*it));
+    let obstacles = [
+        (!METHODS.contains(&call.method.as_str()), "this method"),
+        (!is_kept, "a path that is not plain and percent-encoded"),
+        (has_own_header, "a header for framing or encoding"),
+        (is_stream, "a request for a stream"),
+        (
+            is_action && call.method != Method::POST,
+            "an Action without POST",
+        ),
+    ];
+    obstacles.into_iter().find(|it| it.0).map(|it| it.1)
 }
 
 /// A call of any route except a stream.
@@ -134,9 +131,9 @@ impl Request {
 
     /// Sets the body to a JSON value.
     pub fn json(self, body: &(impl Serialize + ?Sized)) -> Self {
-        match serde_json::to_vec(body) {
-            Ok(body) => self.body(body),
-            Err(error) => self.change(|_| Err(not_json(error))),
+        match to_json(body) {
+            Ok(body) => self.body(body.get()),
+            Err(error) => self.change(|_| Err(error)),
         }
     }
 
@@ -167,7 +164,10 @@ impl Request {
     pub async fn send(self) -> Result<Response> {
         self.ledger.check_open()?;
         let call = self.call?;
-        check(&call).map_err(Error::invalid)?;
+        if let Some(it) = obstacle(&call) {
+            let rule = "cannot be sent unchanged as one request with one JSON response";
+            return Err(Error::invalid(format!("{it} {rule}")));
+        }
         let deadline = Instant::now() + self.transport.timeout + call.wait;
         let mut retries = Retries::until(deadline, !call.method.is_safe());
         loop {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt::{self, Display};
 use std::pin::Pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,13 +16,17 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::background::Background;
+use crate::connector::Connector;
 use crate::error::{Error, ErrorKind, Result};
-use crate::http::{Answer, exchange};
+use crate::http::{Answer, Patience, exchange};
+use crate::log::Log;
 use crate::nodes::Nodes;
 
 const CONCURRENT_REQUESTS: usize = 32;
 const FEATURE_RETRY: Duration = Duration::from_secs(300);
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// The slowest upload, in bytes per second, that a first attempt waits for.
+const UPLOAD_RATE: f64 = 32_768.0;
+const UPLOAD_DOUBLINGS_MAX: u32 = 6;
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -34,8 +38,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[derive(Clone)]
 pub(crate) enum Token {
     Fixed(String),
-    /// Gives `None` if it fails, since its error could contain the token.
-    Function(Arc<dyn Fn() -> BoxFuture<Option<String>> + Send + Sync>),
+    /// Gives the token, or a cause that is safe to show.
+    Function(Arc<dyn Fn() -> BoxFuture<Result<String, String>> + Send + Sync>),
 }
 
 /// What an older broker may refuse.
@@ -61,6 +65,8 @@ pub(crate) struct Call {
     pub(crate) is_urgent: bool,
     /// Set once a connection has taken some of the body.
     pub(crate) has_left: Arc<AtomicBool>,
+    /// How many attempts have timed out.
+    pub(crate) timeouts: AtomicU32,
 }
 
 impl Call {
@@ -74,7 +80,13 @@ impl Call {
             wait: Duration::ZERO,
             is_urgent: false,
             has_left: Arc::default(),
+            timeouts: AtomicU32::new(0),
         }
+    }
+
+    /// The path without its query.
+    fn route(&self) -> &str {
+        self.path.split('?').next().unwrap_or_default()
     }
 
     pub(crate) fn with_body(mut self, media_type: &'static str, body: impl Into<Bytes>) -> Self {
@@ -93,18 +105,24 @@ impl Call {
     }
 }
 
+/// How an attempt proves who the client is.
+struct Credentials {
+    /// Its connections have the certificate.
+    http: Arc<reqwest::Client>,
+    token: Option<String>,
+}
+
 pub(crate) struct Transport {
     pub(crate) background: Background,
     urls: Vec<String>,
     pub(crate) timeout: Duration,
     limit: Duration,
-    http: reqwest::Client,
+    connector: Connector,
     token: Option<Token>,
     nodes: Arc<Mutex<Nodes>>,
     turns: Semaphore,
     dropped: Mutex<HashMap<Feature, Instant>>,
-    /// For each subject, when it may be logged again and how many reports were left out.
-    warned: Mutex<HashMap<String, (Instant, u64)>>,
+    log: Log,
 }
 
 impl fmt::Debug for Transport {
@@ -116,7 +134,7 @@ impl fmt::Debug for Transport {
 impl Transport {
     pub(crate) fn new(
         background: Background,
-        http: reqwest::Client,
+        connector: Connector,
         urls: Vec<String>,
         follow_leader: bool,
         token: Option<Token>,
@@ -129,11 +147,11 @@ impl Transport {
             urls,
             timeout,
             limit: request_timeout.min(timeout / 3),
-            http,
+            connector,
             token,
             turns: Semaphore::new(CONCURRENT_REQUESTS),
             dropped: Mutex::default(),
-            warned: Mutex::default(),
+            log: Log::default(),
         }
     }
 
@@ -157,29 +175,25 @@ impl Transport {
         is_unsupported
     }
 
-    /// Logs at most one line in ten seconds for each subject and path, and counts the others.
+    /// Logs a warning, whose repeats for this subject and path are throttled.
     pub(crate) fn warn(&self, subject: &str, path: &str, cause: impl Display) {
-        let (now, mut warned) = (Instant::now(), lock(&self.warned));
-        if warned.len() > 1000 {
-            warned.clear();
-        }
-        let entry = warned
-            .entry(format!("{subject} {path}"))
-            .or_insert((now, 0));
-        if now < entry.0 {
-            entry.1 += 1;
-            return;
-        }
-        let (_, skipped) = std::mem::replace(entry, (now + WARNING_INTERVAL, 0));
-        drop(warned);
-        tracing::warn!(target: "millrace_client", path, skipped, "{subject}: {cause}");
+        self.log
+            .warn(path, subject, format_args!("{subject}: {cause}"));
+    }
+
+    /// Logs an error, whose repeats for this subject, path and cause are throttled.
+    pub(crate) fn warn_of(&self, subject: &str, path: &str, error: &Error) {
+        // The broker's details may differ each time.
+        let detail = error.status.is_none().then_some(&error.detail);
+        let cause = (subject, error.code(), detail);
+        self.log
+            .warn(path, cause, format_args!("{subject}: {error}"));
     }
 
     /// Sends a request to one node. Fails only if there is no response.
     pub(crate) async fn attempt(&self, call: &Call) -> Result<Answer> {
         // A URL resolves these, which would make the request one for another route.
-        let route = call.path.split('?').next().unwrap_or_default();
-        if route.split('/').any(|it| matches!(it, "." | "..")) {
+        if call.route().split('/').any(|it| matches!(it, "." | "..")) {
             return Err(Error::invalid("a name cannot be . or .."));
         }
         let limit = self.limit.min(call.limit);
@@ -188,16 +202,23 @@ impl Transport {
         } else {
             self.turns.acquire().await.ok()
         };
-        let token = self.token(limit).await?;
-        let answer = self.send(call, token.as_deref(), limit).await?;
-        if answer.response.status == 401 {
-            // The token may have been rotated while the request was on its way.
-            let newer = self.token(limit).await?;
-            if newer != token {
-                return self.send(call, newer.as_deref(), limit).await;
-            }
+        let warn = |error: &Error| self.warn_of("no request was sent", call.route(), error);
+        let used = Credentials {
+            token: self.token(limit).await.inspect_err(warn)?,
+            http: self.connector.recent(),
+        };
+        let result = self.send(call, &used, limit).await;
+        // The token or a certificate may have been rotated while the request was on its way.
+        let token = match &result {
+            Ok(it) if it.response.status == 401 => self.token(limit).await.inspect_err(warn)?,
+            Err(error) if error.kind == ErrorKind::Certificate => used.token.clone(),
+            _ => return result,
+        };
+        let http = self.connector.latest();
+        if token == used.token && Arc::ptr_eq(&http, &used.http) {
+            return result;
         }
-        Ok(answer)
+        self.send(call, &Credentials { http, token }, limit).await
     }
 
     async fn token(&self, limit: Duration) -> Result<Option<String>> {
@@ -207,13 +228,16 @@ impl Transport {
             Some(Token::Function(get)) => {
                 // In a task of its own, so that a panic is only a failure.
                 let task = AbortOnDropHandle::new(tokio::spawn(async move { get().await }));
-                let retry = |detail| Error {
+                let retry = |detail: &str| Error {
                     is_transient: true,
                     ..Error::new(ErrorKind::Auth, detail)
                 };
-                let Ok(Ok(Some(token))) = timeout(limit, task).await else {
-                    return Err(retry("getting the token failed"));
+                let result = match timeout(limit, task).await {
+                    Ok(joined) => joined.unwrap_or_else(|_| Err("its function panicked".into())),
+                    Err(_) => Err("it took too long".into()),
                 };
+                let token =
+                    result.map_err(|it| retry(&format!("getting the token failed: {it}")))?;
                 // A file that is rewritten in place is empty for a moment.
                 if token.trim().is_empty() {
                     return Err(retry("the token is empty; check its file or function"));
@@ -229,27 +253,31 @@ impl Transport {
         Ok(Some(token.to_owned()))
     }
 
-    async fn send(&self, call: &Call, token: Option<&str>, limit: Duration) -> Result<Answer> {
+    async fn send(&self, call: &Call, with: &Credentials, limit: Duration) -> Result<Answer> {
         let mut untried = lock(&self.nodes).tries(&call.path);
         loop {
             let index = lock(&self.nodes).choose(&call.path);
-            let work = self.exchange(index, call, token, limit);
-            let task = AbortOnDropHandle::new(self.background.spawn(work));
-            let result = task
-                .await
-                .unwrap_or_else(|it| Err(Error::unanswered(it.to_string())));
-            let is_faulty = match &result {
-                Ok(Answer { response, error }) => {
-                    let kind = error.as_ref().map(Error::kind);
-                    response.status >= 500 || kind == Some(ErrorKind::BadAddress)
+            let work = self.exchange(index, call, with, limit);
+            let ended = self.background.run(work).await;
+            let mut result = ended.unwrap_or_else(|it| Err(Error::unanswered(it.to_string())));
+            if let Err(error) = &mut result {
+                call.timeouts.fetch_add(error.is_timeout.into(), Relaxed);
+                if self.connector.has_proxy() {
+                    error.detail += "; see also MILLRACE_PROXY";
                 }
-                Err(_) => true,
-            };
+            }
+            let is_faulty = result.as_ref().map_or(true, Answer::is_faulty);
+            // A refusal is final, so its caller reports it, or falls back to an older feature.
+            let error = result.as_ref().map_or_else(Some, |it| it.error.as_ref());
+            if let Some(error) = error.filter(|it| is_faulty || it.is_transient) {
+                let subject = format!("an attempt at {} failed", self.urls[index]);
+                self.warn_of(&subject, call.route(), error);
+            }
             if is_faulty {
                 lock(&self.nodes).failed(index);
             } else if let Some(leader) = result.as_ref().ok().and_then(Answer::leader) {
                 let unknown = lock(&self.nodes).hinted(index, &call.path, leader);
-                unknown.into_iter().for_each(|it| self.look_up(it, token));
+                unknown.into_iter().for_each(|it| self.look_up(it, with));
             }
             untried -= 1;
             // One node with a bad certificate is no reason to give up on the others.
@@ -260,13 +288,13 @@ impl Transport {
     }
 
     /// Asks a URL for its node's number. If that fails, the number stays unknown.
-    fn look_up(&self, index: usize, token: Option<&str>) {
+    fn look_up(&self, index: usize, with: &Credentials) {
         #[derive(Deserialize)]
         struct Me {
             node: u64,
         }
         let call = Call::new(Method::GET, "/v1/me".into());
-        let work = self.exchange(index, &call, token, self.limit);
+        let work = self.exchange(index, &call, with, self.limit);
         let nodes = self.nodes.clone();
         self.background.spawn(async move {
             if let Ok(Me { node }) = work.await.and_then(Answer::parse) {
@@ -279,18 +307,24 @@ impl Transport {
         &self,
         index: usize,
         call: &Call,
-        token: Option<&str>,
+        with: &Credentials,
         limit: Duration,
     ) -> impl Future<Output = Result<Answer>> + use<> {
         let node = self.urls[index].clone();
         let url = format!("{node}{}", call.path);
-        let mut request = self.http.request(call.method.clone(), url);
+        let mut request = with.http.request(call.method.clone(), url);
         request = request.headers(call.headers.clone());
-        if let Some(token) = token {
+        if let Some(token) = &with.token {
             request = request.bearer_auth(token);
         }
-        let (body, has_left, wait) = (call.body.clone(), call.has_left.clone(), call.wait);
+        let (body, has_left) = (call.body.clone(), call.has_left.clone());
+        let factor = 1 << call.timeouts.load(Relaxed).min(UPLOAD_DOUBLINGS_MAX);
+        let patience = Patience {
+            limit,
+            upload: Duration::from_secs_f64(body.len() as f64 / UPLOAD_RATE) * factor,
+            wait: call.wait,
+        };
         let method = call.method.clone();
-        async move { exchange(&node, &method, request, body, has_left, limit, wait).await }
+        async move { exchange(&node, &method, request, body, has_left, patience).await }
     }
 }

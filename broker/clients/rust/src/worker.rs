@@ -1,5 +1,6 @@
 //! The worker as the application sees it: options, run and stop.
 
+use std::error::Error as StdError;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::{Failure, Handler, erase};
+use crate::handler::{Failure, Handler, Reporter, erase};
+use crate::health::Health;
 use crate::leases::Leases;
 use crate::message::Message;
 use crate::pool::{Options, Pool, interrupted};
@@ -21,11 +23,11 @@ tokio::task_local! {
     static HANDLING: TaskTracker;
 }
 
-/// The running workers of a client.
+/// The running workers of a client, and other work on leases that `close` waits for.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Workers {
-    closing: CancellationToken,
-    tasks: TaskTracker,
+    pub(crate) closing: CancellationToken,
+    pub(crate) tasks: TaskTracker,
 }
 
 impl Workers {
@@ -51,6 +53,8 @@ pub struct Worker {
     leases: Leases,
     workers: Workers,
     options: Options,
+    reporter: Reporter,
+    health: Health,
     handle: StopHandle,
     stops: mpsc::UnboundedReceiver<Option<Duration>>,
 }
@@ -60,6 +64,7 @@ impl Worker {
         let options = Options {
             concurrency: 1,
             ordered: false,
+            until_empty: false,
             lease: Duration::from_secs(30),
             handler_timeout: Duration::from_secs(3600),
             grace: Duration::from_secs(20),
@@ -70,6 +75,8 @@ impl Worker {
             leases,
             workers,
             options,
+            reporter: Reporter::default(),
+            health: Health::new(),
             handle: StopHandle(sender),
             stops,
         }
@@ -96,6 +103,8 @@ impl Worker {
     }
 
     /// Sets when a handler is cancelled and its message nacked, by default after an hour.
+    ///
+    /// A handler that has not returned 5 s after its cancellation is dropped.
     pub fn handler_timeout(mut self, timeout: Duration) -> Self {
         self.options.handler_timeout = timeout.min(FOREVER);
         self
@@ -109,6 +118,31 @@ impl Worker {
         self
     }
 
+    /// Makes the worker end once a receive without a wait finds nothing while it holds no message.
+    ///
+    /// It does not wait for delayed messages, such as those that it has nacked with a delay.
+    pub fn until_empty(mut self, until_empty: bool) -> Self {
+        self.options.until_empty = until_empty;
+        self
+    }
+
+    /// Gives each error or panic of a handler, with its message, to `hook` instead of the log.
+    ///
+    /// [`Failure::retry`] and [`Failure::reject`] are not errors. The hook must not block. Its
+    /// panic is logged, and the message is nacked all the same.
+    pub fn on_error(
+        mut self,
+        hook: impl Fn(&(dyn StdError + Send + Sync + 'static), &Message) + Send + Sync + 'static,
+    ) -> Self {
+        self.reporter.hook = Some(Box::new(hook));
+        self
+    }
+
+    /// A handle that tells whether this worker is running and connected.
+    pub fn health(&self) -> Health {
+        self.health.clone()
+    }
+
     /// A handle that stops this worker from elsewhere, also from its handler.
     pub fn stop_handle(&self) -> StopHandle {
         self.handle.clone()
@@ -118,7 +152,8 @@ impl Worker {
     ///
     /// Each call of `handler` is a task. `Ok` acks the message, and a panic nacks it. An absent
     /// broker is waited out, and a permanent error stops the worker and is returned. Dropping the
-    /// future stops the worker without grace, in the background.
+    /// future stops the worker without grace, in the background: its handlers are cancelled, and
+    /// dropped after 5 s.
     pub async fn run<H, F>(self, handler: H) -> Result<()>
     where
         H: Fn(Message) -> F + Send + Sync + 'static,
@@ -133,12 +168,19 @@ impl Worker {
         H: Fn(Message) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.check()?;
+        self.check()
+            .inspect_err(|it| self.leases.warn("the worker cannot start", it))?;
         let Workers { closing, tasks } = self.workers;
         let (handler, own) = (erase(self.queue, handler), tasks.clone());
         let marked: Handler =
             Box::new(move |it| Box::pin(HANDLING.scope(own.clone(), handler(it))));
-        let pool = Pool::new(self.leases, self.options, marked);
+        let pool = Pool::new(
+            self.leases,
+            self.options,
+            marked,
+            self.reporter,
+            self.health,
+        );
         let mut task = pin!(tasks.spawn(pool.run(self.stops, closing)));
         let guard = StopOnDrop(self.handle);
         let stop = async {

@@ -2,13 +2,15 @@
 //!
 //! `MILLRACE_SERVER` must name a broker in which these tests may create queues.
 
-use std::future::Ready;
+use std::collections::BTreeMap;
+use std::future::{Ready, pending};
 use std::time::Duration;
 
-use millrace_client::{Client, ErrorKind, Event, Failure, Message, Method, Queue};
+use millrace_client::{Client, Data, ErrorKind, Event, Failure, Message, Method, Queue};
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -98,11 +100,7 @@ async fn a_call_that_waits_for_room_blocks_no_other_queue_and_fails_with_its_key
         .enqueue(Event::text("x".repeat(7000)).key("k"))
         .await?;
     let mut second = Box::pin(queue.enqueue(Event::default().key("k")));
-    assert!(
-        tokio::time::timeout(Duration::ZERO, &mut second)
-            .await
-            .is_err()
-    );
+    assert!(timeout(Duration::ZERO, &mut second).await.is_err());
     other.send(Event::default()).await?;
     let request = client.request(Method::PUT, &format!("/v1/queues/{name}"));
     request
@@ -214,5 +212,189 @@ async fn a_handler_cannot_close_its_client() -> Outcome {
     let shutdown = async { got = results.recv().await };
     queue.worker().run_until(handler, shutdown).await?;
     assert_eq!(got, Some(Err(ErrorKind::InvalidArgument)));
+    Ok(())
+}
+
+async fn leased(client: &Client, name: &str) -> Outcome<u64> {
+    let request = client.request(Method::GET, &format!("/v1/queues/{name}"));
+    let queue: Value = request.send().await?.json()?;
+    Ok(queue["counters"]["leased"].as_u64().ok_or("no counter")?)
+}
+
+/// Polls a call once.
+async fn start(call: impl Future) {
+    tokio::select! {
+        biased;
+        _ = call => {}
+        () = async {} => {}
+    }
+}
+
+#[tokio::test]
+async fn a_receive_that_is_dropped_every_millisecond_loses_nothing() -> Outcome {
+    let (queue, _) = create(&connect()?, json!({"visibility_seconds": 600})).await?;
+    let sender = queue.clone();
+    tokio::spawn(async move {
+        for _ in 0..30 {
+            sender.send(Event::default()).await?;
+        }
+        millrace_client::Result::<()>::Ok(())
+    });
+    let (mut ticks, mut counts) = (tokio::time::interval(Duration::from_millis(1)), Vec::new());
+    let receiving = async {
+        while counts.len() < 30 {
+            tokio::select! {
+                got = queue.receive(3, PATIENCE, None) => {
+                    counts.extend(got?.iter().map(|it| it.receive_count));
+                }
+                _ = ticks.tick() => {}
+            }
+        }
+        Outcome::Ok(())
+    };
+    timeout(3 * PATIENCE, receiving).await??;
+    assert_eq!(counts, [1; 30]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_messages_of_a_dropped_receive_are_released() -> Outcome {
+    for (wait, closes) in [(Duration::ZERO, false), (PATIENCE, false), (PATIENCE, true)] {
+        let (client, other) = (connect()?, connect()?);
+        let (queue, name) = create(&other, json!({"visibility_seconds": 600})).await?;
+        queue.send(Event::default()).await?;
+        let dropping = client.queue(&name);
+        let mut receive = Box::pin(dropping.receive(1, wait, None));
+        start(&mut receive).await;
+        while leased(&other, &name).await? == 0 {}
+        drop(receive);
+        if closes {
+            client.close().await?;
+            assert_eq!(leased(&other, &name).await?, 0);
+        }
+        assert_eq!(next(&queue).await?.receive_count, 1);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn dropping_a_worker_drops_a_handler_that_ignores_its_token() -> Outcome {
+    let (queue, _) = create(&connect()?, json!({})).await?;
+    queue.send(Event::default()).await?;
+    let (alive, mut signs) = mpsc::unbounded_channel();
+    let run = queue.worker().run(move |_| {
+        let (held, dropped) = tokio::sync::oneshot::channel::<()>();
+        let sent = alive.send(dropped);
+        async move {
+            let _held = held;
+            sent?;
+            pending().await
+        }
+    });
+    let dropped = tokio::select! {
+        ended = run => panic!("the worker has ended: {ended:?}"),
+        sign = signs.recv() => sign.ok_or("no call")?,
+    };
+    assert!(timeout(3 * PATIENCE, dropped).await?.is_err());
+    assert_eq!(next(&queue).await?.receive_count, 1);
+    Ok(())
+}
+
+#[test]
+fn a_worker_whose_handlers_block_their_threads_ends_with_an_error() -> Outcome {
+    let runtime = Builder::new_multi_thread().enable_all().build()?;
+    let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
+    let blocked = std::sync::Arc::new(std::sync::Mutex::new(blocked));
+    let handler = move |_| {
+        let blocked = blocked.clone();
+        async move {
+            Ok(tokio::task::block_in_place(|| {
+                blocked.lock().unwrap().recv()
+            })?)
+        }
+    };
+    runtime.block_on(async {
+        let (queue, _) = create(&connect()?, json!({})).await?;
+        queue.send(Event::default()).await?;
+        let worker = queue.worker().handler_timeout(Duration::from_secs(1));
+        let ended = worker.grace(Duration::ZERO).run(handler).await;
+        assert_eq!(ended.unwrap_err().kind(), ErrorKind::HandlersStuck);
+        Ok(())
+    })
+}
+
+#[tokio::test]
+async fn a_hook_gets_the_error_itself_and_its_panic_changes_no_verdict() -> Outcome {
+    let client = connect()?;
+    let (dead, name) = create(&client, json!({})).await?;
+    let config = json!({"dead_letter": {"queue": name, "max_receives": 1}});
+    let (queue, _) = create(&client, config).await?;
+    queue.send(Event::default().id("a1")).await?;
+    let (seen, mut errors) = mpsc::unbounded_channel();
+    let worker = queue.worker().on_error(move |error, message| {
+        let kind = error.downcast_ref().map(std::io::Error::kind);
+        seen.send((kind, message.id.clone())).unwrap();
+        panic!("in the hook");
+    });
+    let handler = |_| async { Err(std::io::Error::other("no disk").into()) };
+    worker.until_empty(true).run(handler).await?;
+    let expected = (Some(std::io::ErrorKind::Other), "a1".to_owned());
+    assert_eq!(errors.try_recv()?, expected);
+    let detail = next(&dead).await?.dead_letter.and_then(|it| it.detail);
+    assert_eq!(detail.as_deref(), Some("no disk"));
+    Ok(())
+}
+
+#[test]
+fn numbers_that_json_lacks_are_refused_at_any_depth() -> Outcome {
+    #[derive(serde::Serialize)]
+    enum Reading {
+        Bare(f64),
+        Pair(u8, f32),
+        Named { values: Vec<Option<f64>> },
+    }
+    let readings = |it: f64| {
+        let values = vec![None, Some(it)];
+        [
+            Reading::Bare(it),
+            Reading::Pair(1, it as f32),
+            Reading::Named { values },
+        ]
+    };
+    for reading in [f64::NAN, f64::INFINITY].into_iter().flat_map(readings) {
+        let error = Event::json(&BTreeMap::from([("a", reading)])).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidArgument);
+    }
+    let data = (readings(0.5), u128::MAX, json!({"a": null}));
+    let Data::Json(json) = Message::of(Event::json(&data)?)?.data else {
+        panic!("the data is not JSON");
+    };
+    assert_eq!(json.get(), serde_json::to_string(&data)?);
+    Ok(())
+}
+
+#[test]
+fn floats_are_read_as_they_were_written() -> Outcome {
+    let floats: Vec<f64> = (1..1000).map(|it| f64::from(it).sqrt() / 7.0).collect();
+    let read: Vec<f64> = Message::of(Event::json(&floats)?)?.json()?;
+    assert_eq!(read, floats);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_made_message_is_like_a_received_one_with_all_attributes_as_text() -> Outcome {
+    let (queue, _) = create(&connect()?, json!({})).await?;
+    let event = Event::text("[1]").content_type("application/json").key("k");
+    let event = event.extension("n", -7).extension("rush", true);
+    queue.send(event.clone()).await?;
+    for message in [Message::of(event)?, next(&queue).await?] {
+        let attributes = ["n", "rush", "absent"].map(|it| message.attribute(it));
+        assert_eq!(attributes, [Some("-7"), Some("true"), None]);
+        assert_eq!(
+            (message.key.as_deref(), message.receive_count),
+            (Some("k"), 1)
+        );
+        assert!(matches!(message.data, Data::Json(it) if it.get() == "[1]"));
+    }
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! One message in a worker, and its deadlines.
 
+use std::mem;
 use std::time::Duration;
 
-use tokio::task;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -19,20 +20,33 @@ pub(super) enum Lease {
     Over,
 }
 
+/// How far a job's handler is.
+pub(super) enum Stage {
+    Waiting(Box<Message>),
+    Running,
+    /// It is cancelled, and has until then to return. The verdict replaces its own.
+    WindingDown(Verdict, Instant),
+    /// It was aborted then, which takes effect when it next yields.
+    Aborted(Instant),
+    Ended,
+}
+
 /// What a job needs now.
 pub(super) enum Need {
     Nothing(Option<Instant>),
     Lose,
-    Settle(Verdict),
+    Release,
     Cancel { is_timed_out: bool },
+    Abort(Verdict),
 }
 
-/// Occupies a slot until its lease is over and its handler has returned.
+/// Occupies a slot until its lease is over and its handler has ended.
 pub(super) struct Job {
-    /// Until its handler starts.
-    pub(super) message: Option<Message>,
+    pub(super) stage: Stage,
     /// While its handler runs.
-    pub(super) task: Option<task::Id>,
+    pub(super) task: Option<AbortHandle>,
+    /// For `on_error`, since the handler takes the message.
+    pub(super) copy: Option<Box<Message>>,
     pub(super) receipt: String,
     pub(super) key: Option<String>,
     pub(super) cancellation: CancellationToken,
@@ -41,8 +55,6 @@ pub(super) struct Job {
     pub(super) renewed: Instant,
     /// When it arrived, and then when its handler started.
     pub(super) since: Instant,
-    /// How to settle it when its cancelled handler returns, and when to stop waiting for that.
-    pub(super) parting: Option<(Verdict, Instant)>,
 }
 
 impl Job {
@@ -52,14 +64,14 @@ impl Job {
         message.cancellation = cancellation.child_token();
         Self {
             task: None,
+            copy: None,
             receipt: message.receipt.clone(),
             key: message.key.clone(),
             cancellation,
             lease: Lease::Held,
             renewed: sent,
             since: Instant::now(),
-            parting: None,
-            message: Some(message),
+            stage: Stage::Waiting(Box::new(message)),
         }
     }
 
@@ -71,37 +83,51 @@ impl Job {
         matches!(self.lease, Lease::AckDue | Lease::Settling)
     }
 
+    /// Takes the message for its handler, unless that has started already.
+    pub(super) fn start(&mut self, now: Instant) -> Option<Box<Message>> {
+        match mem::replace(&mut self.stage, Stage::Running) {
+            Stage::Waiting(message) => {
+                self.since = now;
+                Some(message)
+            }
+            stage => {
+                self.stage = stage;
+                None
+            }
+        }
+    }
+
     pub(super) fn cancel(&mut self, verdict: Verdict, now: Instant) {
-        self.parting = Some((verdict, now + WIND_DOWN));
+        if matches!(self.stage, Stage::Running) {
+            self.stage = Stage::WindingDown(verdict, now + WIND_DOWN);
+        }
         self.cancellation.cancel();
     }
 
+    pub(super) fn abort(&mut self, now: Instant) {
+        self.stage = Stage::Aborted(now);
+        self.task.iter().for_each(AbortHandle::abort);
+    }
+
     pub(super) fn need(&self, now: Instant, options: &Options, grace: Option<Instant>) -> Need {
+        let is_held = self.lease == Lease::Held;
         let lease_ends = self.renewed + options.lease;
         let time_ends = self.since + options.handler_timeout;
-        let until = |end: Instant| Need::Nothing(Some(end.min(lease_ends)));
-        if self.lease != Lease::Held {
-            return Need::Nothing(None);
-        }
-        if now >= lease_ends {
-            return Need::Lose;
-        }
-        if self.message.is_some() {
-            let is_wanted = grace.is_none() && now < time_ends;
-            return if is_wanted {
-                until(time_ends)
-            } else {
-                Need::Settle(Verdict::Release)
-            };
-        }
         let ends = grace.map_or(time_ends, |it| it.min(time_ends));
-        match &self.parting {
-            Some((_, at)) if now < *at => until(*at),
-            Some((verdict, _)) => Need::Settle(verdict.clone()),
-            None if now < ends => until(ends),
-            None => Need::Cancel {
+        let until =
+            |end: Instant| Need::Nothing(Some(if is_held { end.min(lease_ends) } else { end }));
+        match &self.stage {
+            _ if is_held && now >= lease_ends => Need::Lose,
+            Stage::WindingDown(_, at) if now < *at => until(*at),
+            Stage::WindingDown(verdict, _) => Need::Abort(verdict.clone()),
+            _ if !is_held => Need::Nothing(None),
+            Stage::Waiting(_) if grace.is_none() && now < time_ends => until(time_ends),
+            Stage::Waiting(_) => Need::Release,
+            Stage::Running if now < ends => until(ends),
+            Stage::Running => Need::Cancel {
                 is_timed_out: now >= time_ends,
             },
+            Stage::Aborted(_) | Stage::Ended => Need::Nothing(None),
         }
     }
 }

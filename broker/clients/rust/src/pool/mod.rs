@@ -5,31 +5,47 @@ mod receiving;
 mod settling;
 
 use std::collections::{BTreeMap, HashSet};
+use std::mem;
 use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::{self, JoinError, JoinSet};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::job::{Job, Lease, Need};
+use self::job::{Job, Lease, Need, Stage};
 use self::receiving::Receiver;
 use self::settling::Extender;
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::{Failure, Handler};
+use crate::handler::{Failure, Handler, Reporter};
+use crate::health::{Health, Running};
 use crate::leases::{Leases, Verdict};
 use crate::retry::FOREVER;
 
-/// How long the message of a cancelled handler stays leased, so that the handler can return first.
+/// How long a cancelled handler has to return. It is then dropped, and its message settled.
 const WIND_DOWN: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) concurrency: usize,
     pub(crate) ordered: bool,
+    pub(crate) until_empty: bool,
     pub(crate) lease: Duration,
     pub(crate) handler_timeout: Duration,
     pub(crate) grace: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    Working,
+    /// It receives no more, and cancels its handlers when the grace ends.
+    Stopping {
+        grace_ends: Instant,
+    },
+    /// No handler holds a lease, and only requests remain.
+    Settling {
+        give_up: Instant,
+    },
 }
 
 /// Applies the result of a request to the pool.
@@ -40,6 +56,10 @@ pub(crate) struct Pool {
     leases: Leases,
     options: Options,
     handler: Handler,
+    reporter: Reporter,
+    health: Health,
+    _running: Running,
+    phase: Phase,
     /// By the order of their arrival.
     jobs: BTreeMap<u64, Job>,
     arrivals: u64,
@@ -53,21 +73,30 @@ pub(crate) struct Pool {
     is_sending_verdicts: bool,
     /// When `review` must run again, even if nothing happens.
     due: Instant,
-    /// Set by a stop.
-    grace_ends: Option<Instant>,
     error: Option<Error>,
 }
 
 impl Pool {
-    pub(crate) fn new(mut leases: Leases, options: Options, handler: Handler) -> Self {
+    pub(crate) fn new(
+        mut leases: Leases,
+        options: Options,
+        handler: Handler,
+        reporter: Reporter,
+        health: Health,
+    ) -> Self {
         // A frozen node must leave time to try the others before a lease ends.
         leases.limit = options.lease / 6;
+        leases.health = Some(health.clone());
         Self {
             receiver: Receiver::new(),
             extender: Extender::default(),
             leases,
             options,
             handler,
+            reporter,
+            _running: health.start(),
+            health,
+            phase: Phase::Working,
             jobs: BTreeMap::new(),
             arrivals: 0,
             handlers: JoinSet::new(),
@@ -76,7 +105,6 @@ impl Pool {
             verdicts: Vec::new(),
             is_sending_verdicts: false,
             due: Instant::now(),
-            grace_ends: None,
             error: None,
         }
     }
@@ -87,14 +115,11 @@ impl Pool {
         mut stops: UnboundedReceiver<Option<Duration>>,
         closing: CancellationToken,
     ) -> Result<()> {
-        // With the broker away, a stop waits no longer than a lease lasts.
-        let patience = self.options.lease.min(self.leases.transport.timeout);
-        let mut give_up = None;
         loop {
             tokio::select! {
                 biased;
                 Some(grace) = stops.recv() => self.stop(grace),
-                () = closing.cancelled(), if self.grace_ends.is_none() => self.stop(None),
+                () = closing.cancelled(), if self.is_working() => self.stop(None),
                 Some(done) = self.requests.join_next() => self.complete(done),
                 Some(returned) = self.handlers.join_next_with_id() => self.finish(returned),
                 () = sleep_until(self.due) => {}
@@ -108,39 +133,68 @@ impl Pool {
             }
             let now = Instant::now();
             self.review(now);
-            if self.grace_ends.is_none() || self.count(|it| it.lease == Lease::Held) > 0 {
-                continue;
-            }
-            let unsettled = self.count(Job::is_leased);
-            if unsettled == 0 && self.receiver.is_done() {
-                break;
-            }
-            if self.is_due(*give_up.get_or_insert(now + patience), now) {
-                if unsettled > 0 {
-                    let detail = format!("{unsettled} messages are unsettled");
-                    self.leases.warn("stopped", detail);
-                }
-                if !self.receiver.is_done() {
-                    self.warn_of_leases("no node responded in time");
-                }
+            if self.is_over(now) {
                 break;
             }
         }
-        // They are cancelled. To abort them could interrupt their cleanup.
-        self.handlers.detach_all();
+        if !self.handlers.is_empty() {
+            // Those that have lost their leases get the rest of their wind-down.
+            let mut handlers = mem::take(&mut self.handlers);
+            let ends = async move { while handlers.join_next().await.is_some() {} };
+            tokio::spawn(timeout(WIND_DOWN, ends));
+        }
+        let path = &*self.leases.path;
+        tracing::info!(target: "millrace_client", path, "the worker has stopped");
         self.error.map_or(Ok(()), Err)
+    }
+
+    fn is_working(&self) -> bool {
+        self.phase == Phase::Working
+    }
+
+    /// Moves a stop on, and tells whether it is complete.
+    fn is_over(&mut self, now: Instant) -> bool {
+        let give_up = match self.phase {
+            Phase::Settling { give_up } => give_up,
+            Phase::Stopping { .. } if self.count(|it| it.lease == Lease::Held) == 0 => {
+                // With the broker away, a stop waits no longer than a lease lasts.
+                now + self.options.lease.min(self.leases.transport.timeout)
+            }
+            Phase::Working | Phase::Stopping { .. } => return false,
+        };
+        self.phase = Phase::Settling { give_up };
+        let unsettled = self.count(Job::is_leased);
+        if (unsettled > 0 || !self.receiver.is_done()) && !self.is_due(give_up, now) {
+            return false;
+        }
+        if unsettled > 0 {
+            let detail = format!("{unsettled} messages are unsettled");
+            self.leases.warn("stopped", detail);
+        }
+        if !self.receiver.is_done() {
+            self.warn_of_leases("no node responded in time");
+        }
+        true
     }
 
     fn stop(&mut self, grace: Option<Duration>) {
         let now = Instant::now();
         let ends = now + grace.unwrap_or(self.options.grace).min(FOREVER);
-        self.grace_ends = Some(self.grace_ends.map_or(ends, |it| it.min(ends)));
+        match &mut self.phase {
+            Phase::Working => self.phase = Phase::Stopping { grace_ends: ends },
+            Phase::Stopping { grace_ends } => *grace_ends = ends.min(*grace_ends),
+            Phase::Settling { .. } => {}
+        }
         self.receiver.hang_up();
         self.due = now;
     }
 
     fn fail(&mut self, error: Error) {
-        self.error.get_or_insert(error);
+        if self.error.is_none() {
+            let path = &*self.leases.path;
+            tracing::error!(target: "millrace_client", path, "the worker is stopping: {error}");
+            self.error = Some(error);
+        }
         self.stop(None);
     }
 
@@ -201,10 +255,23 @@ impl Pool {
         let Some(job) = self.jobs.get_mut(&number) else {
             return;
         };
-        match job.need(now, &self.options, self.grace_ends) {
+        let grace_ends = match self.phase {
+            Phase::Working => None,
+            Phase::Stopping { grace_ends } => Some(grace_ends),
+            Phase::Settling { .. } => Some(now),
+        };
+        match job.need(now, &self.options, grace_ends) {
             Need::Nothing(until) => self.due = until.map_or(self.due, |it| it.min(self.due)),
             Need::Lose => self.lose(number, "it could not be extended in time"),
-            Need::Settle(verdict) => self.settle(number, verdict),
+            Need::Release => self.settle(number, Verdict::Release),
+            Need::Abort(verdict) => {
+                job.abort(now);
+                if job.lease == Lease::Held {
+                    self.settle(number, verdict);
+                }
+                let why = "it has not returned since its cancellation";
+                self.leases.warn("dropping a handler", why);
+            }
             Need::Cancel { is_timed_out } => {
                 let mut verdict = Verdict::Release;
                 if is_timed_out {
@@ -228,12 +295,14 @@ impl Pool {
         let blocking = running.filter(|it| it.key.is_some() || it.cancellation.is_cancelled());
         let mut busy: HashSet<_> = blocking.map(|it| it.key.clone()).collect();
         for job in self.jobs.values_mut() {
-            let may_start = job.lease == Lease::Held && !busy.contains(&job.key);
-            let Some(message) = job.message.take_if(|_| may_start) else {
+            if job.task.is_some() || job.lease != Lease::Held || busy.contains(&job.key) {
+                continue;
+            }
+            let Some(message) = job.start(now) else {
                 continue;
             };
-            job.task = Some(self.handlers.spawn((self.handler)(message)).id());
-            job.since = now;
+            job.copy = self.reporter.hook.is_some().then(|| message.clone());
+            job.task = Some(self.handlers.spawn((self.handler)(*message)));
             if self.options.ordered && job.key.is_some() {
                 busy.insert(job.key.clone());
             }
@@ -248,21 +317,19 @@ impl Pool {
                 .map_or_else(Failure::from, |it| Failure::panicked(&*it));
             (id, Err(failure))
         });
-        let Some((&number, job)) = self.jobs.iter_mut().find(|(_, it)| it.task == Some(id)) else {
+        let has_id = |job: &Job| job.task.as_ref().is_some_and(|it| it.id() == id);
+        let Some((&number, job)) = self.jobs.iter_mut().find(|(_, it)| has_id(it)) else {
             return;
         };
         job.task = None;
-        if job.lease != Lease::Held {
-            return;
-        }
-        let verdict = match (job.parting.take(), result) {
+        let verdict = match (mem::replace(&mut job.stage, Stage::Ended), result) {
+            _ if job.lease != Lease::Held => return,
             // A cancelled handler that returns has not necessarily done its work.
-            (Some((verdict, _)), _) => verdict,
-            (None, Ok(())) => Verdict::Ack,
-            (None, Err(failure)) => {
-                if let Some(text) = failure.unexpected {
-                    self.leases.warn("a handler failed", text);
-                }
+            (Stage::WindingDown(verdict, _), _) => verdict,
+            (_, Ok(())) => Verdict::Ack,
+            (_, Err(failure)) => {
+                let message = job.copy.as_deref();
+                self.reporter.report(&self.leases.path, &failure, message);
                 failure.verdict
             }
         };
@@ -271,25 +338,28 @@ impl Pool {
 
     fn lose(&mut self, number: u64, why: &str) {
         if let Some(job) = self.jobs.get_mut(&number) {
+            self.due = Instant::now();
             job.lease = Lease::Over;
-            job.cancellation.cancel();
+            job.cancel(Verdict::Release, self.due);
             self.leases.warn("lost a lease", why);
         }
     }
 
+    /// Only a handler that blocks its thread outlasts being aborted.
     fn fail_if_stuck(&mut self, now: Instant) {
-        if self.grace_ends.is_some() || self.free_slots() > 0 || self.count(Job::is_settling) > 0 {
+        if !self.is_working() || self.free_slots() > 0 || self.count(Job::is_settling) > 0 {
             return;
         }
-        let running = self.jobs.values().filter(|it| it.task.is_some());
-        let allowed = self.options.handler_timeout + self.options.grace.max(WIND_DOWN);
-        if let Some(latest) = running.map(|it| it.since).max()
-            && self.is_due(latest + allowed, now)
-        {
-            let detail = format!(
-                "the handlers of {} ignore their cancellation",
-                self.leases.path
-            );
+        let allowed = self.options.handler_timeout + self.options.grace;
+        let mut latest = None;
+        for job in self.jobs.values().filter(|it| it.task.is_some()) {
+            let Stage::Aborted(at) = job.stage else {
+                return;
+            };
+            latest = latest.max(Some((at + WIND_DOWN).max(job.since + allowed)));
+        }
+        if latest.is_some_and(|it| self.is_due(it, now)) {
+            let detail = format!("the handlers of {} block their threads", self.leases.path);
             self.fail(Error::new(ErrorKind::HandlersStuck, detail));
         }
     }

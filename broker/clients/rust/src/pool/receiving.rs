@@ -1,8 +1,7 @@
 //! How a worker receives: one request at a time, for its free slots.
 
 use std::fmt::Display;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde_json::json;
@@ -31,6 +30,8 @@ enum State {
     Polling,
     /// After a stop, the last receive is repeated in order to release what it has leased.
     Recovering,
+    /// That repetition has failed, and is due again then.
+    RecoveringAt(Instant),
     Done,
 }
 
@@ -42,7 +43,6 @@ pub(super) struct Receiver {
     /// Whether a receive under that name may have leased messages.
     may_hold_leases: bool,
     failures: u32,
-    is_recovering: bool,
     hang_up: CancellationToken,
 }
 
@@ -52,6 +52,8 @@ struct Sent {
     acks: Vec<u64>,
     has_max_per_key: bool,
     is_named: bool,
+    /// Whether the worker held no message.
+    was_idle: bool,
 }
 
 impl Receiver {
@@ -61,7 +63,6 @@ impl Receiver {
             name: Uuid::new_v4(),
             may_hold_leases: false,
             failures: 0,
-            is_recovering: false,
             hang_up: CancellationToken::new(),
         }
     }
@@ -81,27 +82,37 @@ impl Receiver {
 
 impl Pool {
     pub(super) fn receive_if_due(&mut self, now: Instant) {
-        let receiver = &mut self.receiver;
-        let State::IdleUntil(idle_until) = receiver.state else {
-            return;
-        };
-        if self.grace_ends.is_none() {
-            if self.is_due(idle_until, now) && self.free_slots() > 0 {
+        let state = self.receiver.state;
+        match state {
+            State::IdleUntil(at) if self.is_working() => {
+                if !(self.is_due(at, now) || self.may_be_empty()) || self.free_slots() == 0 {
+                    return;
+                }
                 // Acks are confirmed at once.
                 let acks = self.due_acks();
-                let state = if acks.is_empty() {
+                let state = if acks.is_empty() && !self.options.until_empty {
                     State::Polling
                 } else {
                     State::Fetching
                 };
                 self.receive(state, acks, now);
             }
-        } else if !receiver.may_hold_leases {
-            receiver.state = State::Done;
-        } else if !receiver.is_recovering || self.is_due(idle_until, now) {
-            self.receiver.is_recovering = true;
-            self.receive(State::Recovering, Vec::new(), now);
+            State::IdleUntil(_) | State::RecoveringAt(_) if !self.receiver.may_hold_leases => {
+                self.receiver.state = State::Done;
+            }
+            State::RecoveringAt(at) if !self.is_due(at, now) => {}
+            State::IdleUntil(_) | State::RecoveringAt(_) => {
+                self.receive(State::Recovering, Vec::new(), now);
+            }
+            _ => {}
         }
+    }
+
+    /// Whether a worker that ends with its queue has settled enough to look again at once.
+    fn may_be_empty(&self) -> bool {
+        self.options.until_empty
+            && self.receiver.failures == 0
+            && (self.jobs.is_empty() || !self.due_acks().is_empty())
     }
 
     pub(super) fn warn_of_leases(&self, cause: impl Display) {
@@ -127,8 +138,8 @@ impl Pool {
         self.mark(&acks, Lease::Settling);
         self.receiver.state = state;
         let (leases, hang_up) = (self.leases.clone(), self.receiver.hang_up.clone());
+        let has_left = self.health.departure();
         let request = async move {
-            let has_left = Arc::new(AtomicBool::new(false));
             let abandon = async {
                 hang_up.cancelled().await;
                 // Closing loses a response on its way, which is likely only for a new poll.
@@ -148,6 +159,7 @@ impl Pool {
             acks,
             has_max_per_key,
             is_named,
+            was_idle: self.jobs.is_empty(),
         };
         self.spawn(request, |pool, result: Result<Received>| match result {
             Ok(received) => pool.received(sent, received),
@@ -156,9 +168,14 @@ impl Pool {
     }
 
     fn received(&mut self, sent: Sent, received: Received) {
+        let is_empty = received.messages.is_empty();
+        if self.options.until_empty && is_empty && sent.was_idle {
+            self.stop(None);
+        }
+        let is_stopping = !self.is_working();
         let receiver = &mut self.receiver;
-        let is_idle = receiver.state == State::Polling && received.messages.is_empty();
-        let pause = if is_idle {
+        let is_idle = receiver.state == State::Polling && is_empty;
+        let pause = if is_idle || (is_empty && self.options.until_empty) {
             POLL_INTERVAL_MIN
         } else {
             Duration::ZERO
@@ -166,7 +183,7 @@ impl Pool {
         receiver.state = State::IdleUntil(sent.at + pause);
         receiver.failures = 0;
         // An interrupted poll can come back empty although the leader has leased.
-        receiver.may_hold_leases = is_idle && self.grace_ends.is_some();
+        receiver.may_hold_leases = is_idle && is_stopping;
         if !receiver.may_hold_leases {
             receiver.name = Uuid::new_v4();
         }
@@ -199,9 +216,10 @@ impl Pool {
             error.is_transient |= transport.drop_if_unsupported(Feature::MaxPerKey, &error);
         }
         let receiver = &mut self.receiver;
+        let is_recovering = receiver.state == State::Recovering;
         if !error.is_transient {
             receiver.state = State::Done;
-            if receiver.is_recovering {
+            if is_recovering {
                 return self.warn_of_leases(error);
             }
             return self.fail(error);
@@ -209,10 +227,11 @@ impl Pool {
         receiver.failures = receiver.failures.saturating_add(1);
         receiver.may_hold_leases |= sent.is_named && (error.in_doubt || error.status == Some(503));
         let pause = backoff(receiver.failures).max(error.pause().min(PAUSE_MAX));
-        receiver.state = State::IdleUntil(Instant::now() + pause);
-        if self.grace_ends.is_none() {
-            self.leases.warn("retrying", error);
-        }
+        receiver.state = if is_recovering {
+            State::RecoveringAt(Instant::now() + pause)
+        } else {
+            State::IdleUntil(Instant::now() + pause)
+        };
     }
 
     fn repeat_acks(&mut self, numbers: Vec<u64>) {

@@ -62,7 +62,7 @@ impl Pool {
 
     /// Gives acks a request of their own, unless a receive can take them soon.
     pub(super) fn ack_if_due(&mut self) {
-        let will_be_taken = self.grace_ends.is_none() && self.receiver.returns_at_once();
+        let will_be_taken = self.is_working() && self.receiver.returns_at_once();
         let acks = self.due_acks();
         if !(acks.is_empty() || will_be_taken || self.is_acking) {
             self.is_acking = true;
@@ -150,7 +150,7 @@ impl Pool {
         };
         let failed = match result {
             Ok(failed) => failed,
-            Err(error) if error.is_transient => return self.leases.warn("retrying", error),
+            Err(error) if error.is_transient => return,
             Err(error) => return self.fail(error),
         };
         for (number, failure) in self.failures(numbers, failed) {

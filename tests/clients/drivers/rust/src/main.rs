@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use millrace_client::{Client, Error, Failure, Message, Queue, StopHandle};
+use millrace_client::{Client, Error, Failure, Health, Message, Queue, Report, StopHandle};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::oneshot;
@@ -53,7 +53,9 @@ impl Calls {
             _ => Ok(()),
         };
         let finish = self.waiting().remove(&it.call).ok_or("no such call")?;
-        Ok(finish.send(outcome).map_err(|_| "the handler is gone")?)
+        // The library may have dropped the handler since its cancellation.
+        let _ = finish.send(outcome);
+        Ok(())
     }
 }
 
@@ -71,6 +73,7 @@ fn connect(it: Command) -> Result<Client, Error> {
     builder = set(builder, it.token_file, |b, file| b.token_file(file));
     builder = set(builder, it.ca, |b, file| b.ca(file));
     builder = set(builder, it.cert, |b, file| b.cert(file));
+    builder = set(builder, it.key, |b, file| b.key(file));
     builder = set(builder, it.timeout, |b, s| {
         b.timeout(Duration::from_secs(s))
     });
@@ -85,6 +88,7 @@ fn connect(it: Command) -> Result<Client, Error> {
 struct Driver {
     client: Option<Client>,
     worker: Option<StopHandle>,
+    health: Option<Health>,
     calls: Arc<Calls>,
 }
 
@@ -100,6 +104,11 @@ impl Driver {
                 (worker, Some(grace)) => worker.stop_with_grace(Duration::from_secs(grace)),
                 (worker, None) => worker.stop(),
             },
+            "status" => {
+                let it = self.health.as_ref().ok_or("no worker")?;
+                let status = json!({"running": it.running(), "connected": it.connected()});
+                return Ok(Box::pin(async { Ok(status) }));
+            }
             "publish" => {
                 let pending = match &it.topic {
                     Some(topic) => client?.topic(topic).enqueue(event(it.event)?).await?,
@@ -140,6 +149,14 @@ impl Driver {
             w.handler_timeout(Duration::from_secs(s))
         });
         worker = set(worker, it.grace, |w, s| w.grace(Duration::from_secs(s)));
+        worker = worker.until_empty(it.until_empty);
+        if it.on_error {
+            worker = worker.on_error(|error, message| {
+                let line = json!({"failure": error.to_string(), "id": message.id});
+                println!("{line}");
+            });
+        }
+        self.health = Some(worker.health());
         self.worker = Some(worker.stop_handle());
         let calls = self.calls.clone();
         let run = worker.run(move |message| calls.clone().handle(message));
@@ -153,9 +170,16 @@ async fn plain_call(client: Client, it: Command) -> Result<Value, Error> {
         it.lease.map(Duration::from_secs),
         it.delay.map(Duration::from_secs),
     );
+    let counts = |it: Report| json!({"failed": it.failed, "pending": it.pending});
     match it.op.as_str() {
-        "flush" => client.flush().await,
-        "close" => client.close().await?,
+        "flush" => match it.limit.map(Duration::from_secs) {
+            Some(limit) => return Ok(counts(client.flush_within(limit).await)),
+            None => client.flush().await,
+        },
+        "close" => match it.limit.map(Duration::from_secs) {
+            Some(limit) => return Ok(counts(client.close_within(limit).await?)),
+            None => client.close().await?,
+        },
         "receive" => {
             let messages = queue
                 .receive(it.max, Duration::from_secs(it.wait), lease)
