@@ -28,6 +28,7 @@ import millrace.Message;
 import millrace.MessageQueue;
 import millrace.MillraceException;
 import millrace.RejectException;
+import millrace.Report;
 import millrace.Request;
 import millrace.Response;
 import millrace.RetryException;
@@ -134,11 +135,14 @@ public final class Driver {
         MessageQueue queue = it.text("queue").map(client::queue).orElse(null);
         List<String> receipts = it.list("receipts").orElse(null);
         Duration lease = it.time("lease").orElse(null);
+        Client current = client;
         return switch (it.orNull("op")) {
             case "publish" -> (queue == null ? client.topic(it.orNull("topic")).publish(event(it))
                 : queue.send(event(it))).thenApply(Driver::show);
-            case "flush" -> CompletableFuture.runAsync(this::flush, OWN_THREAD);
-            case "close" -> CompletableFuture.runAsync(client::close, OWN_THREAD);
+            case "flush" -> CompletableFuture.supplyAsync(() -> flush(current, it), OWN_THREAD);
+            case "close" -> CompletableFuture.supplyAsync(() -> close(current, it), OWN_THREAD);
+            case "status" -> CompletableFuture.completedFuture(
+                object("running", worker.isRunning(), "connected", worker.isConnected()));
             case "work" -> work(queue, it);
             case "receive" -> queue
                 .receive(it.number("max").orElseThrow(), it.time("wait").orElseThrow(), lease)
@@ -160,6 +164,7 @@ public final class Driver {
         it.text("token_file").ifPresent(f -> builder.token(() -> Files.readString(Path.of(f))));
         it.text("ca").map(Path::of).ifPresent(builder::ca);
         it.text("cert").map(Path::of).ifPresent(builder::cert);
+        it.text("key").map(Path::of).ifPresent(builder::key);
         it.time("timeout").ifPresent(builder::timeout);
         it.time("request_timeout").ifPresent(builder::requestTimeout);
         it.number("buffer_bytes").ifPresent(builder::bufferBytes);
@@ -167,12 +172,24 @@ public final class Driver {
         client = builder.build();
     }
 
-    private void flush() {
+    private static JsonObject flush(Client client, Fields it) {
         try {
+            if (it.time("limit").isPresent()) {
+                return show(client.flush(it.time("limit").get()));
+            }
             client.flush();
+            return null;
         } catch (InterruptedException e) {
             throw new IllegalStateException(e);
         }
+    }
+
+    private static JsonObject close(Client client, Fields it) {
+        if (it.time("limit").isPresent()) {
+            return show(client.close(it.time("limit").get()));
+        }
+        client.close();
+        return null;
     }
 
     private CompletableFuture<?> request(Fields it) {
@@ -192,6 +209,11 @@ public final class Driver {
         it.time("lease").ifPresent(builder::lease);
         it.time("handler_timeout").ifPresent(builder::handlerTimeout);
         it.time("grace").ifPresent(builder::grace);
+        it.flag("until_empty").ifPresent(builder::untilEmpty);
+        if (it.flag("on_error").orElse(false)) {
+            builder.onError(
+                (error, message) -> emit("failure", error.getMessage(), "id", message.id()));
+        }
         worker = builder.start();
         return worker.ended();
     }
@@ -245,6 +267,10 @@ public final class Driver {
             }
         }
         return builder.build();
+    }
+
+    private static JsonObject show(Report it) {
+        return object("failed", it.failed(), "pending", it.pending());
     }
 
     private static JsonObject show(Accepted it) {

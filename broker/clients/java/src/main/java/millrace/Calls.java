@@ -1,121 +1,82 @@
 package millrace;
 
+import java.lang.System.Logger.Level;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
-import java.util.concurrent.ForkJoinPool;
-import java.util.concurrent.ForkJoinTask;
-import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
 import millrace.MillraceException.Closed;
+import millrace.Result.Kind;
 
-/** Runs a client's calls, and hands their results to the application on separate threads. */
+/** Runs a client's calls, and knows which of them have no result yet. */
 final class Calls {
+    /** A close or exit that takes longer says what it waits for. */
+    static final double SILENT_SECONDS = 1;
     private static final int CONCURRENT_REQUESTS = 32;
     private static final int CALLBACK_SECONDS_AT_CLOSE = 5;
+    private static final int ERRORS_MAX = 10;
 
     /** For work that lasts, and must not wait for a thread. */
     final ExecutorService threads = Threads.growing("io", false);
+    final Callbacks callbacks;
     private final ExecutorService requests = Threads.bounded("request", CONCURRENT_REQUESTS);
-    // This kind of pool adds a thread when a callback waits for another future.
-    private final ForkJoinPool callbacks = new ForkJoinPool(
-        Math.max(4, Runtime.getRuntime().availableProcessors()), Calls::callbackThread, null, true);
-    private final Set<Result<?>> changes = ConcurrentHashMap.newKeySet();
-    private final Set<Result<?>> reads = ConcurrentHashMap.newKeySet();
+    private final Set<Result<?>> open = ConcurrentHashMap.newKeySet();
+    private final List<Throwable> errors = new ArrayList<>();
+    private long failed;
     private boolean isClosed;
 
-    /** An outcome, and the application's view of it, on which the library never relies. */
-    final class Result<T> {
-        final CompletableFuture<T> future;
-        private final CompletableFuture<T> outcome = new CompletableFuture<>();
-
-        Result(boolean isCancellable) {
-            future = isCancellable ? new CompletableFuture<>() : new CompletableFuture<>() {
-                @Override
-                public boolean cancel(boolean mayInterrupt) {
-                    return false;
-                }
-            };
-        }
-
-        void finish(T value, Throwable error) {
-            if (error == null ? outcome.complete(value) : outcome.completeExceptionally(error)) {
-                callbacks.execute(this::report);
-            }
-        }
-
-        /** Waits for the outcome, also if the thread is interrupted. */
-        void join() {
-            outcome.exceptionally(error -> null).join();
-            report();
-        }
-
-        /** Waits for the outcome, and reports it here in case all callback threads are busy. */
-        T get() throws InterruptedException, ExecutionException {
-            try {
-                return outcome.get();
-            } finally {
-                report();
-            }
-        }
-
-        private void report() {
-            if (!outcome.isDone()) {
-                return;
-            }
-            try {
-                future.complete(outcome.join());
-            } catch (CompletionException e) {
-                future.completeExceptionally(e.getCause());
-            }
-            changes.remove(this);
-            reads.remove(this);
-        }
+    Calls(Executor executor) {
+        callbacks = new Callbacks(executor);
     }
 
-    private static ForkJoinWorkerThread callbackThread(ForkJoinPool pool) {
-        var thread = ForkJoinPool.defaultForkJoinWorkerThreadFactory.newThread(pool);
-        thread.setName("millrace-callback");
-        return thread;
-    }
-
-    /** Registers a change. It cannot be cancelled, and a flush waits for it. */
-    synchronized <T> Result<T> begin() {
-        checkOpen();
-        var result = new Result<T>(false);
-        changes.add(result);
+    synchronized <T> Result<T> begin(Kind kind) {
+        if (isClosed) {
+            throw new Closed();
+        }
+        var result = new Result<T>(this, kind);
+        open.add(result);
         return result;
     }
 
+    void forget(Result<?> result) {
+        open.remove(result);
+    }
+
+    synchronized void countFailure(Throwable error) {
+        if (++failed <= ERRORS_MAX) {
+            errors.add(error);
+        }
+    }
+
+    /** Runs a call that cannot be cancelled, and that a flush waits for. */
     synchronized <T> CompletableFuture<T> change(Callable<T> call, boolean isLongPoll) {
-        Result<T> result = begin();
+        Result<T> result = begin(Kind.CHANGE);
         (isLongPoll ? threads : requests).execute(() -> run(call, result));
         return result.future;
     }
 
-    /** Runs a call that a cancellation of its future or a close interrupts. */
-    synchronized <T> CompletableFuture<T> read(Callable<T> call, boolean isLongPoll) {
-        checkOpen();
-        var result = new Result<T>(true);
-        reads.add(result);
+    /** Runs a call that a close ends, and that a cancellation of its future may interrupt. */
+    synchronized <T> CompletableFuture<T> read(
+            Callable<T> call, boolean isLongPoll, boolean mayInterrupt) {
+        Result<T> result = begin(Kind.READ);
         Future<?> task = (isLongPoll ? threads : requests).submit(() -> run(call, result));
         result.future.whenComplete((value, error) -> {
-            if (!result.outcome.isDone()) {
-                task.cancel(true);
-                reads.remove(result);
+            if (!result.isDone()) {
+                task.cancel(mayInterrupt);
+                forget(result);
             }
         });
         return result.future;
     }
 
     void flush() throws InterruptedException {
-        for (Result<?> result : List.copyOf(changes)) {
+        for (Result<?> result : changes()) {
             try {
                 result.get();
             } catch (ExecutionException e) {
@@ -124,31 +85,75 @@ final class Calls {
         }
     }
 
-    void close() {
-        // Callbacks may publish further events.
-        do {
-            List.copyOf(changes).forEach(Result::join);
-            if (ForkJoinTask.getPool() != callbacks) {
-                callbacks.awaitQuiescence(CALLBACK_SECONDS_AT_CLOSE, TimeUnit.SECONDS);
-            }
-        } while (!closeIfIdle());
-        reads.forEach(read -> read.finish(null, new Closed()));
-        threads.shutdownNow();
-        requests.shutdownNow();
+    /** Runs no callback on this thread, since one could outlast the deadline. */
+    Report flush(double deadline) throws InterruptedException {
+        List<Result<?>> awaited = changes();
+        Time.await(CompletableFuture.allOf(
+            awaited.stream().map(it -> it.future).toArray(CompletableFuture[]::new)), deadline);
+        return report(pending(awaited));
     }
 
-    private synchronized boolean closeIfIdle() {
-        isClosed |= changes.stream().allMatch(change -> change.outcome.isDone());
+    /** Waits for the events, and returns how many have no result at the deadline. */
+    int awaitEvents(double deadline) {
+        List<Result<?>> awaited = changes();
+        awaited.forEach(it -> it.await(deadline));
+        return pending(awaited);
+    }
+
+    /** Waits until all changes have their results or the deadline passes, and then takes none. */
+    void drain(double deadline) {
+        int waiting = awaitEvents(Math.min(deadline, Time.now() + SILENT_SECONDS));
+        if (waiting > 0) {
+            Log.LOGGER.log(Level.WARNING, "close is waiting for " + waiting + " buffered events");
+        }
+        // Callbacks may publish further events.
+        do {
+            if (deadline == Time.NEVER) {
+                changes().forEach(Result::join);
+            } else {
+                awaitEvents(deadline);
+            }
+            callbacks.awaitIdle(Math.min(deadline, Time.now() + CALLBACK_SECONDS_AT_CLOSE));
+        } while (!closeIfIdle(deadline));
+    }
+
+    /** Fails what is left, and ends the threads. Returns how many events were left. */
+    int close() {
+        int abandoned = 0;
+        for (Result<?> result : List.copyOf(open)) {
+            abandoned += result.abandon() && result.kind == Kind.EVENT ? 1 : 0;
+        }
+        threads.shutdownNow();
+        requests.shutdownNow();
+        callbacks.close();
+        if (abandoned > 0) {
+            Log.LOGGER.log(Level.WARNING, "close gave up on " + abandoned + " buffered events");
+        }
+        return abandoned;
+    }
+
+    synchronized Report report(int pending) {
+        var report = new Report(failed, pending, List.copyOf(errors));
+        failed = 0;
+        errors.clear();
+        return report;
+    }
+
+    private List<Result<?>> changes() {
+        return open.stream().filter(it -> it.kind != Kind.READ).toList();
+    }
+
+    private static int pending(List<Result<?>> results) {
+        return (int) results.stream().filter(it -> it.kind == Kind.EVENT && !it.isDone()).count();
+    }
+
+    private synchronized boolean closeIfIdle(double deadline) {
+        isClosed |= Time.now() >= deadline || changes().stream().allMatch(Result::isDone);
         return isClosed;
     }
 
-    private void checkOpen() {
-        if (isClosed) {
-            throw new Closed();
-        }
-    }
-
     private static <T> void run(Callable<T> call, Result<T> result) {
+        result.inDoubt = result.kind == Kind.CHANGE;
         try {
             result.finish(call.call(), null);
         } catch (Exception | Error e) {

@@ -12,6 +12,7 @@ import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import javax.net.ssl.SSLContext;
 import millrace.MillraceException.Closed;
 import millrace.MillraceException.OutcomeUnknown;
@@ -20,16 +21,17 @@ import millrace.Transport.Token;
 /** A connection to a broker, for any number of threads. */
 public final class Client implements AutoCloseable {
     final Transport transport;
-    final Calls calls = new Calls();
+    final Calls calls;
     final Producer producer;
     final Tracing tracing;
     private final Set<Worker> workers = new HashSet<>();
     private boolean isClosing;
 
-    private Client(Transport.Settings settings, Tracing tracing, long bufferBytes) {
-        this.tracing = tracing;
+    private Client(Transport.Settings settings, Builder options) {
+        tracing = options.tracing;
+        calls = new Calls(options.executor);
         transport = new Transport(settings);
-        producer = new Producer(transport, calls, tracing, bufferBytes);
+        producer = new Producer(transport, calls, tracing, options.bufferBytes);
     }
 
     /** A client with the defaults, which come from the variables of the CLI. */
@@ -65,11 +67,12 @@ public final class Client implements AutoCloseable {
             request.method, request.path, headers, request.body, request.isIdempotent);
         double wait = request.waitSeconds;
         var retries = new Retries(deadline() + wait, !request.isRead());
+        var attempts =
+            new Exchange.Call(keyed, new Patience(transport.settings.requestTimeout(), wait));
         Callable<Response> call = () -> {
             while (true) {
                 try {
-                    return transport.attempt(keyed, transport.settings.requestTimeout(), wait)
-                        .checked();
+                    return transport.attempt(attempts).checked();
                 } catch (MillraceException error) {
                     if (error.inDoubt && !request.isIdempotent) {
                         throw new OutcomeUnknown(error);
@@ -78,7 +81,7 @@ public final class Client implements AutoCloseable {
                 }
             }
         };
-        return request.isRead() ? calls.read(call, wait > 0) : calls.change(call, wait > 0);
+        return request.isRead() ? calls.read(call, wait > 0, true) : calls.change(call, wait > 0);
     }
 
     /** Waits until the events and changes submitted so far have their results. */
@@ -86,9 +89,28 @@ public final class Client implements AutoCloseable {
         calls.flush();
     }
 
+    /** Like {@link #flush()}, for at most the limit. Events that are pending then go on. */
+    public Report flush(Duration limit) throws InterruptedException {
+        return calls.flush(Time.now() + Time.seconds(limit, "limit"));
+    }
+
     /** Stops the workers, waits for them and for all events and changes, and ends the reads. */
     @Override
     public void close() {
+        closeBy(Time.NEVER);
+    }
+
+    /**
+     * Like {@link #close()}, for at most the limit. Handlers are then cancelled, and their leases
+     * run out. Pending events fail with {@link Closed}, or {@link OutcomeUnknown} if they were
+     * sent.
+     */
+    public Report close(Duration limit) {
+        return calls.report(closeBy(Time.now() + Time.seconds(limit, "limit")));
+    }
+
+    /** Returns how many events were pending at the deadline. */
+    private int closeBy(double deadline) {
         List<Worker> running;
         synchronized (workers) {
             workers.forEach(worker -> worker.pool.refuseHandler());
@@ -96,9 +118,18 @@ public final class Client implements AutoCloseable {
             running = List.copyOf(workers);
         }
         running.forEach(Worker::stop);
-        running.forEach(Worker::close);
-        calls.close();
+        for (Worker worker : running) {
+            if (deadline == Time.NEVER) {
+                worker.close();
+            } else {
+                worker.end.await(deadline);
+                worker.pool.end();
+            }
+        }
+        calls.drain(deadline);
+        producer.close();
         transport.close();
+        return calls.close();
     }
 
     /** When a call that begins now stops retrying. */
@@ -106,18 +137,20 @@ public final class Client implements AutoCloseable {
         return Time.now() + transport.settings.timeout();
     }
 
-    void start(Worker worker, Runnable work) {
+    void start(Worker worker) {
         synchronized (workers) {
             if (isClosing) {
                 throw new Closed();
             }
             calls.threads.execute(() -> {
-                work.run();
+                worker.end.finish(null, worker.pool.run());
                 synchronized (workers) {
                     workers.remove(worker);
+                    Shutdown.WORKERS.remove(worker);
                 }
             });
             workers.add(worker);
+            Shutdown.WORKERS.add(worker);
         }
     }
 
@@ -130,6 +163,7 @@ public final class Client implements AutoCloseable {
             .orElse(new Token(variable("TOKEN").orElse(null), null));
         private Path ca = variable("CA").map(Path::of).orElse(null);
         private Path cert = variable("CERT").map(Path::of).orElse(null);
+        private Path key;
         private String account = variable("ACCOUNT").orElse(null);
         private SSLContext tls;
         private double timeout = 60;
@@ -137,6 +171,8 @@ public final class Client implements AutoCloseable {
         private long bufferBytes = 32 << 20;
         private boolean followLeader = true;
         private Tracing tracing = new Tracing() { };
+        private Codec codec = Codec.standard();
+        private Executor executor;
 
         private Builder() { }
 
@@ -175,7 +211,13 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
-        /** Replaces {@link #ca} and {@link #cert}, for example to use a key store. */
+        /** A PEM file with the PKCS #8 key, if that is not in the file of {@link #cert}. */
+        public Builder key(Path file) {
+            key = file;
+            return this;
+        }
+
+        /** Replaces {@link #ca}, {@link #cert} and {@link #key}, for example to use a key store. */
         public Builder sslContext(SSLContext context) {
             tls = context;
             return this;
@@ -193,7 +235,7 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
-        /** How long an attempt may take: 10 s, and at most a third of {@link #timeout}. */
+        /** How long a node may be silent: 10 s, and at most a third of {@link #timeout}. */
         public Builder requestTimeout(Duration value) {
             requestTimeout = Time.positive(value, "requestTimeout");
             return this;
@@ -220,18 +262,33 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
-        /** Checks the URLs and loads the certificates. Sends no request. */
+        /** Encodes the data of {@link Event#of}, and decodes that of messages. */
+        public Builder codec(Codec value) {
+            codec = Objects.requireNonNull(value);
+            return this;
+        }
+
+        /**
+         * Completes the futures, and so runs their callbacks, instead of the client's own threads.
+         * It must not run a task on the thread that submits it. The client never shuts it down.
+         */
+        public Builder executor(Executor value) {
+            executor = Objects.requireNonNull(value);
+            return this;
+        }
+
+        /** Checks the URLs and the proxy, and loads the certificates. Sends no request. */
         public Client build() {
-            List<String> nodes = Transport.checkUrls(urls);
+            List<Address> nodes = Address.ofNodes(urls);
             if (account != null && !Transport.VISIBLE_ASCII.matcher(account).matches()) {
                 throw new IllegalArgumentException("an account has only visible ASCII characters");
             }
-            SSLContext context = tls != null ? tls
-                : nodes.get(0).startsWith("https:") ? Tls.context(ca, cert) : Tls.unused();
-            double limit = Math.min(requestTimeout, timeout / 3);
-            var settings = new Transport.Settings(
-                nodes, token, account, context, timeout, limit, followLeader);
-            return new Client(settings, tracing, bufferBytes);
+            boolean isTls = nodes.get(0).isTls();
+            var settings = new Transport.Settings(nodes, token, account,
+                isTls && tls == null ? new Tls(ca, cert, key) : new Tls(tls),
+                new Proxies(System::getenv, isTls), codec, timeout,
+                Math.min(requestTimeout, timeout / 3), followLeader);
+            return new Client(settings, this);
         }
 
         private static Optional<String> variable(String name) {

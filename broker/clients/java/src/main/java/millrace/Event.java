@@ -3,46 +3,93 @@ package millrace;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
+import java.nio.ByteBuffer;
+import java.nio.charset.CharacterCodingException;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.Base64;
 import java.util.Set;
 import java.util.UUID;
+import java.util.function.Function;
 
 /** An event to publish. Immutable. The broker checks the values of its attributes. */
 public final class Event {
     private static final Set<String> RESERVED = Set.of("specversion", "id", "type", "source",
         "subject", "datacontenttype", "data", "data_base64");
 
+    /** Whether its data is an application's value that no client's codec will see. */
+    final boolean bypassesCodec;
     private final JsonObject fields = new JsonObject();
     private final Duration delay;
+    /** Gives the JSON text of the data. Null if {@link #fields} has the data, or there is none. */
+    private final Function<Codec, String> data;
 
     private Event(Builder builder) {
         builder.fields.entrySet().forEach(it -> fields.add(it.getKey(), it.getValue()));
         builder.attributes.entrySet().forEach(it -> fields.add(it.getKey(), it.getValue()));
         delay = builder.delay;
+        bypassesCodec = builder.bypassesCodec;
+        String type = Json.text(builder.attributes, "datacontenttype");
+        String encoded = type != null && Json.isMediaType(type) ? asJson(builder.plain) : null;
+        data = encoded != null ? codec -> encoded : builder.encoder;
+        if (data != null) {
+            fields.remove("data");
+            fields.remove("data_base64");
+        }
     }
 
-    /** Begins an event whose data is a value that Gson can write, such as a record or a map. */
+    /** The JSON in bytes, or the object or array in a string. Null if there is none. */
+    private static String asJson(Object plain) {
+        if (plain instanceof byte[] bytes) {
+            try {
+                String text =
+                    StandardCharsets.UTF_8.newDecoder().decode(ByteBuffer.wrap(bytes)).toString();
+                return JsonSyntax.isValid(text) ? text : null;
+            } catch (CharacterCodingException e) {
+                return null;
+            }
+        }
+        return plain instanceof String text && JsonSyntax.isValid(text)
+            && "{[".indexOf(text.strip().charAt(0)) >= 0 ? text : null;
+    }
+
+    /** Begins an event whose data the client's {@link Codec} encodes, each time that it is sent. */
+    public static Builder of(Object data) {
+        var builder = new Builder("application/json", "data", null, data);
+        builder.encoder = codec -> {
+            String json = Json.convert(() -> codec.encode(data));
+            if (json == null || !JsonSyntax.isValid(json)) {
+                throw new IllegalArgumentException("the codec did not return JSON");
+            }
+            return json;
+        };
+        return builder;
+    }
+
+    /** Begins an event whose data {@link Codec#standard} encodes now, such as a record or map. */
     public static Builder json(Object data) {
-        return new Builder("application/json", "data", Json.GSON.toJsonTree(data));
+        JsonElement tree = GsonCodec.INSTANCE.tree(data);
+        var builder = new Builder("application/json", "data", tree, data);
+        builder.bypassesCodec = !(data instanceof JsonElement);
+        return builder;
     }
 
     /** Begins an event whose data is this JSON text, for example from another JSON library. */
     public static Builder rawJson(String data) {
-        return new Builder("application/json", "data", Json.parse(data));
+        return new Builder("application/json", "data", Json.parse(data), null);
     }
 
     /** Begins an event whose data is text. */
     public static Builder text(String data) {
-        return new Builder("text/plain; charset=utf-8", "data", new JsonPrimitive(data));
+        return new Builder("text/plain; charset=utf-8", "data", new JsonPrimitive(data), data);
     }
 
     /** Begins an event whose data is bytes. */
     public static Builder bytes(byte[] data) {
         var encoded = new JsonPrimitive(Base64.getEncoder().encodeToString(data));
-        return new Builder("application/octet-stream", "data_base64", encoded);
+        return new Builder("application/octet-stream", "data_base64", encoded, data);
     }
 
     /** Begins an event without data. */
@@ -50,7 +97,7 @@ public final class Event {
         return new Builder();
     }
 
-    /** The CloudEvent in its JSON form, with the defaults of one call. */
+    /** The CloudEvent with the defaults of one call, for {@link #write}. */
     JsonObject stamp() {
         Instant now = Instant.now().truncatedTo(ChronoUnit.MILLIS);
         var event = new JsonObject();
@@ -66,15 +113,27 @@ public final class Event {
         return event;
     }
 
+    /** The JSON text of a stamped event. Encoded data goes in as it is, to keep its digits. */
+    String write(JsonObject stamped, Codec codec) {
+        String text = Json.write(stamped);
+        return data == null ? text
+            : text.substring(0, text.length() - 1) + ",\"data\":" + data.apply(codec).strip() + "}";
+    }
+
     /** The attributes of an event. A null string selects the default. */
     public static final class Builder {
         private final JsonObject fields = new JsonObject();
         private final JsonObject attributes = new JsonObject();
         private Duration delay;
+        /** The data if it is a string or bytes, which a content type may declare to be JSON. */
+        private Object plain;
+        private Function<Codec, String> encoder;
+        private boolean bypassesCodec;
 
         private Builder() { }
 
-        private Builder(String contentType, String member, JsonElement data) {
+        private Builder(String contentType, String member, JsonElement data, Object given) {
+            plain = given instanceof byte[] bytes ? bytes.clone() : given;
             fields.addProperty("datacontenttype", contentType);
             fields.add(member, data);
         }
@@ -104,7 +163,10 @@ public final class Event {
             return set("partitionkey", key);
         }
 
-        /** By default JSON, plain text or {@code application/octet-stream}, as the data is. */
+        /**
+         * By default JSON, plain text or {@code application/octet-stream}, as the data is. With a
+         * JSON type, bytes that are JSON and a string that is an object or array are sent as such.
+         */
         public Builder contentType(String contentType) {
             return set("datacontenttype", contentType);
         }

@@ -5,7 +5,8 @@ package millrace;
 public interface Handler {
     /**
      * Returning acks the message, and throwing nacks it. See also {@link RetryException},
-     * {@link RejectException} and {@link Message#isCancelled}.
+     * {@link RejectException} and {@link Message#isCancelled}. The library cannot see a future that
+     * the handler starts, so join it before returning.
      */
     void handle(Message message) throws Exception;
 }

@@ -8,15 +8,17 @@ import java.util.List;
  * pool's monitor guards it.
  */
 final class Job {
+    enum Stage { WAITING, RUNNING, RETURNED }
+
+    enum Lease { HELD, SETTLING, ENDED }
+
     final Message message;
     /** When the request that last set the lease was sent. The broker's lease began no earlier. */
     double renewed;
     /** When it arrived, and then when its handler started. */
     double since = Time.now();
-    boolean isStarted;
-    boolean isRunning;
-    boolean isLeased = true;
-    boolean isSettling;
+    Stage stage = Stage.WAITING;
+    Lease lease = Lease.HELD;
     /** The handler's thread, while the handler runs on it. */
     Thread thread;
     /** How to settle it when its cancelled handler returns, and when to stop waiting for that. */
@@ -33,7 +35,19 @@ final class Job {
     }
 
     boolean holdsSlot() {
-        return isLeased || isRunning;
+        return isLeased() || isRunning();
+    }
+
+    boolean isLeased() {
+        return lease != Lease.ENDED;
+    }
+
+    boolean isSettling() {
+        return lease == Lease.SETTLING;
+    }
+
+    boolean isRunning() {
+        return stage == Stage.RUNNING;
     }
 
     /** Whether its handler is inside {@code System.exit}, which never returns. */
@@ -44,12 +58,11 @@ final class Job {
     }
 
     void endLease() {
-        isLeased = false;
-        isSettling = false;
+        lease = Lease.ENDED;
     }
 
     void cancel() {
-        if (isRunning && !message.isCancelled) {
+        if (isRunning() && !message.isCancelled) {
             message.isCancelled = true;
             if (thread != null) {
                 thread.interrupt();

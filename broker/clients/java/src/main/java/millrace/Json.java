@@ -15,11 +15,14 @@ import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.regex.Pattern;
 
 /** Gson without its leniency, since one malformed event would fail its whole batch. */
 final class Json {
     static final Gson GSON = new GsonBuilder().serializeNulls().create();
     private static final TypeAdapter<JsonElement> STRICT = GSON.getAdapter(JsonElement.class);
+    private static final Pattern MEDIA_TYPE = Pattern.compile("(?is)[^;]*[/+]json\\s*(;.*)?");
 
     private Json() { }
 
@@ -34,13 +37,37 @@ final class Json {
         }
     }
 
+    /** The broker's rule. A type such as {@code application/x-ndjson} is text. */
+    static boolean isMediaType(String contentType) {
+        return MEDIA_TYPE.matcher(contentType).matches();
+    }
+
+    static String write(JsonElement value) {
+        return STRICT.toJson(value);
+    }
+
     static byte[] encode(JsonElement value) {
+        return encode(write(value));
+    }
+
+    static byte[] encode(String json) {
         try {
-            CharBuffer text = CharBuffer.wrap(STRICT.toJson(value).toCharArray());
+            CharBuffer text = CharBuffer.wrap(json.toCharArray());
             ByteBuffer bytes = StandardCharsets.UTF_8.newEncoder().encode(text);
             return Arrays.copyOf(bytes.array(), bytes.limit());
         } catch (CharacterCodingException e) {
             throw new IllegalArgumentException("a string has an unpaired surrogate", e);
+        }
+    }
+
+    /** Calls a codec, which may throw anything. */
+    static <T> T convert(Callable<T> codec) {
+        try {
+            return codec.call();
+        } catch (RuntimeException e) {
+            throw e;
+        } catch (Exception e) {
+            throw new IllegalArgumentException("the codec failed: " + e.getMessage(), e);
         }
     }
 

@@ -16,6 +16,7 @@ import java.util.OptionalInt;
 import java.util.UUID;
 import java.util.concurrent.locks.Condition;
 import java.util.stream.Stream;
+import millrace.Exchange.Call;
 import millrace.MillraceException.EarlierEventFailed;
 import millrace.MillraceException.OutcomeUnknown;
 import millrace.MillraceException.TooLarge;
@@ -24,6 +25,8 @@ import millrace.MillraceException.TooLarge;
 final class Lane implements Runnable {
     private static final int BATCH_EVENTS = 1000;
     private static final int BATCH_BYTES = 512 << 10;
+    private static final long LINGER_NANOS = 1_000_000;
+    private static final int BATCHES_AFTER_MISS = 8;
 
     private final Producer producer;
     private final Transport transport;
@@ -36,12 +39,16 @@ final class Lane implements Runnable {
     private boolean wasRefused;
     /** The last failure of a batch that found no broker until its deadline. */
     private MillraceException outage;
+    /** How many events a linger waits for. Zero if there is none. */
+    private int expected;
+    /** How many batches go without a linger, because the last one was in vain. */
+    private int unlingered;
 
     private static final class Entry {
         final byte[] body;
         final String key;
         final boolean isBytes;
-        final Calls.Result<Accepted> result;
+        final Result<Accepted> result;
         final double entered = Time.now();
         double since = entered;
         double firstRefused = Time.NEVER;
@@ -50,7 +57,7 @@ final class Lane implements Runnable {
         /** Null until it is final. */
         Outcome outcome;
 
-        Entry(byte[] body, String key, boolean isBytes, Calls.Result<Accepted> result) {
+        Entry(byte[] body, String key, boolean isBytes, Result<Accepted> result) {
             this.body = body;
             this.key = key;
             this.isBytes = isBytes;
@@ -73,9 +80,11 @@ final class Lane implements Runnable {
     }
 
     /** The caller holds the producer's lock. */
-    void add(byte[] body, String key, boolean isBytes, Calls.Result<Accepted> result) {
+    void add(byte[] body, String key, boolean isBytes, Result<Accepted> result) {
         waiting.add(new Entry(body, key, isBytes, result));
-        arrived.signal();
+        if (waiting.size() >= expected) {
+            arrived.signal();
+        }
     }
 
     @Override
@@ -91,7 +100,7 @@ final class Lane implements Runnable {
                 conclude(batch);
             }
         } catch (InterruptedException e) {
-            // Only a close interrupts, after all events have their results.
+            // Only a close interrupts, after it has given all events their results.
             Thread.currentThread().interrupt();
         }
     }
@@ -100,6 +109,7 @@ final class Lane implements Runnable {
     private List<Entry> next() throws InterruptedException {
         producer.lock.lock();
         try {
+            linger();
             while (!waiting.isEmpty()) {
                 double now = Time.now();
                 List<Entry> batch = take(now);
@@ -114,6 +124,16 @@ final class Lane implements Runnable {
         } finally {
             producer.lock.unlock();
         }
+    }
+
+    /** Callers that have just got their results often send again, and can share the request. */
+    private void linger() throws InterruptedException {
+        long nanos = LINGER_NANOS;
+        while (waiting.size() < expected && nanos > 0) {
+            nanos = arrived.awaitNanos(nanos);
+        }
+        unlingered = waiting.size() < expected ? BATCHES_AFTER_MISS : Math.max(unlingered - 1, 0);
+        expected = 0;
     }
 
     private List<Entry> take(double now) {
@@ -159,13 +179,16 @@ final class Lane implements Runnable {
         List<String> keys = batch.stream().map(it -> it.key).filter(Objects::nonNull).toList();
         boolean isOrdered = new HashSet<>(keys).size() < keys.size();
         var retries = new Retries(batch.stream().mapToDouble(this::deadline).max().orElse(0), true);
+        var patience = new Patience(transport.settings.requestTimeout(), 0);
         while (true) {
             String target = path + "/messages" + (isOrdered ? "?ordered=true" : "");
             try {
-                Response response = attempt(new Request("POST", target, headers, body, true));
+                var request = new Request("POST", target, headers, body, true);
+                Response response = attempt(new Call(request, patience, () -> doubt(batch, true)));
                 judge(batch, outcomes(response, retries.inDoubt), retries.inDoubt);
                 return;
             } catch (MillraceException error) {
+                doubt(batch, retries.inDoubt || error.inDoubt);
                 if (isOrdered && transport.dropIfUnsupported("ordered", error)) {
                     if (!retries.inDoubt) {
                         return;
@@ -185,10 +208,15 @@ final class Lane implements Runnable {
         }
     }
 
-    private Response attempt(Request request) throws InterruptedException {
+    /** Lets a close that gives up on these events know whether they may have been stored. */
+    private static void doubt(List<Entry> batch, boolean inDoubt) {
+        batch.forEach(entry -> entry.result.inDoubt = inDoubt);
+    }
+
+    private Response attempt(Call call) throws InterruptedException {
         producer.turns.acquire();
         try {
-            return transport.attempt(request, transport.settings.requestTimeout(), 0);
+            return transport.attempt(call);
         } finally {
             producer.turns.release();
         }
@@ -270,6 +298,9 @@ final class Lane implements Runnable {
             }
             double due = now + Math.max(pause, error.askedPause());
             if (error.isTransient && due < deadline(entry)) {
+                if (entry.refusals == 0 && !wasRefused) {
+                    warn("are waiting", error);
+                }
                 entry.since = start(entry);
                 entry.notBefore = due;
                 entry.firstRefused = Math.min(entry.firstRefused, now);
@@ -294,6 +325,11 @@ final class Lane implements Runnable {
         }
     }
 
+    private void warn(String state, MillraceException error) {
+        String what = "events for " + path + " " + state + ": ";
+        transport.log.warn(what + error.code(), what + error.getMessage(), null);
+    }
+
     private static void fail(List<Entry> entries, MillraceException error) {
         entries.forEach(entry -> entry.outcome = new Outcome(null, error));
     }
@@ -306,17 +342,21 @@ final class Lane implements Runnable {
             .forEach(it -> failed.putIfAbsent(it.key, it.outcome.error));
         producer.lock.lock();
         try {
-            putBack(batch.stream().filter(it -> it.outcome == null).toList());
+            List<Entry> unfinished = batch.stream().filter(it -> it.outcome == null).toList();
+            doubt(unfinished, false);
+            putBack(unfinished);
             if (!failed.isEmpty()) {
                 failWaiting(failed, finished);
                 producer.turnAway(path, failed);
             }
             finished.forEach(entry -> producer.remove(path, entry.body));
+            if (finished.size() > 1 && failed.isEmpty() && unlingered == 0) {
+                expected = Math.min(waiting.size() + finished.size(), BATCH_EVENTS);
+            }
         } finally {
             producer.lock.unlock();
         }
-        failed.values().stream().findAny()
-            .ifPresent(error -> Log.warn("events for " + path + " failed", error.getMessage()));
+        failed.values().stream().findAny().ifPresent(error -> warn("failed", error));
         finished.forEach(Entry::finish);
     }
 

@@ -12,9 +12,9 @@ import millrace.MillraceException.Unavailable;
 
 /**
  * The requests that take and settle the leases of a queue, with their fallbacks for older brokers.
- * {@code limit} bounds each attempt.
+ * {@code limit} bounds the silence in each attempt.
  */
-record Leases(Transport transport, String path, double limit) {
+record Leases(Transport transport, String path, double limit, Health health) {
     static final int RECEIPTS_MAX = 1000;
 
     static boolean isLost(String code) {
@@ -35,6 +35,10 @@ record Leases(Transport transport, String path, double limit) {
     Response receive(JsonObject fields, long wait) throws InterruptedException {
         fields.addProperty("wait_seconds", wait);
         return post("receive", fields, wait);
+    }
+
+    List<Message> messages(Response response) {
+        return Message.listOf(response, transport.settings.codec());
     }
 
     /** Makes one attempt to settle. Returns the codes of the receipts that failed. */
@@ -75,20 +79,20 @@ record Leases(Transport transport, String path, double limit) {
                     String code = failed.get(part.get(0));
                     var error = new Unavailable(code, "some messages are unavailable");
                     error.inDoubt = failed.containsValue("outcome_unknown");
+                    warn("retrying requests to", error.getMessage());
                     throw error;
                 }
             } catch (MillraceException error) {
                 if (feature == null || fallsBack || !transport.dropIfUnsupported(feature, error)) {
                     retries.after(error);
-                    warnOfRetry(error);
                 }
             }
         }
         return lost;
     }
 
-    void warnOfRetry(MillraceException error) {
-        Log.warn("retrying requests to " + path, error.getMessage());
+    void warn(String what, String why) {
+        transport.log.warn(what + " " + path, why);
     }
 
     private static Settlement fallback(Settlement how) {
@@ -99,6 +103,14 @@ record Leases(Transport transport, String path, double limit) {
     private Response post(String verb, JsonObject fields, long wait) throws InterruptedException {
         fields.entrySet().removeIf(field -> field.getValue().isJsonNull());
         var request = new Request("POST", path + "/" + verb, Map.of(), Json.encode(fields), true);
-        return transport.attempt(request, limit, wait);
+        try {
+            Response response = transport.attempt(
+                new Exchange.Call(request, new Patience(limit, wait), health::sending));
+            health.finished(!response.isNodeFailure());
+            return response;
+        } catch (MillraceException error) {
+            health.finished(false);
+            throw error;
+        }
     }
 }

@@ -1,38 +1,60 @@
 package millrace;
 
 import java.lang.System.Logger;
-import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.Map;
 
 /** Warnings, each at most once in a while, so that an outage does not flood the log. */
 final class Log {
     static final Logger LOGGER = System.getLogger("millrace");
     private static final double QUIET_SECONDS = 10;
-    private static final Map<String, Quiet> QUIET = new HashMap<>();
-    private static final int SUBJECTS_MAX = 1000;
+    private static final int CAUSES_MAX = 1000;
+    private static final int CAUSE_LENGTH_MAX = 300;
+
+    /** The least recently seen first. */
+    private final Map<String, Quiet> recent = new LinkedHashMap<>();
 
     private record Quiet(double until, long skipped) { }
 
-    private Log() { }
-
-    static void warn(String what, String why) {
-        warn(what, why, null);
+    /** Repeats of {@code what} are only counted, whatever their reason. */
+    void warn(String what, String why) {
+        warn(what, what + ": " + why, null);
     }
 
-    static void warn(String what, String why, Throwable trace) {
+    /** Logs the text and the trace, which may be null, unless this cause was logged just now. */
+    void warn(String cause, String text, Throwable trace) {
+        String key = cause.length() <= CAUSE_LENGTH_MAX ? cause
+            : cause.substring(0, CAUSE_LENGTH_MAX) + "... #" + cause.hashCode();
         Quiet last;
-        synchronized (QUIET) {
-            last = QUIET.getOrDefault(what, new Quiet(0, 0));
-            if (Time.now() < last.until) {
-                QUIET.put(what, new Quiet(last.until, last.skipped + 1));
+        synchronized (recent) {
+            last = recent.remove(key);
+            if (last != null && Time.now() < last.until) {
+                recent.put(key, new Quiet(last.until, last.skipped + 1));
                 return;
             }
-            if (QUIET.size() > SUBJECTS_MAX) {
-                QUIET.clear();
+            recent.put(key, new Quiet(Time.now() + QUIET_SECONDS, 0));
+            if (recent.size() > CAUSES_MAX) {
+                recent.remove(recent.keySet().iterator().next());
             }
-            QUIET.put(what, new Quiet(Time.now() + QUIET_SECONDS, 0));
         }
-        String more = last.skipped == 0 ? "" : " (and " + last.skipped + " since the last report)";
-        LOGGER.log(Logger.Level.WARNING, what + ": " + why + more, trace);
+        LOGGER.log(Logger.Level.WARNING, text + (last == null ? "" : repeats(last)), trace);
+    }
+
+    /** Logs the counts that no later warning has reported. */
+    void flush() {
+        Map<String, Quiet> left;
+        synchronized (recent) {
+            left = new LinkedHashMap<>(recent);
+            recent.clear();
+        }
+        left.forEach((cause, quiet) -> {
+            if (quiet.skipped > 0) {
+                LOGGER.log(Logger.Level.WARNING, cause + repeats(quiet));
+            }
+        });
+    }
+
+    private static String repeats(Quiet quiet) {
+        return quiet.skipped == 0 ? "" : " (" + quiet.skipped + " more since the last report)";
     }
 }

@@ -5,6 +5,7 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonNull;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
+import java.lang.reflect.Type;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Base64;
@@ -20,8 +21,10 @@ public final class Message {
     private final JsonObject event;
     private final String receipt;
     private final Optional<String> key;
+    private final Codec codec;
 
-    private Message(JsonObject received, String raw) {
+    private Message(JsonObject received, String raw, Codec codec) {
+        this.codec = codec;
         this.raw = raw;
         this.received = received;
         event = received.getAsJsonObject("event");
@@ -29,13 +32,30 @@ public final class Message {
         key = attribute("partitionkey");
     }
 
-    static List<Message> listOf(Response response) {
+    /** A message with this JSON data, for a unit test of a handler. */
+    public static Message of(Object data) {
+        return of(Event.json(data).build());
+    }
+
+    /** The first delivery of an event, for a unit test of a handler. */
+    public static Message of(Event event) {
+        return of(event, 1, Codec.standard());
+    }
+
+    /** Like {@link #of(Event)}, with the number of the attempt and the client's codec. */
+    public static Message of(Event event, int receiveCount, Codec codec) {
+        String raw = "{\"receipt\":\"test\",\"sequence\":1,\"receive_count\":" + receiveCount
+            + ",\"event\":" + event.write(event.stamp(), codec) + "}";
+        return new Message(JsonParser.parseString(raw).getAsJsonObject(), raw, codec);
+    }
+
+    static List<Message> listOf(Response response, Codec codec) {
         JsonArray items = response.list("messages");
         String body = new String(response.bytes(), StandardCharsets.UTF_8);
         var texts = Json.members(Json.members(body).get("messages"));
         var messages = new ArrayList<Message>();
         for (int at = 0; at < items.size(); at++) {
-            messages.add(new Message(items.get(at).getAsJsonObject(), texts.get("" + at)));
+            messages.add(new Message(items.get(at).getAsJsonObject(), texts.get("" + at), codec));
         }
         return List.copyOf(messages);
     }
@@ -82,16 +102,25 @@ public final class Message {
 
     /** JSON data or text. {@link JsonNull} if the event has other bytes or no data. */
     public JsonElement data() {
-        if (event.has("data_base64") && contentType().filter(Message::isJson).isPresent()) {
+        if (event.has("data_base64") && contentType().filter(Json::isMediaType).isPresent()) {
             return JsonParser.parseString(text());
         }
         return event.has("data") ? event.get("data") : JsonNull.INSTANCE;
     }
 
-    /** JSON data, read by Gson into a class such as a record. Bytes are read as JSON too. */
+    /**
+     * JSON data, read by the client's {@link Codec} into a class such as a record. Bytes are read
+     * as JSON too. The standard codec throws if a number does not fit its field.
+     */
     public <T> T data(Class<T> type) {
-        return event.has("data")
-            ? Json.GSON.fromJson(data(), type) : Json.GSON.fromJson(text(), type);
+        return data((Type) type);
+    }
+
+    /** Like {@link #data(Class)}, for a generic type such as {@code List<Order>}. */
+    @SuppressWarnings("unchecked")
+    public <T> T data(Type type) {
+        String json = event.has("data") ? rawData() : text();
+        return json.isEmpty() ? null : (T) Json.convert(() -> codec.decode(json, type));
     }
 
     /** The data as text: the exact JSON text, bytes read as UTF-8, and empty if there is none. */
@@ -99,14 +128,14 @@ public final class Message {
         if (!event.has("data")) {
             return new String(bytes(), StandardCharsets.UTF_8);
         }
-        String json = Json.members(Json.members(raw).get("event")).get("data");
-        boolean isText = json.startsWith("\"") && !contentType().map(Message::isJson).orElse(true);
+        String json = rawData();
+        boolean isText =
+            json.startsWith("\"") && !contentType().map(Json::isMediaType).orElse(true);
         return isText ? data().getAsString() : json;
     }
 
-    /** The broker's rule. A type such as {@code application/x-ndjson} is text. */
-    private static boolean isJson(String contentType) {
-        return contentType.matches("(?is)[^;]*[/+]json\\s*(;.*)?");
+    private String rawData() {
+        return Json.members(Json.members(raw).get("event")).get("data");
     }
 
     /** The data as bytes: text and JSON in UTF-8, and empty if there is none. */

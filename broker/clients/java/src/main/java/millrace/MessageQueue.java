@@ -24,7 +24,7 @@ public final class MessageQueue {
         this.client = client;
         this.name = name;
         leases = new Leases(client.transport, "/v1/queues/" + Request.segment(name),
-            client.transport.settings.requestTimeout());
+            client.transport.settings.requestTimeout(), new Health());
     }
 
     /** The queue's name. */
@@ -49,7 +49,7 @@ public final class MessageQueue {
 
     /**
      * Leases up to {@code max} messages, waiting up to {@code wait} for the first. Nothing extends
-     * these leases. Cancelling the future ends the wait.
+     * these leases. Cancelling the future ends the wait, and releases what was on its way.
      */
     public CompletableFuture<List<Message>> receive(int max, Duration wait, Duration lease) {
         long seconds = Time.whole(wait, "wait");
@@ -59,16 +59,7 @@ public final class MessageQueue {
         if (!wait.isZero()) {
             fields.addProperty("attempt", UUID.randomUUID().toString());
         }
-        var retries = new Retries(client.deadline() + seconds, false);
-        return client.calls.read(() -> {
-            while (true) {
-                try {
-                    return Message.listOf(leases.receive(fields, seconds));
-                } catch (MillraceException error) {
-                    retries.after(error);
-                }
-            }
-        }, seconds > 0);
+        return new PlainReceive(client, leases, fields, seconds).start();
     }
 
     /** Deletes the messages. */

@@ -4,13 +4,17 @@ import java.lang.System.Logger.Level;
 import java.math.BigDecimal;
 import java.util.ArrayList;
 import java.util.Comparator;
+import java.util.EnumSet;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.TimeUnit;
+import millrace.Job.Lease;
+import millrace.Job.Stage;
 import millrace.MillraceException.HandlersStuck;
 import millrace.MillraceException.OutcomeUnknown;
 
@@ -25,16 +29,17 @@ final class Pool {
     /** After a release, the message would end the next process too, and never be dead-lettered. */
     private static final Settlement EXITED = Settlement.nack(null, "the handler called exit");
 
-    record Options(
-        int concurrency, boolean isOrdered, long lease, double handlerTimeout, double grace) { }
+    record Options(int concurrency, boolean isOrdered, long lease, double handlerTimeout,
+        double grace, boolean untilEmpty) { }
 
-    private interface Task {
-        void run() throws InterruptedException;
-    }
+    private enum State { RUNNING, STOPPING, ENDED }
+
+    /** The requests of which one at a time is in flight. */
+    private enum Duty { ACK, VERDICT, EXTEND }
 
     final Options options;
-    private final Leases leases;
-    private final Handler handler;
+    final Leases leases;
+    private final Invoker invoker;
     private final Receiver receiver;
     private final ExecutorService tasks = Threads.growing("worker", true);
     // Daemons, since a handler that hangs must not block the exit.
@@ -43,17 +48,15 @@ final class Pool {
     private final List<Job> acks = new ArrayList<>();
     /** The releases, nacks and rejects that wait for a request, oldest first. */
     private final Map<Settlement, List<Job>> verdicts = new LinkedHashMap<>();
-    private boolean isAcking;
-    private boolean isSendingVerdicts;
-    private boolean isExtending;
-    private boolean isStopping;
+    private final Set<Duty> inFlight = EnumSet.noneOf(Duty.class);
+    private volatile State state = State.RUNNING;
     private double graceEnds = Time.NEVER;
     private Throwable failure;
 
-    Pool(Leases leases, Options options, Handler handler) {
+    Pool(Leases leases, Options options, Invoker invoker) {
         this.leases = leases;
         this.options = options;
-        this.handler = handler;
+        this.invoker = invoker;
         receiver = new Receiver(this, leases);
     }
 
@@ -64,18 +67,17 @@ final class Pool {
         double giveUp = Time.NEVER;
         try {
             spawn(receiver::run);
-            while (true) {
+            while (!hasEnded()) {
                 double due = review(Time.now());
-                if (isStopping) {
+                if (isStopping()) {
                     List<Job> leased = leased();
                     if (leased.isEmpty() && receiver.hasEnded()) {
                         break;
                     }
-                    if (leased.stream().allMatch(job -> job.isSettling)) {
+                    if (leased.stream().allMatch(Job::isSettling)) {
                         giveUp = Math.min(giveUp, Time.now() + patience);
                     }
                     if (Time.now() >= giveUp) {
-                        warnOfLeftovers(leased.size());
                         break;
                     }
                     due = Math.min(Math.min(due, giveUp), receiver.endPoll());
@@ -85,15 +87,26 @@ final class Pool {
         } catch (InterruptedException | RuntimeException | Error e) {
             fail(e);
         }
-        jobs.forEach(Job::cancel);
-        tasks.shutdownNow();
-        handlers.shutdown();
+        end();
+        invoker.log.flush();
         return failure;
+    }
+
+    /** Ends the worker now. Leases that are not settled run out by themselves. */
+    synchronized void end() {
+        if (!hasEnded()) {
+            warnOfLeftovers(leased().size());
+            state = State.ENDED;
+            jobs.forEach(Job::cancel);
+            tasks.shutdownNow();
+            handlers.shutdown();
+            notifyAll();
+        }
     }
 
     private void warnOfLeftovers(int unsettled) {
         if (unsettled > 0) {
-            Log.warn("stopped " + leases.path(), unsettled + " are unsettled");
+            leases.warn("stopped", unsettled + " are unsettled");
         }
         if (!receiver.hasEnded()) {
             receiver.warnOfLeases("no node responded in time");
@@ -101,18 +114,22 @@ final class Pool {
     }
 
     synchronized void stop(double grace) {
-        isStopping = true;
+        state = hasEnded() ? State.ENDED : State.STOPPING;
         graceEnds = Math.min(graceEnds, Time.now() + grace);
         for (Job job : jobs) {
-            if (job.isLeased && !job.isSettling && job.isExiting()) {
+            if (job.lease == Lease.HELD && job.isExiting()) {
                 settle(job, EXITED);
             }
         }
         notifyAll();
     }
 
-    synchronized boolean isStopping() {
-        return isStopping;
+    boolean isStopping() {
+        return state != State.RUNNING;
+    }
+
+    synchronized boolean isIdle() {
+        return jobs.stream().noneMatch(Job::holdsSlot);
     }
 
     /** A close waits for the handlers, so one of them would wait for itself. */
@@ -124,7 +141,7 @@ final class Pool {
     }
 
     boolean hasEnded() {
-        return tasks.isShutdown();
+        return state == State.ENDED;
     }
 
     /** Waits for a change, or until the time. */
@@ -169,7 +186,7 @@ final class Pool {
         }
     }
 
-    private void spawn(Task task) {
+    private void spawn(Time.Wait task) {
         if (hasEnded()) {
             return;
         }
@@ -193,7 +210,7 @@ final class Pool {
     }
 
     private List<Job> leased() {
-        return jobs.stream().filter(job -> job.isLeased).toList();
+        return jobs.stream().filter(Job::isLeased).toList();
     }
 
     /** Starts whatever is due. Returns when to look again. */
@@ -206,23 +223,21 @@ final class Pool {
         if (jobs.removeIf(job -> !job.holdsSlot())) {
             notifyAll();
         }
-        if (!acks.isEmpty() && !receiver.takesAcks() && !isAcking) {
+        if (!acks.isEmpty() && !receiver.takesAcks() && inFlight.add(Duty.ACK)) {
             List<Job> batch = takeAcks();
-            isAcking = true;
-            spawn(() -> send(batch, Settlement.ACK, false, () -> isAcking = false));
+            spawn(() -> send(batch, Settlement.ACK, false, () -> inFlight.remove(Duty.ACK)));
         }
         // One request at a time, since more could starve the extensions under a rate limit.
-        if (!verdicts.isEmpty() && !isSendingVerdicts) {
+        if (!verdicts.isEmpty() && inFlight.add(Duty.VERDICT)) {
             // Releases go first: they share one request, and cost an attempt if a stop gives up.
             Settlement next = verdicts.containsKey(Settlement.RELEASE)
                 ? Settlement.RELEASE : verdicts.keySet().iterator().next();
             List<Job> batch = verdicts.remove(next);
-            isSendingVerdicts = true;
-            spawn(() -> send(batch, next, false, () -> isSendingVerdicts = false));
+            spawn(() -> send(batch, next, false, () -> inFlight.remove(Duty.VERDICT)));
         }
-        if (!isExtending) {
-            isExtending = now >= extensionDue();
-            if (isExtending) {
+        if (!inFlight.contains(Duty.EXTEND)) {
+            if (now >= extensionDue()) {
+                inFlight.add(Duty.EXTEND);
                 spawn(this::extend);
             } else {
                 due = Math.min(due, extensionDue());
@@ -236,7 +251,7 @@ final class Pool {
     }
 
     private double review(Job job, double now) {
-        if (!job.isLeased || job.isSettling) {
+        if (job.lease != Lease.HELD) {
             return Time.NEVER;
         }
         double leaseEnds = job.renewed + options.lease;
@@ -245,14 +260,14 @@ final class Pool {
             lose(job, "it could not be extended in time");
             return Time.NEVER;
         }
-        if (job.isStarted && job.parting == null && now >= Math.min(timeEnds, graceEnds)) {
+        if (job.isRunning() && job.parting == null && now >= Math.min(timeEnds, graceEnds)) {
             job.parting = now >= timeEnds ? timedOut()
                 : job.isExiting() ? EXITED : Settlement.RELEASE;
             job.partingDue = now + WIND_DOWN_SECONDS;
             job.cancel();
         }
         double due = job.parting != null ? job.partingDue
-            : isStopping && !job.isStarted ? now : Math.min(timeEnds, graceEnds);
+            : isStopping() && !job.isRunning() ? now : Math.min(timeEnds, graceEnds);
         if (now >= due) {
             settle(job, job.parting != null ? job.parting : Settlement.RELEASE);
             return Time.NEVER;
@@ -263,21 +278,21 @@ final class Pool {
     private Settlement timedOut() {
         BigDecimal seconds = BigDecimal.valueOf(options.handlerTimeout).stripTrailingZeros();
         String reason = "the handler timed out after " + seconds.toPlainString() + " s";
-        Log.warn("cancelling a handler of " + leases.path(), reason);
+        leases.warn("cancelling a handler of", reason);
         return Settlement.nack(null, reason);
     }
 
     private double extensionDue() {
-        return jobs.stream().filter(job -> job.isLeased).mapToDouble(job -> job.renewed)
+        return jobs.stream().filter(Job::isLeased).mapToDouble(job -> job.renewed)
             .min().orElse(Time.NEVER) + options.lease / 3.0;
     }
 
     /** When to give up on handlers that keep every slot from other messages. */
     private double stuckAt() {
-        if (isStopping || freeSlots() > 0 || jobs.stream().anyMatch(job -> job.isSettling)) {
+        if (isStopping() || freeSlots() > 0 || jobs.stream().anyMatch(Job::isSettling)) {
             return Time.NEVER;
         }
-        return jobs.stream().filter(job -> job.isRunning).mapToDouble(job -> job.since)
+        return jobs.stream().filter(Job::isRunning).mapToDouble(job -> job.since)
             .max().orElse(Time.NEVER)
             + options.handlerTimeout + Math.max(options.grace, WIND_DOWN_SECONDS);
     }
@@ -287,19 +302,18 @@ final class Pool {
         // Messages that a subscription delivered without a key are ordered too, under its name.
         var busy = new HashSet<Optional<String>>();
         for (Job job : jobs) {
-            if (job.isRunning && (job.message.key().isPresent() || job.message.isCancelled)) {
+            if (job.isRunning() && (job.message.key().isPresent() || job.message.isCancelled)) {
                 busy.add(job.message.key());
             }
         }
         for (Job job : jobs) {
             Optional<String> key = job.message.key();
-            boolean isFresh = job.isLeased && now < job.renewed + options.lease;
-            if (isStopping || job.isStarted || job.isSettling || !isFresh
+            boolean isFresh = job.lease == Lease.HELD && now < job.renewed + options.lease;
+            if (isStopping() || job.stage != Stage.WAITING || !isFresh
                     || options.isOrdered && busy.contains(key)) {
                 continue;
             }
-            job.isStarted = true;
-            job.isRunning = true;
+            job.stage = Stage.RUNNING;
             job.since = now;
             if (key.isPresent()) {
                 busy.add(key);
@@ -318,27 +332,16 @@ final class Pool {
         // Stays if even describing the failure fails.
         Settlement outcome = Settlement.nack(null, null);
         try {
-            handler.handle(job.message);
-            outcome = Settlement.ACK;
-        } catch (RejectException e) {
-            outcome = Settlement.reject(e.getMessage());
-        } catch (RetryException e) {
-            outcome = Settlement.nack(e.seconds, e.getMessage());
-        } catch (Throwable e) {
-            outcome = Settlement.nack(null, e.toString());
-            if (!job.message.isCancelled) {
-                Log.warn("the handler of " + leases.path() + " threw " + e.getClass().getName(),
-                    job.message.toString(), e);
-            }
+            outcome = invoker.call(job.message);
         } finally {
             finish(job, outcome);
         }
     }
 
     private synchronized void finish(Job job, Settlement outcome) {
-        job.isRunning = false;
+        job.stage = Stage.RETURNED;
         job.thread = null;
-        if (job.isLeased && !job.isSettling) {
+        if (job.lease == Lease.HELD) {
             // A cancelled handler that returns has not necessarily done its work.
             settle(job, job.parting != null ? job.parting : outcome);
         }
@@ -346,14 +349,14 @@ final class Pool {
     }
 
     private void lose(Job job, String why) {
-        Log.warn("lost a lease of " + leases.path(), why);
+        leases.warn("lost a lease of", why);
         job.endLease();
         job.cancel();
         notifyAll();
     }
 
     private void settle(Job job, Settlement how) {
-        job.isSettling = true;
+        job.lease = Lease.SETTLING;
         if (how.equals(Settlement.ACK)) {
             acks.add(job);
         } else {
@@ -368,7 +371,7 @@ final class Pool {
         try {
             Map<String, String> lost = leases.settle(how, Job.receipts(batch), retries);
             if (!lost.isEmpty() && (how.equals(Settlement.ACK) || !retries.inDoubt)) {
-                Log.warn("lost a lease of " + leases.path(), "it ended before the " + how.verb());
+                leases.warn("lost a lease of", "it ended before the " + how.verb());
             }
         } catch (InterruptedException | RuntimeException | Error e) {
             // Before the leases end, which could complete a stop without the error.
@@ -400,11 +403,10 @@ final class Pool {
                 if (!error.isTransient) {
                     fail(error);
                 }
-                leases.warnOfRetry(error);
             }
             synchronized (this) {
                 if (Time.now() < extensionDue()) {
-                    isExtending = false;
+                    inFlight.remove(Duty.EXTEND);
                     notifyAll();
                     return;
                 }
@@ -417,9 +419,9 @@ final class Pool {
         for (Job job : held) {
             String code = failed.get(job.message.receipt());
             // If it is being settled, that request reports the loss or has caused it.
-            if (code == null || Leases.isLost(code) && job.isSettling) {
+            if (code == null || Leases.isLost(code) && job.isSettling()) {
                 job.renewed = sent;
-            } else if (Leases.isLost(code) && job.isLeased) {
+            } else if (Leases.isLost(code) && job.isLeased()) {
                 lose(job, code);
             }
         }

@@ -1,12 +1,14 @@
 package millrace;
 
 import com.google.gson.JsonObject;
+import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
@@ -31,7 +33,9 @@ final class Producer {
     private final Calls calls;
     private final Tracing tracing;
     private final long capacity;
+    private final AtomicBoolean hasWarnedOfCodec = new AtomicBoolean();
     private long used;
+    private boolean isClosed;
 
     /** A call that waits for room. */
     private static final class Waiter {
@@ -53,17 +57,32 @@ final class Producer {
     }
 
     CompletableFuture<Accepted> publish(String name, String path, Event event) {
+        if (event.bypassesCodec && transport.settings.codec() != Codec.standard()
+                && !hasWarnedOfCodec.getAndSet(true)) {
+            Log.LOGGER.log(Level.WARNING, "Event.json ignores the client's codec; use Event.of");
+        }
         JsonObject json = event.stamp();
         Consumer<Throwable> endSpan = json.has("traceparent") ? failure -> { }
             : tracing.send(name, Json.text(json, "id"), json::addProperty);
         try {
-            var future = add(path, Json.encode(json), Json.text(json, "partitionkey"),
-                json.has("data_base64"));
+            var future = add(path, Json.encode(event.write(json, transport.settings.codec())),
+                Json.text(json, "partitionkey"), json.has("data_base64"));
             future.whenComplete((accepted, failure) -> endSpan.accept(failure));
             return future;
         } catch (RuntimeException e) {
             endSpan.accept(e);
             throw e;
+        }
+    }
+
+    /** Ends the waits for room. Afterwards no lane starts, since the calls are closed already. */
+    void close() {
+        lock.lock();
+        try {
+            isClosed = true;
+            room.signalAll();
+        } finally {
+            lock.unlock();
         }
     }
 
@@ -103,13 +122,14 @@ final class Producer {
         lock.lock();
         try {
             waiters.add(waiter);
-            while (waiter.error == null && !(isNext(waiter) && hasRoom(path, size))) {
+            while (!isClosed && waiter.error == null && !(isNext(waiter) && hasRoom(path, size))) {
                 room.await();
             }
             if (waiter.error != null) {
+                calls.countFailure(waiter.error);
                 return CompletableFuture.failedFuture(waiter.error);
             }
-            Calls.Result<Accepted> result = calls.begin();
+            Result<Accepted> result = calls.begin(Result.Kind.EVENT);
             used += size;
             held.merge(path, size, Long::sum);
             lanes.computeIfAbsent(path, this::startLane).add(body, key, isBytes, result);

@@ -12,8 +12,8 @@ final class Receiver {
     private static final double POLL_INTERVAL = 0.5;
     private static final long RETRY_AFTER_MAX = 30;
     /**
-     * The HTTP client cannot half-close, and a close loses a response that is on its way. A queue
-     * with messages answers a poll at once, so a stop gives the poll this long.
+     * A close loses a response that is on its way. A queue with messages answers a poll at once,
+     * so a stop gives the poll this long.
      */
     private static final double POLL_AGE_MIN = 1;
 
@@ -81,13 +81,10 @@ final class Receiver {
                 if (!error.isTransient) {
                     throw error;
                 }
-                if (!pool.isStopping()) {
-                    leases.warnOfRetry(error);
-                }
                 long asked = error.status == 503 ? 0 : Math.min(error.retryAfter, RETRY_AFTER_MAX);
                 next = Time.now() + Math.max(Time.backoff(++failures), asked);
             }
-            pauseUntil(next);
+            pauseUntil(next, options.untilEmpty() && failures == 0);
         }
     }
 
@@ -105,12 +102,12 @@ final class Receiver {
         }
     }
 
-    private void pauseUntil(double time) throws InterruptedException {
+    private void pauseUntil(double time, boolean orIdle) throws InterruptedException {
         synchronized (pool) {
             if (Time.now() < time) {
                 leaveAcks();
             }
-            while (!pool.isStopping() && Time.now() < time) {
+            while (!pool.isStopping() && Time.now() < time && !(orIdle && pool.isIdle())) {
                 pool.await(time);
             }
         }
@@ -138,7 +135,8 @@ final class Receiver {
     }
 
     void warnOfLeases(String cause) {
-        Log.warn("the last receive of " + leases.path() + " may have left messages leased", cause);
+        leases.transport().log.warn(
+            "the last receive of " + leases.path() + " may have left messages leased", cause);
     }
 
     /** Makes one attempt. Returns the earliest time for the next. */
@@ -147,11 +145,13 @@ final class Receiver {
         double sent = Time.now();
         List<Job> acks;
         long wait;
+        boolean wasIdle;
         synchronized (pool) {
+            wasIdle = pool.isIdle();
             fields.addProperty("max", Math.max(pool.freeSlots(), 1));
             acks = pool.takeAcks();
             // Acks are confirmed at once. A poll is short, since leases count from its start.
-            wait = !acks.isEmpty() || pool.isStopping()
+            wait = !acks.isEmpty() || pool.isStopping() || options.untilEmpty()
                 ? 0 : Math.min(options.lease() / 3, POLL_SECONDS_MAX);
             if (wait > 0) {
                 polling = Thread.currentThread();
@@ -174,7 +174,7 @@ final class Receiver {
         }
         try {
             Response response = post(fields, wait);
-            List<Message> messages = Message.listOf(response);
+            List<Message> messages = leases.messages(response);
             // An interrupted poll can come back empty although the leader has leased.
             mayHoldLeases = wait > 0 && messages.isEmpty() && pool.isStopping();
             // After a release, the same name would repeat a receipt.
@@ -183,7 +183,10 @@ final class Receiver {
                 takesAcks = !pool.isStopping();
                 pool.received(messages, sent, acks, Leases.codes(response.optionalList("failed")));
             }
-            return wait > 0 && messages.isEmpty() ? sent + POLL_INTERVAL : 0;
+            if (options.untilEmpty() && wasIdle && messages.isEmpty()) {
+                pool.stop(options.grace());
+            }
+            return messages.isEmpty() && acks.isEmpty() ? sent + POLL_INTERVAL : 0;
         } catch (MillraceException error) {
             mayHoldLeases |= fields.has("attempt") && (error.inDoubt || error.status == 503);
             pool.repeatAcks(acks);

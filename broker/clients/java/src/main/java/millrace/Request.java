@@ -14,6 +14,10 @@ import java.util.Set;
 /** A call of any route except a stream, for {@link Client#request}. Immutable. */
 public final class Request {
     private static final Set<String> READS = Set.of("GET", "HEAD", "OPTIONS");
+    private static final Set<String> FRAMING = Set.of("accept-encoding", "transfer-encoding");
+    private static final String RULE = "this cannot be sent unchanged as one request with one JSON "
+        + "response: it is a stream, has an unusual method, a framing header, a path with . or .. "
+        + "or of over 65000 bytes, or is an AWS or CMQ Action that needs POST";
 
     final String method;
     final String path;
@@ -59,6 +63,11 @@ public final class Request {
             .replace("+", "%20").replace("%3A", ":");
     }
 
+    /** For the log, and so without the query, which could have a secret. */
+    String summary() {
+        return method + " " + path.split("\\?", 2)[0];
+    }
+
     boolean isRead() {
         return READS.contains(method);
     }
@@ -100,9 +109,9 @@ public final class Request {
             return this;
         }
 
-        /** Sets the body to a value that Gson can write. */
+        /** Sets the body to a value that {@link Codec#standard} can write. */
         public Builder json(Object value) {
-            body = Json.encode(Json.GSON.toJsonTree(value));
+            body = Json.encode(GsonCodec.INSTANCE.tree(value));
             return this;
         }
 
@@ -126,40 +135,24 @@ public final class Request {
 
         /** Makes the request. */
         public Request build() {
-            check();
+            if (!isPlain()) {
+                throw new IllegalArgumentException(RULE);
+            }
             return new Request(method, path, headers, body, isIdempotent, waitSeconds);
         }
 
-        /** Refuses what would reach another route, never end, or have an effect as a read. */
-        private void check() {
-            if (!method.matches("GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE")) {
-                throw new IllegalArgumentException(
-                    "the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE");
-            }
-            if (path.length() > 65_000) {
-                throw new IllegalArgumentException(
-                    "the path and query may have at most 65000 bytes");
-            }
-            // The JDK refuses the other headers of this kind.
-            if (headers.containsKey("accept-encoding")
-                || headers.containsKey("transfer-encoding")) {
-                throw new IllegalArgumentException(
-                    "the library sets the headers for framing and encoding itself");
-            }
+        /** Whether it can be sent unchanged, as one request with one response. */
+        private boolean isPlain() {
             String route = URI.create(path).getPath();
-            if (route.matches("(?s).*/\\.\\.?(/.*)?")) {
-                throw new IllegalArgumentException("a path cannot have the segment . or ..");
-            }
             String accept = headers.getOrDefault("accept", "").toLowerCase(Locale.ROOT);
-            if (route.matches("/v1/queues/[^/]+/stream") || accept.contains("text/event-stream")) {
-                throw new IllegalArgumentException(
-                    "a stream has no end; use receive or a worker, or poll the route");
-            }
-            if (!method.equals("POST") && !route.startsWith("/v1/")
-                && URLDecoder.decode(path, StandardCharsets.UTF_8).matches("(?s).*[?&]Action=.*")) {
-                throw new IllegalArgumentException(
-                    "an Action of the AWS or CMQ API may have an effect; use POST");
-            }
+            boolean isChanged = !method.matches("GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE")
+                || path.length() > 65_000 || route.matches("(?s).*/\\.\\.?(/.*)?")
+                || headers.keySet().stream().anyMatch(FRAMING::contains);
+            boolean isStream =
+                route.matches("/v1/queues/[^/]+/stream") || accept.contains("text/event-stream");
+            boolean isRepeatedAction = !method.equals("POST") && !route.startsWith("/v1/")
+                && URLDecoder.decode(path, StandardCharsets.UTF_8).matches("(?s).*[?&]Action=.*");
+            return !isChanged && !isStream && !isRepeatedAction;
         }
     }
 }

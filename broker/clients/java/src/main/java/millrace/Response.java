@@ -51,6 +51,11 @@ public final class Response {
         return json;
     }
 
+    /** Whether another node might do better. */
+    boolean isNodeFailure() {
+        return status >= 500 || error instanceof BadAddress;
+    }
+
     Response checked() {
         if (error != null) {
             throw error;

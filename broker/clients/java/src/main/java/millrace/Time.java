@@ -1,14 +1,49 @@
 package millrace;
 
 import java.time.Duration;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 
 /** The monotonic clock. Times are seconds in a double, so that "never" cannot overflow. */
 final class Time {
     static final double NEVER = Double.POSITIVE_INFINITY;
     private static final long ORIGIN = System.nanoTime();
 
+    interface Wait {
+        void run() throws InterruptedException;
+    }
+
     private Time() { }
+
+    /** Repeats a wait until no interrupt ends it, and keeps the thread's flag. */
+    static void uninterruptibly(Wait wait) {
+        boolean wasInterrupted = false;
+        while (true) {
+            try {
+                wait.run();
+                break;
+            } catch (InterruptedException e) {
+                wasInterrupted = true;
+            }
+        }
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Waits until the future is done in any way, or until the time. */
+    static void await(Future<?> future, double until) throws InterruptedException {
+        try {
+            if (!future.isDone() && now() < until) {
+                future.get(nanosUntil(Math.min(until, 1e9)), TimeUnit.NANOSECONDS);
+            }
+        } catch (ExecutionException | TimeoutException e) {
+            // The caller looks at the state itself.
+        }
+    }
 
     static double now() {
         return (System.nanoTime() - ORIGIN) / 1e9;

@@ -2,12 +2,7 @@ package millrace;
 
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
-import java.net.URI;
-import java.net.URISyntaxException;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.time.Duration;
-import java.util.ArrayList;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -17,23 +12,28 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
+import millrace.Exchange.Call;
 import millrace.MillraceException.AuthError;
-import millrace.MillraceException.BadAddress;
+import millrace.MillraceException.CertificateError;
+import millrace.MillraceException.Closed;
 
 /** Attempts against the nodes of a broker: failover, tokens and optional features. */
 final class Transport {
+    /** The version is that of pom.xml. A manifest would be lost in an application's own jar. */
+    static final String USER_AGENT = "millrace-java/0.4.0-SNAPSHOT";
     static final Pattern VISIBLE_ASCII = Pattern.compile("[!-~]+");
     private static final double FEATURE_RETRY_SECONDS = 300;
     private static final Set<String> UNSUPPORTED =
         Set.of("unknown_field", "unknown_parameter", "not_found", "upgrade_first");
 
     /** What the client's builder has decided. */
-    record Settings(List<String> urls, Token token, String account, SSLContext tls,
-        double timeout, double requestTimeout, boolean followLeader) { }
+    record Settings(List<Address> urls, Token token, String account, Tls tls, Proxies proxies,
+        Codec codec, double timeout, double requestTimeout, boolean followLeader) { }
 
     /** A fixed token, a function, or neither. */
     record Token(String fixed, Callable<String> source) {
@@ -43,48 +43,19 @@ final class Transport {
         }
     }
 
+    private record Credentials(String token, SSLContext tls) { }
+
     final Settings settings;
+    final Log log = new Log();
     private final Nodes nodes;
     private final Map<String, Double> droppedUntil = new ConcurrentHashMap<>();
-    private final ExecutorService tokenCalls = Threads.growing("token", true);
-    private final ExecutorService lookups = Threads.growing("lookup", true);
-    private volatile HttpClient http;
+    /** Calls token functions, looks up nodes, and closes idle connections. */
+    private final ExecutorService background = Threads.growing("background", true);
+    private final Connections connections = new Connections(background);
 
     Transport(Settings settings) {
         this.settings = settings;
         nodes = new Nodes(settings.urls.size(), settings.followLeader);
-        long millis = (long) Math.ceil(Math.min(settings.requestTimeout, 1e9) * 1000);
-        http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1)
-            .sslContext(settings.tls).connectTimeout(Duration.ofMillis(millis)).build();
-    }
-
-    /** The errors do not quote a URL, which could contain a secret. */
-    static List<String> checkUrls(List<String> urls) {
-        var malformed = new BadAddress("give each node as http://HOST:PORT or https://HOST:PORT");
-        var parsed = new ArrayList<URI>();
-        for (String text : urls) {
-            URI url;
-            try {
-                url = new URI(text.strip().replaceAll("/+$", ""));
-            } catch (URISyntaxException e) {
-                throw malformed;
-            }
-            if (!("http".equals(url.getScheme()) || "https".equals(url.getScheme()))
-                    || url.getHost() == null || url.getPort() > 65_535) {
-                throw malformed;
-            }
-            if (url.getUserInfo() != null || url.getQuery() != null || url.getFragment() != null) {
-                throw new BadAddress("a URL cannot have credentials, a query or a fragment");
-            }
-            parsed.add(url);
-        }
-        if (parsed.isEmpty()) {
-            throw malformed;
-        }
-        if (parsed.stream().map(URI::getScheme).distinct().count() > 1) {
-            throw new BadAddress("the URLs mix http and https; use the same scheme for all nodes");
-        }
-        return parsed.stream().map(URI::toString).toList();
     }
 
     boolean supports(String feature) {
@@ -100,32 +71,54 @@ final class Transport {
         return true;
     }
 
-    /**
-     * Sends a request to one node, and throws if there is no response. {@code wait} is the
-     * time that the broker may take on purpose, beyond {@code limit}.
-     */
-    Response attempt(Request request, double limit, double wait) throws InterruptedException {
-        String token = token(limit);
-        Response response = send(request, token, limit + wait);
-        if (response.status() == 401) {
-            // The token may have been rotated while the request was on its way.
-            String newer = token(limit);
-            if (!Objects.equals(newer, token)) {
-                return send(request, newer, limit + wait);
+    /** Sends a request to one node, and throws if there is no response. Logs any failure. */
+    Response attempt(Call call) throws InterruptedException {
+        try {
+            return attemptWithRenewal(call);
+        } catch (RejectedExecutionException e) {
+            throw new Closed();
+        } catch (MillraceException error) {
+            if (!connections.isClosed()) {
+                warn(call, error);
             }
+            throw error;
         }
-        return response;
     }
 
-    /** Before Java 21, only the garbage collector closes an HTTP client's connections. */
+    private void warn(Call call, MillraceException error) {
+        log.warn(error.detail, call.request().summary() + " failed: " + error.getMessage(), null);
+    }
+
+    /** No request is sent after this. */
     void close() {
-        http = null;
+        connections.close();
+        background.shutdownNow();
+    }
+
+    /** Tries once more if the credentials were renewed while the request was on its way. */
+    private Response attemptWithRenewal(Call call) throws InterruptedException {
+        var used = new Credentials(token(call.patience().limit), settings.tls.current(log));
+        Response response;
+        try {
+            response = send(call, used);
+        } catch (CertificateError error) {
+            var newer = new Credentials(used.token, settings.tls.reload(log));
+            if (newer.equals(used)) {
+                throw error;
+            }
+            return send(call, newer);
+        }
+        if (response.status() == 401) {
+            var newer = new Credentials(token(call.patience().limit), settings.tls.reload(log));
+            return newer.equals(used) ? response : send(call, newer);
+        }
+        return response;
     }
 
     private String token(double limit) throws InterruptedException {
         String token = settings.token.fixed;
         if (settings.token.source != null) {
-            Future<String> call = tokenCalls.submit(settings.token.source);
+            Future<String> call = background.submit(settings.token.source);
             try {
                 token = call.get((long) (limit * 1e9), TimeUnit.NANOSECONDS);
             } catch (ExecutionException | TimeoutException e) {
@@ -152,65 +145,74 @@ final class Transport {
         return error;
     }
 
-    private Response send(Request request, String token, double seconds)
-            throws InterruptedException {
-        HttpClient client = http;
-        if (client == null) {
-            throw new MillraceException.Closed();
-        }
-        int tries = nodes.tries(request.path);
+    private Response send(Call call, Credentials credentials) throws InterruptedException {
+        String path = call.request().path;
+        int tries = nodes.tries(path);
         for (int tried = 1; ; tried++) {
-            int node = nodes.choose(request.path);
+            int node = nodes.choose(path);
+            Response response;
             try {
-                Response response = exchange(client, node, request, token, seconds);
-                if (response.status() >= 500 || response.error instanceof BadAddress) {
-                    nodes.failed(node);
-                } else if (response.error == null) {
-                    response.headers().firstValue("millrace-leader").ifPresent(leader -> {
-                        for (int unknown : nodes.hinted(node, request.path, leader)) {
-                            lookups.execute(() -> lookUp(client, unknown, token));
-                        }
-                    });
-                }
-                return response;
+                response = exchange(node, call, credentials);
             } catch (MillraceException e) {
                 nodes.failed(node);
                 // One node with a bad certificate is no reason to give up on the others.
                 if (e.isTransient || tried >= tries) {
                     throw e;
                 }
+                warn(call, e);
+                continue;
             }
+            if (response.isNodeFailure()) {
+                nodes.failed(node);
+            }
+            if (response.error == null) {
+                response.headers().firstValue("millrace-leader")
+                    .ifPresent(leader -> lookUp(nodes.hinted(node, path, leader), credentials));
+            } else if (!UNSUPPORTED.contains(response.error.code())) {
+                String where = " failed at " + settings.urls.get(node) + ": ";
+                log.warn(where + response.error.code(),
+                    call.request().summary() + where + response.error.getMessage(), null);
+            }
+            return response;
         }
     }
 
-    /** Asks a URL for its node's number. */
-    private void lookUp(HttpClient client, int node, String token) {
-        try {
-            Request request = Request.builder("GET", "/v1/me").build();
-            Response response = exchange(client, node, request, token, settings.requestTimeout);
-            if (response.checked().json() instanceof JsonObject me
-                    && me.get("node") instanceof JsonPrimitive number) {
-                nodes.identified(node, number.getAsString());
+    /** Asks URLs for their nodes' numbers, in the background. */
+    private void lookUp(List<Integer> unknown, Credentials credentials) {
+        unknown.forEach(node -> background.execute(() -> {
+            try {
+                var call = new Call(Request.builder("GET", "/v1/me").build(),
+                    new Patience(settings.requestTimeout, 0));
+                if (exchange(node, call, credentials).checked().json() instanceof JsonObject me
+                        && me.get("node") instanceof JsonPrimitive number) {
+                    nodes.identified(node, number.getAsString());
+                }
+            } catch (MillraceException | InterruptedException e) {
+                // The number stays unknown.
             }
-        } catch (MillraceException | InterruptedException e) {
-            // The number stays unknown.
-        }
+        }));
     }
 
-    private Response exchange(HttpClient client, int node, Request request, String token,
-            double seconds) throws InterruptedException {
-        String url = settings.urls.get(node);
-        HttpRequest.Builder builder = HttpRequest.newBuilder(URI.create(url + request.path));
+    private Response exchange(int node, Call call, Credentials credentials)
+            throws InterruptedException {
+        Address url = settings.urls.get(node);
+        Request request = call.request();
+        var headers = new LinkedHashMap<String, String>();
+        headers.put("host", url.authority());
+        headers.put("user-agent", USER_AGENT);
         if (request.body.length > 0) {
-            builder.setHeader("content-type", "application/json");
+            headers.put("content-type", "application/json");
         }
         if (settings.account != null) {
-            builder.setHeader("millrace-account", settings.account);
+            headers.put("millrace-account", settings.account);
         }
-        request.headers.forEach(builder::setHeader);
-        if (token != null) {
-            builder.setHeader("authorization", "Bearer " + token);
+        headers.putAll(request.headers);
+        if (request.body.length > 0 || !request.isRead()) {
+            headers.put("content-length", String.valueOf(request.body.length));
         }
-        return new Exchange(url).run(client, builder, request, seconds);
+        if (credentials.token != null) {
+            headers.put("authorization", "Bearer " + credentials.token);
+        }
+        return new Exchange(connections, url, call).run(settings.proxies, credentials.tls, headers);
     }
 }

@@ -4,15 +4,28 @@ import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.function.BiConsumer;
 
 /** Calls a handler for the messages of a queue, and extends their leases meanwhile. */
 public final class Worker implements AutoCloseable {
     final Pool pool;
-    private final Calls.Result<Void> end;
+    final Client client;
+    final Result<Void> end;
 
     private Worker(Client client, Pool pool) {
         this.pool = pool;
-        end = client.calls.new Result<>(false);
+        this.client = client;
+        end = new Result<>(client.calls, Result.Kind.CHANGE);
+    }
+
+    /** Whether it has not ended yet. This suits a liveness check. */
+    public boolean isRunning() {
+        return !pool.hasEnded();
+    }
+
+    /** Whether it is running, and the broker served its latest request: a readiness check. */
+    public boolean isConnected() {
+        return isRunning() && pool.leases.health().isConnected();
     }
 
     /** Like {@link #stop(Duration)}, with the builder's grace period. */
@@ -58,6 +71,8 @@ public final class Worker implements AutoCloseable {
         private long lease = 30;
         private double handlerTimeout = 3600;
         private double grace = 20;
+        private boolean untilEmpty;
+        private BiConsumer<Throwable, Message> onError;
 
         Builder(Client client, String queue, String path, Handler handler) {
             Objects.requireNonNull(handler);
@@ -103,42 +118,50 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
+        /** Whether the worker ends once it holds no message and finds none: false. For tests. */
+        public Builder untilEmpty(boolean value) {
+            untilEmpty = value;
+            return this;
+        }
+
+        /**
+         * Takes each error of the handler instead of the log, on the handler's thread and before
+         * the nack. A retry, a reject and the outcome of a cancelled handler are no errors.
+         */
+        public Builder onError(BiConsumer<Throwable, Message> hook) {
+            onError = Objects.requireNonNull(hook);
+            return this;
+        }
+
         /** Starts a worker in the background. It keeps the JVM running until it is stopped. */
         public Worker start() {
             // A frozen node must leave time to try the others before a lease ends.
             double limit = Math.min(client.transport.settings.requestTimeout(), lease / 6.0);
-            var options = new Pool.Options(concurrency, isOrdered, lease, handlerTimeout, grace);
-            var pool = new Pool(new Leases(client.transport, path, limit), options, handler);
+            var pool = new Pool(new Leases(client.transport, path, limit, new Health()),
+                new Pool.Options(concurrency, isOrdered, lease, handlerTimeout, grace, untilEmpty),
+                new Invoker(path, handler, onError));
             var worker = new Worker(client, pool);
-            client.start(worker, () -> worker.end.finish(null, pool.run()));
+            client.start(worker);
             return worker;
         }
 
         /**
-         * Works until the JVM shuts down, as on SIGINT or SIGTERM, which waits for a graceful stop
-         * and a flush. Throws a permanent error. An interrupt stops the worker without grace.
+         * Works until the JVM shuts down, as on SIGINT or SIGTERM. The shutdown stops all workers
+         * of the process together, waits for them, and flushes their clients. Throws a permanent
+         * error. An interrupt stops this worker without grace.
          */
         public void run() throws InterruptedException {
-            Worker worker = start();
-            var hook = new Thread(() -> {
-                worker.close();
-                try {
-                    client.flush();
-                } catch (InterruptedException e) {
-                    Thread.currentThread().interrupt();
-                }
-            }, "millrace-shutdown");
+            Shutdown.enter(client);
             try {
-                Runtime.getRuntime().addShutdownHook(hook);
-                worker.await();
-            } finally {
-                worker.stop(Duration.ZERO);
-                worker.close();
+                Worker worker = start();
                 try {
-                    Runtime.getRuntime().removeShutdownHook(hook);
-                } catch (IllegalStateException e) {
-                    // The shutdown has begun.
+                    worker.await();
+                } finally {
+                    worker.stop(Duration.ZERO);
+                    worker.close();
                 }
+            } finally {
+                Shutdown.leave(client);
             }
         }
     }

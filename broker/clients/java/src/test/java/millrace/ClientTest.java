@@ -7,100 +7,71 @@ import static org.junit.Assert.assertTrue;
 
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
-import java.io.BufferedReader;
 import java.io.IOException;
-import java.io.InputStreamReader;
-import java.net.InetAddress;
-import java.net.ServerSocket;
-import java.net.Socket;
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
-import org.junit.After;
-import org.junit.Before;
-import org.junit.Rule;
 import org.junit.Test;
-import org.junit.rules.Timeout;
 
 /** What the conformance suite cannot see: threads, interrupts, futures and the tracing hook. */
-public class ClientTest {
-    private static final String ACCEPTED = "{'messages':[{'id':'a','sequence':1}]}";
-    private static final Event EVENT = Event.text("x").build();
-
-    @Rule
-    public final Timeout patience = Timeout.seconds(120);
-    private final List<Socket> sockets = new ArrayList<>();
-    private ServerSocket server;
-
-    /** A request that the test has taken, on a connection of its own. */
-    private record Call(Socket socket, String body) {
-        void write(String text) throws IOException {
-            socket.getOutputStream().write(text.getBytes(StandardCharsets.UTF_8));
-        }
-
-        void answer(String json) throws IOException {
-            write("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-type: application/json\r\n"
-                + "content-length: " + json.length() + "\r\n\r\n" + json.replace('\'', '"'));
-        }
-
-        void awaitClose() throws IOException {
-            assertEquals(-1, socket.getInputStream().read());
-        }
-    }
-
-    @Before
-    public void listen() throws IOException {
-        server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
-    }
-
-    @After
-    public void closeSockets() throws IOException {
-        server.close();
-        for (Socket socket : sockets) {
-            socket.close();
-        }
-    }
-
-    private Client.Builder builder() {
-        return Client.builder().urls("http://127.0.0.1:" + server.getLocalPort()).token("test")
-            .timeout(Duration.ofMinutes(5)).requestTimeout(Duration.ofSeconds(100));
-    }
-
-    private Call take() throws IOException {
-        Socket socket = server.accept();
-        sockets.add(socket);
-        var reader = new BufferedReader(
-            new InputStreamReader(socket.getInputStream(), StandardCharsets.ISO_8859_1));
-        int length = 0;
-        for (String line = reader.readLine(); !line.isEmpty(); line = reader.readLine()) {
-            if (line.matches("(?i)content-length:.*")) {
-                length = Integer.parseInt(line.replaceAll("\\D", ""));
-            }
-        }
-        var body = new StringBuilder();
-        while (body.length() < length) {
-            body.append((char) reader.read());
-        }
-        return new Call(socket, body.toString());
-    }
-
+public class ClientTest extends ScriptedServer {
     @Test
-    public void cancellingAReceiveClosesItsConnection() throws Exception {
+    public void cancellingAReceiveClosesItsConnectionAndReleasesWhatItLeased() throws Exception {
         try (Client client = builder().build()) {
             var received = client.queue("q").receive(1, Duration.ofMinutes(10));
             Call poll = take();
             assertTrue(received.cancel(false));
             poll.awaitClose();
+            Call repeated = take();
+            repeated.answer("{'messages':[{'receipt':'r','event':{}}]}");
+            assertEquals(poll.body().replace(":600}", ":0}"), repeated.body());
+            expectRelease();
         }
+    }
+
+    @Test
+    public void aCancelledReceiveWithoutAWaitReleasesItsResponse() throws Exception {
+        try (Client client = builder().build()) {
+            var received = client.queue("q").receive(1, Duration.ZERO);
+            Call receive = take();
+            assertTrue(received.cancel(true));
+            receive.answer("{'messages':[{'receipt':'r','event':{}}]}");
+            expectRelease();
+        }
+    }
+
+    private void expectRelease() throws IOException {
+        Call release = take();
+        release.answer("{'failed':[]}");
+        assertEquals("POST /v1/queues/q/release HTTP/1.1", release.start());
+        assertEquals("{\"receipts\":[\"r\"]}", release.body());
+    }
+
+    @Test
+    public void aCloseWithALimitEndsAWaitForRoom() throws Exception {
+        Client client = builder().bufferBytes(1).build();
+        var sent = client.queue("q").send(EVENT);
+        take();
+        var blocked = new FutureTask<>(() -> client.queue("q").send(EVENT));
+        var thread = new Thread(blocked);
+        thread.start();
+        while (!(LockSupport.getBlocker(thread) instanceof Condition)) {
+            Thread.sleep(10);
+        }
+        assertEquals(new Report(0, 1, List.of()), client.close(Duration.ZERO));
+        assertEquals(MillraceException.OutcomeUnknown.class,
+            assertThrows(CompletionException.class, sent::join).getCause().getClass());
+        assertEquals(MillraceException.Closed.class,
+            assertThrows(ExecutionException.class, blocked::get).getCause().getClass());
     }
 
     @Test
