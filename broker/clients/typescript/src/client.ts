@@ -1,42 +1,20 @@
 // The client, and its topics and queues.
 
-import { randomUUID } from 'node:crypto'
-import { unescape } from 'node:querystring'
 import { LeaseLostError, outcomeUnknown, TooLargeError, withBase64Hint } from './errors.js'
-import type { MillraceError } from './errors.js'
-import { bytesOf, encodeEvent, newEvent, readMessages } from './events.js'
-import type { Accepted, EventOptions, Message, Received } from './events.js'
+import { bytesOf, encodeEvent, newEvent } from './events.js'
+import type { Accepted, EventOptions, Message } from './events.js'
 import type { Handler } from './handler.js'
-import { stringify, type RawJson } from './json.js'
+import type { RawJson } from './json.js'
 import { clientSettings, type ClientOptions, type WorkOptions } from './options.js'
+import type { Report } from './producer.js'
+import { receive, type ReceiveOptions } from './receive.js'
+import { request, type RequestOptions } from './request.js'
 import { Routes, type Verdict } from './routes.js'
-import { Session } from './session.js'
-import { now, Retries } from './time.js'
+import { Session, type FlushOptions } from './session.js'
+import { checkOptions, isOptions } from './spelling.js'
+import { now } from './time.js'
 import { traced } from './tracing.js'
 import { Worker } from './worker.js'
-
-export interface RequestOptions {
-  /** A JSON value, `RawJson` or bytes. */
-  body?: unknown
-  query?: Readonly<Record<string, string | number | boolean | undefined>>
-  headers?: Readonly<Record<string, string>>
-  /** Whether an attempt with an unknown outcome is repeated. By default not for POST and PATCH. */
-  idempotent?: boolean
-  /** Extends the timeouts by the time that the broker may take on purpose, as in a long poll. */
-  waitSeconds?: number
-  /** An aborted request may still take effect. */
-  signal?: AbortSignal
-}
-
-export interface ReceiveOptions {
-  /** By default 1. */
-  max?: number
-  /** How long to wait for the first message. By default 0. */
-  waitSeconds?: number
-  /** By default the queue's `visibility_seconds`. */
-  leaseSeconds?: number
-  signal?: AbortSignal
-}
 
 /** One or more messages, or their receipts. */
 export type Receipts = Message | string | readonly (Message | string)[]
@@ -59,37 +37,12 @@ export class Client {
     return new Queue(this.#session, name)
   }
 
-  /** Calls any route except a stream, and resolves to the response's JSON, or else its bytes. */
-  async request<T = unknown>(method: string, path: string, options: RequestOptions = {}) {
-    const { waitSeconds: wait = 0 } = options
-    if (!(wait >= 0)) throw new RangeError('waitSeconds cannot be negative')
-    for (const [name, value] of Object.entries(options.query ?? {})) {
-      if (value === undefined) continue
-      path += (path.includes('?') ? '&' : '?') + [name, value].map(encodeURIComponent).join('=')
-    }
-    method = method.toUpperCase()
-    const isRead = ['GET', 'HEAD', 'OPTIONS'].includes(method)
-    const { body: value, signal, idempotent = isRead || /^(PUT|DELETE)$/.test(method) } = options
-    // Bytes are copied, so that every attempt sends the same ones.
-    const body = value === undefined ? undefined : Buffer.from(bytesOf(value) ?? stringify(value))
-    const headers: Record<string, string> = {}
-    if (method === 'POST') headers['idempotency-key'] = randomUUID()
-    for (const [name, it] of Object.entries(options.headers ?? {})) headers[name.toLowerCase()] = it
-    checkRequest(method, path, headers)
-    const { transport } = this.#session
-    const deadline = now() + transport.settings.timeout + wait
-    const retries = new Retries(deadline, { signal, harmless: isRead })
-    const attempt = async () => {
-      try {
-        const response = await transport.attempt({ method, path, body, headers, wait, signal })
-        if (response.error) throw response.error
-        return response.body as T
-      } catch (error) {
-        const failure = error as MillraceError | undefined
-        throw failure?.inDoubt && !idempotent ? outcomeUnknown(failure) : error
-      }
-    }
-    return isRead ? retries.run(attempt) : this.#session.track(() => retries.run(attempt))
+  /**
+   * Calls any route, and resolves to the response's JSON, or else its bytes. It refuses what it
+   * cannot send unchanged as one request with one JSON response, such as a stream.
+   */
+  request<T = unknown>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
+    return request(this.#session, method, path, options)
   }
 
   /** Resolves when no event waits for room in the buffer. Await it between unawaited publishes. */
@@ -98,43 +51,26 @@ export class Client {
   }
 
   /** Resolves when the events and changes submitted so far have their results, good or bad. */
-  flush(): Promise<void> {
-    return this.#session.flush()
+  flush(): Promise<void>
+  /** Also ends when the time runs out, and reports. Pending events are still sent. */
+  flush(options: FlushOptions): Promise<Report>
+  flush(options?: FlushOptions): Promise<Report | void> {
+    return isOptions(options) ? this.#session.report('flush', options) : this.#session.flush()
   }
 
   /** Stops the workers, flushes, and closes the connections. */
-  close(): Promise<void> {
-    return this.#session.close()
+  close(): Promise<void>
+  /**
+   * Also reports. When the time runs out, handlers are cancelled, and pending events fail with
+   * `ClosedError`, or with `OutcomeUnknownError` if they were sent.
+   */
+  close(options: FlushOptions): Promise<Report>
+  close(options?: FlushOptions): Promise<Report | void> {
+    return isOptions(options) ? this.#session.report('close', options) : this.#session.close()
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
-  }
-}
-
-const OWN_HEADERS =
-  /^(accept-encoding|connection|content-length|expect|host|transfer-encoding|upgrade)$/
-
-/** Refuses what would reach another route, never end, or have an effect as a read. */
-function checkRequest(method: string, path: string, headers: Record<string, string>): void {
-  if (!/^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE)$/.test(method)) {
-    throw new RangeError('the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE')
-  }
-  if (path.length > 65_000) throw new RangeError('the path and query may have at most 65000 bytes')
-  if (Object.keys(headers).some((it) => OWN_HEADERS.test(it))) {
-    throw new RangeError('the library sets the headers for framing and encoding itself')
-  }
-  const { accept = '' } = headers
-  const route = unescape(path.split('?')[0])
-  if (!/^\/(?!\/)[!-~]*$/.test(path) || /[#\\]/.test(path)) {
-    throw new RangeError('the path must start with one / and be percent-encoded, as in /v1/queues')
-  }
-  if (/\/\.\.?(\/|$)/.test(route)) throw new RangeError('a path cannot have the segment . or ..')
-  if (/^\/v1\/queues\/[^/]+\/stream$/.test(route) || /text\/event-stream/i.test(accept)) {
-    throw new RangeError('a stream has no end; use receive or a worker, or poll the route')
-  }
-  if (method !== 'POST' && !route.startsWith('/v1/') && /[?&]Action=/.test(unescape(path))) {
-    throw new RangeError('an Action of the AWS or CMQ API may have an effect; use POST')
   }
 }
 
@@ -154,7 +90,8 @@ async function produce(
   const explain = (error: unknown) => {
     throw isBytes && error instanceof TooLargeError ? withBase64Hint(error) : error
   }
-  const add = () => session.producer.add(path, encodeEvent(event, data), key).catch(explain)
+  const encode = () => encodeEvent(event, data, session.transport.settings.encoder)
+  const add = () => session.producer.add(path, encode(), key).catch(explain)
   return session.track(() => traced('send', name, event, add))
 }
 
@@ -198,15 +135,8 @@ export class Queue<T = unknown> {
   }
 
   /** Leases messages. Nothing extends these leases. */
-  async receive(options: ReceiveOptions = {}): Promise<Message<T>[]> {
-    const { max = 1, waitSeconds: wait = 0, leaseSeconds, signal } = options
-    const attempt = wait ? randomUUID() : undefined
-    const fields = { max, wait_seconds: wait, visibility_seconds: leaseSeconds, attempt }
-    const deadline = now() + this.#session.transport.settings.timeout + wait
-    return new Retries(deadline, { signal, harmless: true }).run(async () => {
-      const response = await this.#routes.post('receive', fields, { wait, signal })
-      return readMessages<T>(response.list<Received>('messages'), response.text)
-    })
+  receive(options: ReceiveOptions = {}): Promise<Message<T>[]> {
+    return receive(this.#session, this.#routes, options)
   }
 
   /** Deletes the messages. */
@@ -215,18 +145,21 @@ export class Queue<T = unknown> {
   }
 
   /** Returns the messages after the delay, by default the queue's `retry_seconds`. */
-  nack(messages: Receipts, options: { delaySeconds?: number; reason?: string } = {}) {
+  async nack(messages: Receipts, options: { delaySeconds?: number; reason?: string } = {}) {
+    checkOptions('nack', options, ['delaySeconds', 'reason'], this.#log)
     const { delaySeconds, reason } = options
     return this.#settle(messages, { verb: 'nack', delay_seconds: delaySeconds, reason })
   }
 
   /** Dead-letters the messages, or deletes them if there is no dead-letter queue. */
-  reject(messages: Receipts, options: { reason?: string } = {}): Promise<void> {
+  async reject(messages: Receipts, options: { reason?: string } = {}): Promise<void> {
+    checkOptions('reject', options, ['reason'], this.#log)
     return this.#settle(messages, { verb: 'reject', reason: options.reason })
   }
 
   /** Makes the leases end `leaseSeconds` from now. */
-  extend(messages: Receipts, options: { leaseSeconds: number }): Promise<void> {
+  async extend(messages: Receipts, options: { leaseSeconds: number }): Promise<void> {
+    checkOptions('extend', options, ['leaseSeconds'], this.#log)
     return this.#settle(messages, { verb: 'extend', visibility_seconds: options.leaseSeconds })
   }
 
@@ -235,10 +168,15 @@ export class Queue<T = unknown> {
     return this.#settle(messages, { verb: 'release' })
   }
 
+  get #log() {
+    return this.#session.transport.settings.log
+  }
+
   #settle(messages: Receipts, verdict: Verdict): Promise<void> {
     return this.#session.track(async () => {
       const receipts = [messages].flat().map((it) => (typeof it === 'string' ? it : it.receipt))
-      const retries = new Retries(now() + this.#session.transport.settings.timeout)
+      const { transport } = this.#session
+      const retries = transport.retries(now() + transport.settings.timeout)
       const lost = await this.#routes.settle(receipts, verdict, retries)
       if (!lost.length) return
       const detail = `${lost.length} of ${receipts.length} receipts have no lease`

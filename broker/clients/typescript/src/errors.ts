@@ -12,6 +12,8 @@ interface Details {
 /** The base of all errors. `status` and `requestId` are undefined if there was no response. */
 export class MillraceError extends Error {
   protected static readonly code: string = 'error'
+  /** The name as a literal, which survives a minifier. */
+  protected static readonly label: string = 'MillraceError'
   /** The broker's error code, or one of the library's. */
   readonly code: string
   /** The field, header or parameter that the broker refused, such as `/delay_seconds`. */
@@ -24,11 +26,14 @@ export class MillraceError extends Error {
   transient = false
   /** @internal Whether the attempt may have had an effect. */
   inDoubt = false
+  /** @internal Whether the node was silent for too long. */
+  timedOut = false
 
   constructor(detail: string, details: Details = {}) {
     const { code = new.target.code, requestId, cause } = details
     super(`${code}: ${detail}${requestId ? ` (request ${requestId})` : ''}`, cause ? { cause } : {})
-    this.name = new.target.name
+    // An application's own subclass is named after itself.
+    this.name = Object.hasOwn(new.target, 'label') ? new.target.label : new.target.name
     this.code = code
     this.pointer = details.pointer
     this.status = details.status
@@ -41,54 +46,74 @@ export class MillraceError extends Error {
 
 /** A URL is invalid, or what answers there is not a Millrace broker. */
 export class BadAddressError extends MillraceError {
+  protected static override label = 'BadAddressError'
   protected static override code = 'bad_address'
 }
 /** A certificate cannot be read, or the client or the broker does not trust the other's. */
 export class CertificateError extends MillraceError {
+  protected static override label = 'CertificateError'
   protected static override code = 'bad_certificate'
 }
 /** The token is missing or invalid, or lacks a permission. */
 export class AuthError extends MillraceError {
+  protected static override label = 'AuthError'
   protected static override code = 'bad_token'
 }
 /** No node could be reached, or none could serve the request. It had no effect. */
 export class UnavailableError extends MillraceError {
+  protected static override label = 'UnavailableError'
   protected static override code = 'unreachable'
   /** @internal */
   override transient = true
 }
 /** The request may have taken effect. Repeating it as a new request can make a duplicate. */
 export class OutcomeUnknownError extends MillraceError {
+  protected static override label = 'OutcomeUnknownError'
   protected static override code = 'outcome_unknown'
 }
 /** The broker refused the request or the event, and `code` says why. */
-export class RefusedError extends MillraceError {}
+export class RefusedError extends MillraceError {
+  protected static override label = 'RefusedError'
+}
 /** The topic, queue or other resource does not exist. */
-export class NotFoundError extends RefusedError {}
+export class NotFoundError extends RefusedError {
+  protected static override label = 'NotFoundError'
+}
 /** The event or request is too large. */
-export class TooLargeError extends RefusedError {}
+export class TooLargeError extends RefusedError {
+  protected static override label = 'TooLargeError'
+}
 /** A queue stayed full until the client's timeout. */
-export class QueueFullError extends RefusedError {}
+export class QueueFullError extends RefusedError {
+  protected static override label = 'QueueFullError'
+}
 /** A rate limit or quota lasts longer than the client's timeout. */
-export class RateLimitedError extends RefusedError {}
+export class RateLimitedError extends RefusedError {
+  protected static override label = 'RateLimitedError'
+}
 /** The leases of `receipts` have ended. The other messages of the call were settled. */
 export class LeaseLostError extends RefusedError {
+  protected static override label = 'LeaseLostError'
   receipts: readonly string[] = []
 }
 /** The event was not stored, since it would have overtaken a failed event with its key. */
 export class EarlierEventFailedError extends MillraceError {
+  protected static override label = 'EarlierEventFailedError'
   protected static override code = 'earlier_event_failed'
 }
 /** The application keeps publishing without awaiting the results or `client.ready()`. */
 export class BufferFullError extends MillraceError {
+  protected static override label = 'BufferFullError'
   protected static override code = 'buffer_full'
 }
 /** Handlers that ignore their signal occupy the whole worker. */
 export class HandlersStuckError extends MillraceError {
+  protected static override label = 'HandlersStuckError'
   protected static override code = 'handlers_stuck'
 }
 /** The client is closed. */
 export class ClosedError extends MillraceError {
+  protected static override label = 'ClosedError'
   protected static override code = 'closed'
 }
 

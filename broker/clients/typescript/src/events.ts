@@ -3,7 +3,8 @@
 import { isUtf8 } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
 import { isAnyArrayBuffer } from 'node:util/types'
-import { members, stringify } from './json.js'
+import { isJson, members, RawJson, stringify, type Codec } from './json.js'
+import { closest } from './spelling.js'
 
 export interface EventOptions {
   /** By default a random UUID. */
@@ -17,7 +18,10 @@ export interface EventOptions {
   key?: string
   /** Until the event is delivered, by this machine's clock. Even 0 overrides the queue's delay. */
   delaySeconds?: number
-  /** By default text for a string, `application/octet-stream` for bytes, and otherwise JSON. */
+  /**
+   * By default text for a string, `application/octet-stream` for bytes, and otherwise JSON. With a
+   * JSON type, bytes that are JSON and a string that is a JSON object or array are sent as that.
+   */
   contentType?: string
   /** By default that of OpenTelemetry's current trace, if there is one. */
   traceparent?: string
@@ -58,6 +62,17 @@ export interface DeadLetter {
   detail?: string
 }
 
+/** What `Message.of` takes besides the data. */
+export interface MessageOptions extends EventOptions, Codec {
+  /** By default 1. */
+  receiveCount?: number
+  deadLetter?: DeadLetter
+}
+
+const OPTIONS: (keyof EventOptions)[] = [
+  'id', 'type', 'source', 'subject', 'key', 'delaySeconds', 'contentType', 'traceparent',
+  'tracestate', 'extensions',
+]
 const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i
 const RESERVED = /^(specversion|id|type|source|subject|datacontenttype|data|data_base64)$/
 
@@ -71,7 +86,10 @@ export function newEvent(options: EventOptions): CloudEvent {
   const { id, type, source, subject, key, contentType, traceparent, tracestate, ...rest } = options
   const { delaySeconds, extensions, ...unknown } = rest
   const [stray] = Object.keys(unknown)
-  if (stray) throw new TypeError(`${stray} is not an option of an event; use \`extensions\``)
+  if (stray) {
+    const meant = closest(stray, OPTIONS) ?? 'extensions'
+    throw new TypeError(`${stray} is not an option of an event; use \`${meant}\``)
+  }
   const reserved = Object.keys(extensions ?? {}).find((it) => RESERVED.test(it))
   if (reserved) throw new TypeError(`${reserved} cannot be an extension`)
   const event: CloudEvent = {
@@ -90,12 +108,29 @@ export function newEvent(options: EventOptions): CloudEvent {
   return event
 }
 
-export function encodeEvent(event: CloudEvent, data: unknown): string {
+/** The JSON in bytes or a string that the application has encoded itself. */
+function encodedJson(data: unknown, bytes?: Buffer): string | undefined {
+  const isDocument = typeof data === 'string' && /^\s*[[{]/.test(data)
+  const text = isDocument ? data : bytes && isUtf8(bytes) && bytes.toString()
+  return text && isJson(text) ? text.trim() : undefined
+}
+
+function encodeValue(data: unknown, encoder: Codec['encoder']): string {
+  if (!encoder || typeof data === 'string' || data instanceof RawJson) return stringify(data)
+  const text = encoder(data)
+  // Invalid text would spoil the other events of its batch.
+  if (typeof text === 'string' && isJson(text)) return text
+  throw new TypeError('`encoder` must return JSON text')
+}
+
+export function encodeEvent(event: CloudEvent, data: unknown, encoder: Codec['encoder']): string {
   if (data == null) return stringify(event)
   const bytes = bytesOf(data)
   const type = typeof data === 'string' ? 'text/plain; charset=utf-8' : 'application/json'
   const head = stringify({ datacontenttype: bytes ? 'application/octet-stream' : type, ...event })
-  const tail = bytes ? `"data_base64":"${bytes.toString('base64')}"` : `"data":${stringify(data)}`
+  let json = JSON_TYPE.test(event.datacontenttype ?? '') ? encodedJson(data, bytes) : undefined
+  if (!bytes) json ??= encodeValue(data, encoder)
+  const tail = json ? `"data":${json}` : `"data_base64":"${bytes!.toString('base64')}"`
   return `${head.slice(0, -1)},${tail}}`
 }
 
@@ -129,8 +164,24 @@ export class Message<T = unknown> {
   readonly #text: () => string
   readonly #decoded?: string
 
-  /** @internal */
-  constructor({ event, ...received }: Received, text: () => string) {
+  /** A message for a handler's unit test, as it would arrive after `send(data, options)`. */
+  static of<T = unknown>(data?: T | RawJson, options: MessageOptions = {}): Message<T> {
+    const { receiveCount = 1, deadLetter, encoder, decoder, ...attributes } = options
+    const text = `{"event":${encodeEvent(newEvent(attributes), data, encoder)}}`
+    const { event } = JSON.parse(text) as Received
+    const lease = { receipt: randomUUID(), receive_count: receiveCount, dead_letter: deadLetter }
+    return new Message({ event, sequence: 1, ...lease }, () => text, decoder)
+  }
+
+  /** @internal The messages of a response, whose text is split only if a part is asked for. */
+  static read<T>(items: Received[], response: string, decoder: Codec['decoder']): Message<T>[] {
+    let texts: Map<string | number, string> | undefined
+    const textOf = (at: number) => (texts ??= members(members(response).get('messages')!)).get(at)!
+    return items.map((it, at) => new Message<T>(it, () => textOf(at), decoder))
+  }
+
+  private constructor(received: Received, text: () => string, decoder: Codec['decoder']) {
+    const { event } = received
     const { data, data_base64: base64 } = event
     this.event = event
     const bytes = base64 === undefined ? undefined : Buffer.from(base64, 'base64')
@@ -156,6 +207,13 @@ export class Message<T = unknown> {
     this.receiveCount = received.receive_count
     this.deadLetter = received.dead_letter
     this.#text = text
+    const isText = typeof data === 'string' && !JSON_TYPE.test(this.contentType ?? '/json')
+    if (decoder && (this.#decoded || (data !== undefined && !isText))) {
+      // On first use, so that data which cannot be decoded fails its handler and not the receive.
+      let decoded: { value: unknown } | undefined
+      const get = () => (decoded ??= { value: decoder(this.rawData!) }).value
+      Object.defineProperty(this, 'data', { get })
+    }
   }
 
   /** The JSON text of the event, as the broker sent it. */
@@ -167,11 +225,4 @@ export class Message<T = unknown> {
   get rawData(): string | undefined {
     return this.#decoded ?? members(this.rawEvent).get('data')
   }
-}
-
-/** The messages of a response. Its text is split only if the application asks for a part. */
-export function readMessages<T>(items: Received[], response: string): Message<T>[] {
-  let texts: Map<string | number, string> | undefined
-  const textOf = (at: number) => (texts ??= members(members(response).get('messages')!)).get(at)!
-  return items.map((it, at) => new Message<T>(it, () => textOf(at)))
 }

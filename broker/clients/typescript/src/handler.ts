@@ -1,9 +1,13 @@
 // What a handler is, and what its result means for its message.
 
-import { inspect } from 'node:util'
+import { inspect, types } from 'node:util'
 import type { Message } from './events.js'
-import { check } from './options.js'
+import type { Log } from './log.js'
+import { check, type WorkOptions } from './options.js'
 import type { Verdict } from './routes.js'
+import type { Session } from './session.js'
+import { checkOptions } from './spelling.js'
+import { traced } from './tracing.js'
 
 /**
  * Returning acks the message, and throwing nacks it. `signal` is aborted when the lease is lost or
@@ -12,13 +16,16 @@ import type { Verdict } from './routes.js'
 export type Handler<T = unknown> = (message: Message<T>, signal: AbortSignal) => unknown
 
 const DELAY_SECONDS_MAX = 3_162_240_000
+const CAUSES_MAX = 10
 
 /** Throw this in a handler to get the message again, by default after `retry_seconds`. */
 export class Retry extends Error {
   override name = 'Retry'
   readonly delaySeconds?: number
 
-  constructor({ delaySeconds, reason }: { delaySeconds?: number; reason?: string } = {}) {
+  constructor(options: { delaySeconds?: number; reason?: string } = {}) {
+    checkOptions('Retry', options, ['delaySeconds', 'reason'])
+    const { delaySeconds, reason } = options
     super(reason)
     if (delaySeconds === undefined) return
     const isValid = delaySeconds >= 0 && delaySeconds <= DELAY_SECONDS_MAX
@@ -32,8 +39,8 @@ export class Reject extends Error {
   override name = 'Reject'
 }
 
-/** @internal Anything can be thrown: `message` may be any value, and reading it may throw. */
-export function textOf(read: () => unknown): string {
+/** Anything can be thrown: `message` may be any value, and reading it may throw. */
+function textOf(read: () => unknown): string {
   try {
     const value = read()
     return typeof value === 'string' ? value : inspect(value)
@@ -42,12 +49,88 @@ export function textOf(read: () => unknown): string {
   }
 }
 
-/** @internal */
-export function verdictOf(thrown: unknown): Verdict {
+// Under Jest, the errors of Node.js itself are not instances of the global `Error`.
+const isError = (it: unknown): it is Error => it instanceof Error || types.isNativeError(it)
+const summaryOf = (thrown: unknown) => textOf(() => (isError(thrown) ? String(thrown) : thrown))
+const stackOf = (thrown: unknown) => textOf(() => (isError(thrown) && thrown.stack) || thrown)
+
+/** Not `inspect`: the other properties of an error may hold secrets, such as request headers. */
+function logError(log: Log, subject: string, message: Message, thrown: unknown): void {
+  const chain = [thrown]
+  try {
+    for (const it of chain) {
+      if (!isError(it)) continue
+      const { cause, errors } = it as Partial<AggregateError>
+      for (const next of [cause, errors].flat()) {
+        if (next != null && !chain.includes(next) && chain.length <= CAUSES_MAX) chain.push(next)
+      }
+    }
+  } catch {
+    // A getter threw. The causes so far are logged.
+  }
+  const detail = `event ${message.id}: ${chain.map(stackOf).join('\ncaused by ')}`
+  log.warn(subject, detail, chain.map(summaryOf).join(', caused by '))
+}
+
+function verdictOf(thrown: unknown): Verdict {
   if (thrown instanceof Reject) return { verb: 'reject', reason: textOf(() => thrown.message) }
   if (thrown instanceof Retry) {
     const reason = textOf(() => thrown.message)
     return { verb: 'nack', reason, delay_seconds: thrown.delaySeconds }
   }
-  return { verb: 'nack', reason: textOf(() => (thrown instanceof Error ? String(thrown) : thrown)) }
+  return { verb: 'nack', reason: summaryOf(thrown) }
+}
+
+/** Waits for the work that a handler returns, and refuses work that has not started. */
+async function finish(returned: unknown): Promise<void> {
+  const result = await returned
+  // `items.map(async …)` is a common last line.
+  const parts: unknown[] = Array.isArray(result) ? await Promise.all(result) : [result]
+  if (parts.some(types.isGeneratorObject)) {
+    throw new TypeError('the handler returned a generator, whose code has not run')
+  }
+}
+
+/** @internal Calls the handler of one worker, and reports its errors. */
+export class Caller<T> {
+  constructor(
+    private readonly session: Session,
+    private readonly queue: string,
+    private readonly handler: Handler<T>,
+    private readonly onError: WorkOptions['onError'],
+  ) {
+    if (typeof handler !== 'function') throw new TypeError('the handler must be a function')
+    if (types.isGeneratorFunction(handler)) {
+      throw new TypeError('the handler cannot be a generator: calling one does not run it')
+    }
+  }
+
+  async call(message: Message<T>, signal: AbortSignal): Promise<Verdict> {
+    const { handler, session } = this
+    try {
+      return await traced('process', this.queue, message.event, async (): Promise<Verdict> => {
+        try {
+          await session.handle(this, () => finish(handler(message, signal)))
+          return { verb: 'ack' }
+        } catch (thrown) {
+          if (thrown instanceof Retry || thrown instanceof Reject) return verdictOf(thrown)
+          if (!signal.aborted) void this.#report(thrown, message)
+          throw thrown
+        }
+      })
+    } catch (thrown) {
+      return verdictOf(thrown)
+    }
+  }
+
+  async #report(thrown: unknown, message: Message): Promise<void> {
+    const { onError, queue } = this
+    const { log } = this.session.transport.settings
+    if (!onError) return logError(log, `the handler of ${queue} threw`, message, thrown)
+    try {
+      await onError(thrown, message)
+    } catch (error) {
+      logError(log, `onError of ${queue} threw`, message, error)
+    }
+  }
 }

@@ -1,14 +1,19 @@
 // One HTTP exchange with one node, and what its response or failure means.
 
-import http from 'node:http'
-import https from 'node:https'
+import type http from 'node:http'
 import type { TLSSocket } from 'node:tls'
+import type { Connections } from './connections.js'
 import { BadAddressError, CertificateError, fromProblem, UnavailableError } from './errors.js'
 import type { MillraceError, Problem } from './errors.js'
-import { milliseconds, now } from './time.js'
+import { milliseconds, now, timers } from './time.js'
+import { withoutNewTrace } from './tracing.js'
 
 // A stop leaves a younger poll alone: the broker may be leasing, which a repetition can miss.
 const POLL_AGE_SECONDS = 1
+const PIECE_BYTES = 64 << 10
+// Buffers hide the progress of an upload, so its response may take as long as this rate needs.
+const UPLOAD_BYTES_PER_SECOND = 32 << 10
+const DOUBLINGS_MAX = 6
 
 export interface Request {
   method: string
@@ -19,6 +24,9 @@ export interface Request {
   timeout?: number
   /** How much longer the broker may take on purpose. */
   wait?: number
+  /** How many earlier attempts have timed out. Each doubles the time allowed for the upload. */
+  timeouts?: number
+  onConnect?: () => void
   signal?: AbortSignal
   /** Ends a long poll. Unlike `signal`, it lets a response that is on its way arrive. */
   hangUp?: AbortSignal
@@ -37,7 +45,7 @@ export class Response {
   /** The number of the node to which the request was forwarded. */
   readonly leader?: number
 
-  constructor(url: string, method: string, incoming: http.IncomingMessage, bytes: Buffer) {
+  constructor(readonly url: string, method: string, incoming: http.IncomingMessage, bytes: Buffer) {
     const { statusCode: status = 0, headers } = incoming
     const retryAfterSeconds = Number(/^\d+$/.exec(headers['retry-after'] ?? '')?.[0] ?? 0)
     this.origin = { requestId: headers['x-request-id']?.toString(), retryAfterSeconds }
@@ -62,6 +70,9 @@ export class Response {
       this.error = fromProblem({ code: `http_${status}`, status, detail }, this.origin)
       // Only the broker's own 503 promises that nothing has happened.
       this.error.inDoubt = status >= 500
+    } else if (status === 407) {
+      const detail = `${url} requires valid credentials for the proxy; check MILLRACE_PROXY`
+      this.error = new BadAddressError(detail, { status })
     } else if (status >= 300 && status !== 304) {
       const detail = `${url} answers ${status}, and not as a Millrace broker; check the URL`
       this.error = new BadAddressError(detail, { status })
@@ -81,68 +92,110 @@ export class Response {
   }
 }
 
-/** Rejects if there is no complete response. */
-export function exchange(agent: http.Agent, url: string, request: Request & { timeout: number }) {
-  const { method, headers, timeout, wait = 0, signal, hangUp } = request
-  const isTls = agent instanceof https.Agent
-  const outgoing = (isTls ? https : http).request(url + request.path, { agent, method, headers })
-  let isConnected = false
-  let isDone = false
-  let timer: NodeJS.Timeout | undefined
-  let hangUpTimer: NodeJS.Timeout | undefined
+/** Calls back when nothing has happened for some time. */
+class Watchdog {
+  #timer?: NodeJS.Timeout
+  #restarts = 0
+  #isStopped = false
+
+  constructor(
+    private readonly onSilence: () => void,
+    private readonly isBackground?: boolean,
+  ) {}
+
+  allow(seconds: number): void {
+    if (this.#isStopped) return
+    this.#restarts++
+    timers.clearTimeout(this.#timer)
+    this.#timer = timers.setTimeout(() => {
+      // After the event loop was blocked, timers fire before the sockets are read.
+      const restarts = this.#restarts
+      timers.setImmediate(() => this.#isStopped || restarts < this.#restarts || this.onSilence())
+    }, milliseconds(seconds))
+    if (this.isBackground) this.#timer.unref()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    timers.clearTimeout(this.#timer)
+  }
+}
+
+/** Writes in pieces, so that the progress of a large body shows. */
+function upload(outgoing: http.ClientRequest, body: Buffer | undefined, onPiece: () => void): void {
+  if (!body || body.length <= PIECE_BYTES) return void outgoing.end(body)
+  outgoing.write(body.subarray(0, PIECE_BYTES), (error) => {
+    if (error || outgoing.destroyed) return
+    onPiece()
+    upload(outgoing, body.subarray(PIECE_BYTES), onPiece)
+  })
+}
+
+/** @internal Rejects if there is no complete response. */
+export function exchange(pool: Connections, node: number, request: Request & { timeout: number }) {
+  const { method, body, timeout, wait = 0, timeouts = 0, signal, hangUp, background } = request
+  const url = pool.describe(node)
+  let tunnel: http.ClientRequest | undefined
+  const outgoing = withoutNewTrace(() => pool.open(node, request, (it) => (tunnel = it)))
+  const uploadSeconds = (body?.length ?? 0) / UPLOAD_BYTES_PER_SECOND
+  const patience = timeout + wait + uploadSeconds * 2 ** Math.min(timeouts, DOUBLINGS_MAX)
   const began = now()
-  const allow = (seconds: number) => {
-    clearTimeout(timer)
-    if (isDone) return
-    timer = setTimeout(() => outgoing.destroy(new Error('timed out')), milliseconds(seconds))
-    if (request.background) timer.unref()
-  }
-  const abort = () => outgoing.destroy(new Error('cancelled'))
-  const halfClose = (): void => {
-    if (!isConnected) return void abort()
-    const early = began + POLL_AGE_SECONDS - now()
-    if (early > 0) return void (hangUpTimer = setTimeout(halfClose, milliseconds(early)))
-    if (outgoing.writableFinished) outgoing.socket?.end()
-    else outgoing.once('finish', () => isDone || outgoing.socket?.end())
-    allow(timeout)
-  }
+  let isConnected = false
+  let hangUpTimer: NodeJS.Timeout | undefined
   return new Promise<Response>((resolve, reject) => {
-    const fail = (cause: Error) => {
+    const cleanUp = () => {
+      watchdog.stop()
+      timers.clearTimeout(hangUpTimer)
+      pool.inFlight.delete(abort)
+      signal?.removeEventListener('abort', abort)
+      hangUp?.removeEventListener('abort', halfClose)
+    }
+    const fail = (cause: Error, timedOut = false) => {
+      if (!pool.inFlight.has(abort)) return
       const isDistrusted = Boolean((outgoing.socket as TLSSocket | null)?.authorizationError)
-      reject(connectionError(url, cause, isConnected, isDistrusted))
+      reject(Object.assign(connectionError(url, cause, isConnected, isDistrusted), { timedOut }))
+      cleanUp()
+      outgoing.destroy()
+      tunnel?.destroy()
+    }
+    const abort = () => fail(new Error('cancelled'))
+    const watchdog = new Watchdog(() => fail(new Error('timed out'), true), background)
+    const halfClose = (): void => {
+      if (!isConnected) return abort()
+      const early = began + POLL_AGE_SECONDS - now()
+      if (early > 0) return void (hangUpTimer = timers.setTimeout(halfClose, milliseconds(early)))
+      if (outgoing.writableFinished) outgoing.socket?.end()
+      else outgoing.once('finish', () => pool.inFlight.has(abort) && outgoing.socket?.end())
+      watchdog.allow(timeout)
     }
     const connected = () => {
       isConnected = true
-      allow(timeout + wait)
+      watchdog.allow(patience)
+      request.onConnect?.()
     }
     outgoing.on('error', fail).on('socket', (socket) => {
-      if (request.background) socket.unref()
+      if (background) socket.unref()
       if (outgoing.reusedSocket) connected()
-      else socket.once(isTls ? 'secureConnect' : 'connect', connected)
+      else socket.once('encrypted' in socket ? 'secureConnect' : 'connect', connected)
     })
     outgoing.on('response', (incoming) => {
       const chunks: Buffer[] = []
-      incoming.on('error', fail).on('data', (chunk: Buffer) => {
-        chunks.push(chunk)
-        timer?.refresh()
-      })
+      const progress = () => incoming.complete || watchdog.allow(timeout + wait)
+      progress()
+      incoming.on('error', fail).on('data', (chunk: Buffer) => chunks.push(chunk) && progress())
       incoming.on('end', () => {
         resolve(new Response(url, method, incoming, Buffer.concat(chunks)))
+        cleanUp()
         // After an early refusal, the rest of the upload would keep the process alive.
         if (!outgoing.writableFinished) outgoing.destroy()
       })
     })
-    allow(timeout)
-    outgoing.end(request.body)
+    watchdog.allow(timeout)
+    upload(outgoing, body, () => watchdog.allow(patience))
+    pool.inFlight.add(abort)
     signal?.addEventListener('abort', abort)
     hangUp?.addEventListener('abort', halfClose)
     if (hangUp?.aborted) abort()
-  }).finally(() => {
-    isDone = true
-    clearTimeout(hangUpTimer)
-    clearTimeout(timer)
-    signal?.removeEventListener('abort', abort)
-    hangUp?.removeEventListener('abort', halfClose)
   })
 }
 

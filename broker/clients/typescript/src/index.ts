@@ -1,5 +1,5 @@
 export { Client, Queue, Topic } from './client.js'
-export type { ReceiveOptions, Receipts, RequestOptions } from './client.js'
+export type { Receipts } from './client.js'
 export {
   AuthError, BadAddressError, BufferFullError, CertificateError, ClosedError,
   EarlierEventFailedError, HandlersStuckError, LeaseLostError, MillraceError, NotFoundError,
@@ -7,9 +7,13 @@ export {
   UnavailableError,
 } from './errors.js'
 export { Message } from './events.js'
-export type { Accepted, CloudEvent, DeadLetter, EventOptions } from './events.js'
+export type { Accepted, CloudEvent, DeadLetter, EventOptions, MessageOptions } from './events.js'
 export { Reject, Retry, type Handler } from './handler.js'
-export { RawJson } from './json.js'
+export { RawJson, type Codec } from './json.js'
 export type { Logger } from './log.js'
 export type { ClientOptions, WorkOptions } from './options.js'
+export type { Report } from './producer.js'
+export type { ReceiveOptions } from './receive.js'
+export type { RequestOptions } from './request.js'
+export type { FlushOptions } from './session.js'
 export { Worker } from './worker.js'

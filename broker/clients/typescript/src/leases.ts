@@ -2,7 +2,7 @@
 
 import { assertOurs, OutcomeUnknownError } from './errors.js'
 import { isLost, RECEIPTS_MAX, type Failure, type Routes, type Verdict } from './routes.js'
-import { backoff, Bell, now, Retries, sleep } from './time.js'
+import { backoff, Bell, now, sleep } from './time.js'
 
 export interface Lease {
   readonly receipt: string
@@ -62,6 +62,12 @@ export class Leases {
     this.changed.ring()
   }
 
+  /** Gives up all leases, which then expire at the broker. */
+  abandon(): void {
+    for (const lease of this.held) this.#end(lease)
+    this.changed.ring()
+  }
+
   /** Whether acks should wait for the next receive, instead of getting a request of their own. */
   expectReceive(isNear: boolean): void {
     this.#isReceiveNear = isNear
@@ -96,8 +102,7 @@ export class Leases {
         if (this.held.size) await this.#extend()
       } catch (error) {
         assertOurs(error)
-        if (error.transient) this.routes.warnOfRetry(error)
-        else this.fail(error)
+        if (!error.transient) this.fail(error)
       }
     }
   }
@@ -141,7 +146,8 @@ export class Leases {
 
   /** Never rejects: a permanent error stops the worker. */
   async #send(leases: Lease[], verdict: Verdict, inDoubt = false): Promise<void> {
-    const retries = Object.assign(new Retries(Infinity, { signal: this.ended }), { inDoubt })
+    const retries = this.routes.transport.retries(Infinity, { signal: this.ended })
+    retries.inDoubt = inDoubt
     try {
       const lost = await this.routes.settle(leases.map((it) => it.receipt), verdict, retries)
       const isSurelyLost = lost.length && (verdict.verb === 'ack' || !retries.inDoubt)
@@ -161,6 +167,6 @@ export class Leases {
   }
 
   #warn(loss: string): void {
-    this.routes.transport.settings.warn(`lost a lease of ${this.routes.path}`, loss)
+    this.routes.transport.settings.log.warn(`lost a lease of ${this.routes.path}`, loss)
   }
 }

@@ -10,7 +10,8 @@ const AVOID_SECONDS = 10
 // In place of a node's number. It matches no hint, and is not looked up again.
 const BALANCER = -1
 
-const destinationOf = (path: string) => /^\/v1\/(topics|queues)\/[^/?]+/.exec(path)?.[0] ?? ''
+export const destinationOf = (path: string) =>
+  /^\/v1\/(topics|queues)\/[^/?]+/.exec(path)?.[0] ?? ''
 
 /** Knows the URLs by their index. */
 export class Nodes {

@@ -1,22 +1,26 @@
 // The options of clients and workers, with their defaults and limits.
 
-import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { validateHeaderValue } from 'node:http'
-import { createSecureContext, type SecureContext } from 'node:tls'
-import { BadAddressError, CertificateError } from './errors.js'
-import { throttled, type Logger } from './log.js'
+import { Certificates } from './certificates.js'
+import { BadAddressError } from './errors.js'
+import type { Message } from './events.js'
+import type { Codec } from './json.js'
+import { Log, type Logger } from './log.js'
+import { proxyFor } from './proxy.js'
+import { checkOptions } from './spelling.js'
 
-export interface ClientOptions {
+export interface ClientOptions extends Codec {
   /** The nodes. By default `MILLRACE_SERVER`, with commas, or `http://127.0.0.1:7440`. */
   urls?: string | readonly string[]
   /** A function is called per request. By default `MILLRACE_TOKEN_FILE` or `MILLRACE_TOKEN`. */
   token?: string | (() => string | Promise<string>)
   /** A PEM file with the authority to trust. By default `MILLRACE_CA`. */
   ca?: string
-  /** A PEM file with the client's certificate and its key. By default `MILLRACE_CERT`. */
+  /** A PEM file with the client's certificate. By default `MILLRACE_CERT`. */
   cert?: string
+  /** A PEM file with the certificate's private key. By default the key is in `cert`. */
+  key?: string
   /** By default `MILLRACE_ACCOUNT`. */
   account?: string
   /** How long a call is retried: 60. Keep it well below `deduplication_seconds`. */
@@ -42,6 +46,20 @@ export interface WorkOptions {
   handlerTimeoutSeconds?: number
   /** After a stop, handlers are then cancelled, and their messages released: 20. */
   graceSeconds?: number
+  /** Takes each error of the handler in place of the log. It cannot change the nack. */
+  onError?(this: void, error: unknown, message: Message): unknown
+}
+
+const CLIENT_OPTIONS: (keyof ClientOptions)[] = [
+  'urls', 'token', 'ca', 'cert', 'key', 'account', 'timeoutSeconds', 'requestTimeoutSeconds',
+  'bufferBytes', 'followLeader', 'logger', 'encoder', 'decoder',
+]
+const WORK_OPTIONS: (keyof WorkOptions)[] =
+  ['concurrency', 'ordered', 'leaseSeconds', 'handlerTimeoutSeconds', 'graceSeconds', 'onError']
+
+function checkFunctions(options: Record<string, unknown>): void {
+  const wrong = Object.keys(options).find((it) => options[it] && typeof options[it] !== 'function')
+  if (wrong) throw new TypeError(`${wrong} must be a function`)
 }
 
 export function check(isValid: boolean, rule: string): void {
@@ -55,35 +73,45 @@ export type Settings = ReturnType<typeof clientSettings>
 
 /** @internal */
 export function clientSettings(options: ClientOptions) {
-  if (typeof options !== 'object' || Array.isArray(options)) {
-    throw new TypeError('the options must be an object, such as { urls }')
-  }
+  const log = new Log(options?.logger ?? console)
+  checkOptions('Client', options, CLIENT_OPTIONS, log)
+  const { encoder, decoder } = options
+  checkFunctions({ encoder, decoder })
   const { timeoutSeconds: timeout = 60, requestTimeoutSeconds = 10 } = options
   const { bufferBytes = 32 << 20, followLeader = true, account = variable('ACCOUNT') } = options
   check(timeout > 0 && requestTimeoutSeconds > 0, 'the timeouts must be positive')
   check(bufferBytes > 0, 'bufferBytes must be positive')
   if (account) validateHeaderValue('millrace-account', account)
   const urls = checkUrls(options.urls ?? variable('SERVER') ?? 'http://127.0.0.1:7440')
-  const { ca = variable('CA'), cert = variable('CERT') } = options
-  const tls = urls[0].startsWith('https:') ? loadTls(ca, cert) : undefined
+  const { ca = variable('CA'), cert = variable('CERT'), key } = options
+  const isTls = urls[0].startsWith('https:')
+  const certificates = isTls ? new Certificates({ ca, cert, key }) : undefined
+  const proxies = urls.map(proxyFor)
   const file = variable('TOKEN_FILE')
   const token = options.token ?? (file ? () => readFile(file, 'utf8') : variable('TOKEN'))
   const requestTimeout = Math.min(requestTimeoutSeconds, timeout / 3)
-  const warn = throttled(options.logger ?? console)
-  return { urls, tls, token, account, timeout, requestTimeout, bufferBytes, followLeader, warn }
+  return {
+    urls, certificates, proxies, token, account, timeout, requestTimeout, bufferBytes,
+    followLeader, log, encoder, decoder,
+  }
 }
 
 /** @internal */
-export function workSettings(options: WorkOptions): Required<WorkOptions> {
+export type WorkSettings = ReturnType<typeof workSettings>
+
+/** @internal */
+export function workSettings(options: WorkOptions, log: Log) {
+  checkOptions('work', options, WORK_OPTIONS, log)
   const { concurrency = 1, ordered = false, leaseSeconds = 30 } = options
-  const { handlerTimeoutSeconds = 3600, graceSeconds = 20 } = options
+  const { handlerTimeoutSeconds = 3600, graceSeconds = 20, onError } = options
+  checkFunctions({ onError })
   const within = (it: number, min: number, max: number) =>
     Number.isInteger(it) && it >= min && it <= max
   check(within(concurrency, 1, 1000), 'concurrency must be an integer from 1 to 1000')
   check(within(leaseSeconds, 3, 43_200), 'leaseSeconds must be an integer from 3 to 43200')
   check(handlerTimeoutSeconds > 0, 'handlerTimeoutSeconds must be positive')
   check(graceSeconds >= 0, 'graceSeconds cannot be negative')
-  return { concurrency, ordered, leaseSeconds, handlerTimeoutSeconds, graceSeconds }
+  return { concurrency, ordered, leaseSeconds, handlerTimeoutSeconds, graceSeconds, onError }
 }
 
 /** The errors do not quote a URL, which could contain a secret. */
@@ -100,20 +128,4 @@ function checkUrls(given: string | readonly string[]): string[] {
     throw new BadAddressError('the URLs mix http and https; use the same scheme for all nodes')
   }
   return urls.map((it) => it.origin + it.pathname.replace(/\/+$/, ''))
-}
-
-function loadTls(caFile?: string, certFile?: string): SecureContext {
-  let option = 'ca'
-  try {
-    const ca = caFile ? readFileSync(caFile) : undefined
-    // The context would silently accept a file without certificates.
-    if (ca) new X509Certificate(ca)
-    option = 'cert'
-    const cert = certFile ? readFileSync(certFile) : undefined
-    return createSecureContext({ ca, cert, key: cert })
-  } catch (error) {
-    // Only the code: the message would quote a key that was passed in place of a file's name.
-    const { code } = error as NodeJS.ErrnoException
-    throw new CertificateError(`cannot load the PEM file that \`${option}\` names: ${code}`)
-  }
 }

@@ -2,12 +2,11 @@
 
 import { AsyncResource } from 'node:async_hooks'
 import { randomUUID } from 'node:crypto'
-import { setImmediate } from 'node:timers/promises'
 import { assertOurs, BufferFullError, EarlierEventFailedError, fromProblem } from './errors.js'
-import { MillraceError, outcomeUnknown, type Problem } from './errors.js'
+import { ClosedError, MillraceError, outcomeUnknown, type Problem } from './errors.js'
 import type { Accepted } from './events.js'
 import type { Response } from './http.js'
-import { askedPause, backoff, Bell, now, Retries } from './time.js'
+import { askedPause, backoff, Bell, nextTurn, now } from './time.js'
 import type { Transport } from './transport.js'
 
 const BATCH_EVENTS = 1000
@@ -16,6 +15,17 @@ const BATCH_BYTES = 512 << 10
 const EVENT_OVERHEAD = 2048
 // A call cannot block, so this bounds the memory of an application that never waits.
 const OVERDRAFT_BYTES = 256 << 20
+const REPORTED_ERRORS_MAX = 10
+
+/** What became of the events, as `flush` and `close` report it. */
+export interface Report {
+  /** The events that have failed since the previous report. */
+  failed: number
+  /** The errors of the first ten of them. */
+  errors: MillraceError[]
+  /** The events that had no result when the time ran out. */
+  pending: number
+}
 
 type Result = Accepted | MillraceError
 type Outcomes = Map<Pending, Result>
@@ -37,8 +47,11 @@ interface Pending {
 const isError = (it: Result) => it instanceof MillraceError
 const cost = (event: Pending) => event.bytes + EVENT_OVERHEAD
 
-/** The buffer of a client. */
+/** @internal The buffer of a client. */
 export class Producer {
+  /** The events without a result. */
+  pending = 0
+  #failures: Omit<Report, 'pending'> = { failed: 0, errors: [] }
   readonly #destinations = new Map<string, Destination>()
   readonly #admitted = new Bell()
   // A batch must not run in the trace or asynchronous context of its first event.
@@ -52,12 +65,19 @@ export class Producer {
 
   add(path: string, body: string, key?: string): Promise<Accepted> {
     return new Promise((resolve, reject) => {
-      const finish = (result: Result) => (isError(result) ? reject(result) : resolve(result))
+      const finish = (result: Result) => {
+        this.pending--
+        if (!isError(result)) return resolve(result)
+        if (++this.#failures.failed <= REPORTED_ERRORS_MAX) this.#failures.errors.push(result)
+        reject(result)
+      }
+      this.pending++
       const bytes = Buffer.byteLength(body)
       const event = { path, body, bytes, key, finish, since: 0, refusals: 0, notBefore: 0 }
       const line = this.#outside.get(path) ?? []
       if (this.#outsideBytes > OVERDRAFT_BYTES && (line.length || !this.#hasRoom(event))) {
-        throw new BufferFullError('too many events are waiting; await results or `client.ready()`')
+        const detail = 'too many events are waiting; await results or `client.ready()`'
+        return finish(new BufferFullError(detail))
       }
       line.push(event)
       this.#outsideBytes += cost(event)
@@ -69,6 +89,25 @@ export class Producer {
     while (this.#outside.size) await this.#admitted.wait()
   }
 
+  takeFailures(): Omit<Report, 'pending'> {
+    const failures = this.#failures
+    this.#failures = { failed: 0, errors: [] }
+    return failures
+  }
+
+  /** Fails the events that are in no request. The others fail when the transport closes. */
+  abandon(): void {
+    const error = new ClosedError('the client was closed before the event was accepted')
+    for (const event of [...this.#outside.values()].flat()) event.finish(error)
+    this.#outside.clear()
+    this.#outsideBytes = 0
+    this.#admitted.ring()
+    for (const destination of this.#destinations.values()) {
+      this.conclude(destination, new Map(destination.waiting.splice(0).map((it) => [it, error])))
+      destination.arrived.ring()
+    }
+  }
+
   /** Reports the outcomes, and fails the events that wait behind a failed one. */
   conclude(destination: Destination, outcomes: Outcomes): void {
     const failed = new Map<string | undefined, MillraceError>()
@@ -78,7 +117,8 @@ export class Producer {
       if (isError(result)) failed.set(event.key, result)
     }
     const [first] = failed.values()
-    if (first) this.transport.settings.warn(`events for ${destination.path} failed`, first)
+    const { log } = this.transport.settings
+    if (first) log.warn(`events for ${destination.path} failed`, first, first.code)
     failed.delete(undefined)
     const survives = (event: Pending, isInside: boolean) => {
       const cause = failed.get(event.key)
@@ -158,7 +198,7 @@ class Destination {
   async run(onIdle: () => void): Promise<void> {
     for (;;) {
       // Lets the calls of this turn of the event loop share the request.
-      await setImmediate()
+      await nextTurn()
       if (!this.waiting.length) return onIdle()
       const { batch, due } = this.#take()
       if (!batch.length) {
@@ -213,12 +253,18 @@ class Destination {
     }
     const keys = batch.flatMap((it) => it.key ?? [])
     let query = new Set(keys).size < keys.length ? '?ordered=true' : ''
-    const retries = new Retries(Math.max(...batch.map((it) => this.#deadline(it))))
+    const retries = this.#transport.retries(Math.max(...batch.map((it) => this.#deadline(it))))
     for (;;) {
       try {
-        const path = this.path + query
-        const response = await this.#transport.attempt({ method: 'POST', path, body, headers })
-        return this.#judge(batch, readResults(response, retries.inDoubt), retries.inDoubt)
+        const request = { method: 'POST', path: this.path + query, body, headers }
+        const response = await this.#transport.attempt({ ...request, timeouts: retries.timeouts })
+        const results = readResults(response, retries.inDoubt)
+        const refusal = results.filter(isError).find((it) => it.transient)
+        // The transport has logged a response that is an error as a whole.
+        if (refusal && !response.error && refusal.code !== 'not_attempted') {
+          this.#transport.warnOfFailure(response.url, this.path, refusal)
+        }
+        return this.#judge(batch, results, retries.inDoubt)
       } catch (error) {
         assertOurs(error)
         if (query && this.#transport.dropIfUnsupported('ordered', error)) {

@@ -32,6 +32,11 @@ function cut(reason: string): string {
 
 /** The routes of one queue. `defaults` apply to each request. */
 export class Routes {
+  /** Whether the broker responded to the latest request. Undefined before the first contact. */
+  isConnected?: boolean
+  // The first long poll may get no response for a long time.
+  readonly #onConnect = () => void (this.isConnected ??= true)
+
   constructor(
     readonly transport: Transport,
     readonly path: string,
@@ -39,14 +44,19 @@ export class Routes {
   ) {}
 
   /** Makes one attempt. */
-  post(verb: string, fields: object, options?: Partial<Request>): Promise<Response> {
+  async post(verb: string, fields: object, options?: Partial<Request>): Promise<Response> {
     const body = Buffer.from(JSON.stringify(fields))
     const path = `${this.path}/${verb}`
-    return this.transport.attempt({ method: 'POST', path, body, ...this.defaults, ...options })
-  }
-
-  warnOfRetry(error: unknown): void {
-    this.transport.settings.warn(`retrying requests to ${this.path}`, error)
+    const request = { method: 'POST', path, body, onConnect: this.#onConnect }
+    try {
+      const response = await this.transport.attempt({ ...request, ...this.defaults, ...options })
+      const { error } = response
+      this.isConnected = !error || (error.status! < 500 && !error.code.startsWith('http_'))
+      return response
+    } catch (error) {
+      this.isConnected = false
+      throw error
+    }
   }
 
   /** Repeats the request until each receipt has a result. Returns the lost leases. */
@@ -55,8 +65,9 @@ export class Routes {
     while (receipts.length) {
       const [{ verb, ...fields }, feature] = this.#adapt(verdict, retries.inDoubt)
       try {
+        const { timeouts } = retries
         const part = receipts.slice(0, RECEIPTS_MAX)
-        const response = await this.post(verb, { receipts: part, ...fields })
+        const response = await this.post(verb, { receipts: part, ...fields }, { timeouts })
         const failed = response.list<Failure>('failed')
         const again = failed.filter((it) => !isLost(it.code))
         lost.push(...failed.filter((it) => isLost(it.code)))
@@ -64,11 +75,11 @@ export class Routes {
         if (!again.length) continue
         const error = new UnavailableError('some messages are unavailable', { code: again[0].code })
         error.inDoubt = again.some((it) => it.code === 'outcome_unknown')
+        this.transport.warnOfFailure(response.url, this.path, error)
         throw error
       } catch (error) {
         if (feature && this.transport.dropIfUnsupported(feature, error)) continue
         await retries.after(error)
-        this.warnOfRetry(error)
       }
     }
     return lost

@@ -1,22 +1,39 @@
 // What the topics, queues and workers of a client share, and how it ends.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { setImmediate } from 'node:timers/promises'
 import { ClosedError } from './errors.js'
-import type { Settings } from './options.js'
-import { Producer } from './producer.js'
+import { check, type Settings } from './options.js'
+import { Producer, type Report } from './producer.js'
+import { checkOptions } from './spelling.js'
+import { endsWithin, nextTurn } from './time.js'
 import { Transport } from './transport.js'
 
-/** Has the session of a handler until that returns, since what it starts inherits its context. */
-const handling = new AsyncLocalStorage<{ session?: Session }>()
+export interface FlushOptions {
+  /** How long to wait. By default there is no limit. */
+  timeoutSeconds?: number
+}
 
+interface Supervised {
+  stop(): void
+  /** Ends the worker without waiting for its handlers or settling its messages. */
+  abandon(): void
+}
+
+type Handling = { session?: Session; caller?: object }
+
+// A close that takes longer says what it waits for.
+const QUIET_CLOSE_SECONDS = 1
+
+/** Has the session of a handler until that returns, since what it starts inherits its context. */
+const handling = new AsyncLocalStorage<Handling>()
+
+/** @internal */
 export class Session {
   readonly transport: Transport
   readonly producer: Producer
   readonly #unfinished = new Set<Promise<unknown>>()
-  readonly #workers = new Map<() => void, Promise<void>>()
+  readonly #workers = new Map<Supervised, Promise<void>>()
   #closing?: Promise<void>
-  #isClosed = false
 
   constructor(settings: Settings) {
     this.transport = new Transport(settings)
@@ -25,34 +42,39 @@ export class Session {
 
   /** Runs a change that a flush waits for. */
   async track<T>(change: () => Promise<T>): Promise<T> {
-    if (this.#isClosed) throw new ClosedError('the client is closed')
+    if (this.transport.isClosed) throw new ClosedError('the client is closed')
     const result = change()
     this.#unfinished.add(result)
     return result.finally(() => this.#unfinished.delete(result))
   }
 
   /** Runs a worker that a close stops. */
-  async supervise(stop: () => void, work: () => Promise<void>): Promise<void> {
+  async supervise(worker: Supervised, work: () => Promise<void>): Promise<void> {
     if (this.#closing) throw new ClosedError('the client is closed')
     const ended = work()
-    this.#workers.set(stop, ended)
-    return ended.finally(() => this.#workers.delete(stop))
+    this.#workers.set(worker, ended)
+    return ended.finally(() => this.#workers.delete(worker))
   }
 
   /** Runs a handler, in which a close would wait for itself. */
-  async handle(call: () => unknown): Promise<unknown> {
-    const store: { session?: Session } = { session: this }
+  async handle(caller: object, call: () => unknown): Promise<unknown> {
+    const store: Handling = { session: this, caller }
     try {
       return await handling.run(store, call)
     } finally {
-      store.session = undefined
+      store.session = store.caller = undefined
     }
+  }
+
+  /** Whether the current code runs in a handler that this caller has called. */
+  isHandling(caller: object): boolean {
+    return handling.getStore()?.caller === caller
   }
 
   async flush(): Promise<void> {
     await Promise.allSettled(this.#unfinished)
     // The application sees the results first, since it may exit after a flush.
-    await setImmediate()
+    await nextTurn()
   }
 
   close(): Promise<void> {
@@ -62,12 +84,37 @@ export class Session {
     return (this.#closing ??= this.#close())
   }
 
+  /** Flushes or closes within a time limit. */
+  async report(call: 'flush' | 'close', options: FlushOptions): Promise<Report> {
+    checkOptions(call, options, ['timeoutSeconds'], this.transport.settings.log)
+    const { timeoutSeconds = Infinity } = options
+    check(timeoutSeconds >= 0, 'timeoutSeconds cannot be negative')
+    const ended = this[call]()
+    const isInTime = await endsWithin(timeoutSeconds, ended)
+    const pending = isInTime ? 0 : this.producer.pending
+    const report = { ...this.producer.takeFailures(), pending }
+    if (call === 'close' && !isInTime) {
+      for (const worker of this.#workers.keys()) worker.abandon()
+      this.producer.abandon()
+      this.transport.close()
+      await ended
+    }
+    return report
+  }
+
   async #close(): Promise<void> {
-    for (const stop of this.#workers.keys()) stop()
+    const { log } = this.transport.settings
+    for (const worker of this.#workers.keys()) worker.stop()
     await Promise.allSettled(this.#workers.values())
     // Handlers and callbacks may publish until here.
-    while (this.#unfinished.size) await this.flush()
-    this.#isClosed = true
+    while (this.#unfinished.size) {
+      const flushed = this.flush()
+      if (!(await endsWithin(QUIET_CLOSE_SECONDS, flushed)) && this.producer.pending) {
+        log.warn('closing', `waiting for ${this.producer.pending} buffered events`)
+      }
+      await flushed
+    }
     this.transport.close()
+    log.flush()
   }
 }

@@ -1,21 +1,92 @@
-// Producer and consumer spans, if the application has installed OpenTelemetry.
+// Producer and consumer spans, if the application has set up OpenTelemetry.
+//
+// All copies of `@opentelemetry/api` 1.x share their state through global symbols. Reading those
+// works in a bundle too, where an optional package cannot be loaded.
 
-import { createRequire } from 'node:module'
 import type { CloudEvent } from './events.js'
 
-// Not `import()`: a top-level `await` would keep `require` from loading this package.
-function load() {
-  try {
-    const require = createRequire(import.meta.url)
-    return require('@opentelemetry/api') as typeof import('@opentelemetry/api')
-  } catch {
-    return undefined
+interface SpanContext {
+  traceId: string
+  spanId: string
+  traceFlags: number
+  traceState?: { serialize(): string }
+}
+
+interface Span {
+  spanContext(): SpanContext
+  recordException(error: Error): void
+  setStatus(status: { code: number }): void
+  end(): void
+}
+
+interface Registry {
+  trace?: {
+    getTracer(name: string): { startSpan(name: string, options: object, parent: Context): Span }
+  }
+  context?: { active(): Context; with<T>(context: Context, work: () => T): T }
+}
+
+const REGISTRY = Symbol.for('opentelemetry.js.api.1')
+const SPAN = Symbol.for('OpenTelemetry Context Key SPAN')
+const SUPPRESSED = Symbol.for('OpenTelemetry SDK Context Key SUPPRESS_TRACING')
+const KINDS = { send: 3, process: 4 }
+const STATUS_ERROR = 2
+// CloudEvents prescribes this format, whatever propagator the application uses for its headers.
+const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0+-)([\da-f]{32})-(?!0+-)([\da-f]{16})-([\da-f]{2})(-|$)/
+
+const registry = () => (globalThis as { [REGISTRY]?: Registry })[REGISTRY]
+
+class Context {
+  constructor(private readonly values: Record<symbol, unknown> = {}) {}
+
+  getValue(key: symbol): unknown {
+    return this.values[key]
+  }
+
+  setValue(key: symbol, value: unknown): Context {
+    return new Context({ ...this.values, [key]: value })
+  }
+
+  deleteValue(key: symbol): Context {
+    return this.setValue(key, undefined)
   }
 }
 
-const api = load()
-// CloudEvents prescribes this format, whatever propagator the application uses for its headers.
-const TRACEPARENT = /^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(-|$)/
+function traceState(entries: string[]) {
+  const without = (key: string) => entries.filter((it) => !it.startsWith(`${key}=`))
+  return {
+    get: (key: string) => entries.find((it) => it.startsWith(`${key}=`))?.slice(key.length + 1),
+    set: (key: string, value: string) => traceState([`${key}=${value}`, ...without(key)]),
+    unset: (key: string) => traceState(without(key)),
+    serialize: () => entries.join(),
+  }
+}
+
+/** A span that stands for another one, and records nothing. */
+function inertSpan(context: SpanContext): Span {
+  const self = (): Span => span
+  const span = {
+    spanContext: () => context, isRecording: () => false,
+    setAttribute: self, setAttributes: self, addEvent: self, addLink: self, addLinks: self,
+    setStatus: self, updateName: self, recordException: self, end: self,
+  }
+  return span
+}
+
+function contextOf({ traceparent, tracestate }: CloudEvent): Context {
+  const [, traceId, spanId, flags] = TRACEPARENT.exec(traceparent ?? '') ?? []
+  if (!traceId) return new Context()
+  const entries = String(tracestate ?? '').split(',').map((it) => it.trim()).filter(Boolean)
+  const remote = { traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true }
+  return new Context({ [SPAN]: inertSpan({ ...remote, traceState: traceState(entries) }) })
+}
+
+function inject(event: CloudEvent, { traceId, spanId, traceFlags, traceState }: SpanContext): void {
+  const traceparent = `00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, '0')}`
+  if (!TRACEPARENT.test(traceparent)) return
+  event.traceparent = traceparent
+  event.tracestate = traceState?.serialize() || undefined
+}
 
 /** Runs `work` in a span. Sending puts the span into the event, and processing continues it. */
 export async function traced<T>(
@@ -24,37 +95,36 @@ export async function traced<T>(
   event: CloudEvent,
   work: () => T | Promise<T>,
 ): Promise<T> {
+  const api = registry()
   const isSend = operation === 'send'
   if (!api || (isSend && event.traceparent)) return work()
-  let parent = isSend ? api.context.active() : api.ROOT_CONTEXT
-  const [, traceId, spanId, flags] = TRACEPARENT.exec(event.traceparent ?? '') ?? []
-  if (traceId) {
-    const traceState = api.createTraceState(event.tracestate?.toString())
-    const remote = { traceId, spanId, traceFlags: parseInt(flags, 16), traceState, isRemote: true }
-    parent = api.trace.setSpanContext(parent, remote)
-  }
+  const parent = isSend ? (api.context?.active() ?? new Context()) : contextOf(event)
   const attributes = {
     'messaging.system': 'millrace',
     'messaging.destination.name': destination,
     'messaging.operation.type': operation,
     'messaging.message.id': event.id,
   }
-  const options = { kind: isSend ? api.SpanKind.PRODUCER : api.SpanKind.CONSUMER, attributes }
-  const tracer = api.trace.getTracer('millrace')
-  const span = tracer.startSpan(`${operation} ${destination}`, options, parent)
-  const own = span.spanContext()
-  if (isSend && api.isSpanContextValid(own)) {
-    const ownFlags = own.traceFlags.toString(16).padStart(2, '0')
-    event.traceparent = `00-${own.traceId}-${own.spanId}-${ownFlags}`
-    event.tracestate = own.traceState?.serialize() || undefined
-  }
+  const options = { kind: KINDS[operation], attributes }
+  const tracer = api.trace?.getTracer('millrace')
+  const span = tracer?.startSpan(`${operation} ${destination}`, options, parent)
+  // Without a tracer, the parent's trace is still passed on.
+  const current = span ?? (parent.getValue(SPAN) as Span | undefined)
+  if (isSend && current) inject(event, current.spanContext())
   try {
-    return await api.context.with(api.trace.setSpan(parent, span), work)
+    return await (api.context ? api.context.with(parent.setValue(SPAN, current), work) : work())
   } catch (error) {
-    if (error instanceof Error) span.recordException(error)
-    span.setStatus({ code: api.SpanStatusCode.ERROR })
+    if (error instanceof Error) span?.recordException(error)
+    span?.setStatus({ code: STATUS_ERROR })
     throw error
   } finally {
-    span.end()
+    span?.end()
   }
+}
+
+/** Keeps an instrumented `node:http` from starting a trace for each batch, poll and ack. */
+export function withoutNewTrace<T>(work: () => T): T {
+  const manager = registry()?.context
+  if (!manager || manager.active().getValue(SPAN)) return work()
+  return manager.with(manager.active().setValue(SUPPRESSED, true), work)
 }

@@ -1,42 +1,57 @@
 // Requests to the nodes of a broker: failover, tokens and optional features.
 
-import http from 'node:http'
-import https from 'node:https'
-import { assertOurs, AuthError, BadAddressError, ClosedError, MillraceError } from './errors.js'
+import { setMaxListeners } from 'node:events'
+import { Connections } from './connections.js'
+import { assertOurs, AuthError, BadAddressError, CertificateError, ClosedError } from './errors.js'
+import { MillraceError } from './errors.js'
 import { exchange, type Request, type Response } from './http.js'
-import { Nodes } from './nodes.js'
+import { destinationOf, Nodes } from './nodes.js'
 import type { Settings } from './options.js'
-import { milliseconds, now } from './time.js'
+import { milliseconds, now, Retries, timers, type RetryOptions } from './time.js'
 
 export type Feature = 'ordered' | 'max_per_key' | 'reason' | 'release'
 
 const UNSUPPORTED = ['unknown_field', 'unknown_parameter', 'not_found', 'upgrade_first']
 const FEATURE_RETRY_SECONDS = 300
-// Below the broker's 75 s, so that it never closes a connection under a request.
-const IDLE_SECONDS = 50
 const CONCURRENT_REQUESTS = 32
 
+/** @internal */
 export class Transport {
   // Private, so that logging a client cannot show its token.
   readonly #settings: Settings
-  readonly #agent: http.Agent
+  readonly #connections: Connections
+  readonly #closed = new AbortController()
   readonly #droppedUntil = new Map<Feature, number>()
   readonly #queued: (() => void)[] = []
   readonly #nodes: Nodes
   #active = 0
-  #isClosed = false
 
   constructor(settings: Settings) {
     this.#settings = settings
-    // An agent's idle sockets do not keep the process alive.
-    const { Agent } = settings.tls ? https : http
-    const timeout = milliseconds(IDLE_SECONDS)
-    this.#agent = new Agent({ keepAlive: true, timeout, secureContext: settings.tls })
+    this.#connections = new Connections(settings)
+    setMaxListeners(0, this.#closed.signal)
     this.#nodes = new Nodes(settings.urls.length, settings.followLeader)
   }
 
   get settings(): Settings {
     return this.#settings
+  }
+
+  get isClosed(): boolean {
+    return this.#closed.signal.aborted
+  }
+
+  retries(deadline: number, options: RetryOptions = {}): Retries {
+    return new Retries(deadline, this.#closed.signal, options)
+  }
+
+  /** Logs a failed attempt. Causes are told apart without the request's id. */
+  warnOfFailure(url: string, path: string, error: MillraceError): void {
+    if (this.isClosed) return
+    const cause = error.status ? error.code : error.message
+    const destination = destinationOf(path)
+    const subject = `a request to ${url}${destination && ` for ${destination}`} failed`
+    this.#settings.log.warn(subject, error, cause)
   }
 
   supports(feature: Feature): boolean {
@@ -51,8 +66,8 @@ export class Transport {
   }
 
   close(): void {
-    this.#isClosed = true
-    this.#agent.destroy()
+    this.#closed.abort()
+    this.#connections.close()
   }
 
   /** Sends a request to one node. Rejects if there is no response. */
@@ -73,45 +88,63 @@ export class Transport {
   async #authorized(request: Request): Promise<Response> {
     const timed = { ...request, timeout: request.timeout ?? this.#settings.requestTimeout }
     const token = await this.#token(timed.timeout)
-    const response = await this.#send(timed, token)
+    const { generation } = this.#connections
+    const isRenewed = () => {
+      this.#connections.reload()
+      return this.#connections.generation !== generation
+    }
+    let response: Response
+    try {
+      response = await this.#send(timed, token)
+    } catch (error) {
+      if (error instanceof CertificateError && isRenewed()) return this.#send(timed, token)
+      throw error
+    }
     if (response.error?.status !== 401) return response
-    // The token may have been rotated while the request was on its way.
+    // The token or certificate may have been rotated while the request was on its way.
     const newer = await this.#token(timed.timeout)
-    return newer === token ? response : this.#send(timed, newer)
+    return isRenewed() || newer !== token ? this.#send(timed, newer) : response
   }
 
   async #token(timeout: number): Promise<string | undefined> {
     let { token } = this.#settings
     if (token === undefined) return undefined
-    if (typeof token === 'function') {
-      let timer: NodeJS.Timeout | undefined
-      let what = 'failed'
-      try {
-        token = await Promise.race([
-          token(),
-          new Promise<never>((_, reject) => {
-            timer = setTimeout(() => reject(new Error((what = 'timed out'))), milliseconds(timeout))
-          }),
-        ])
-      } catch {
-        // Without the cause, whose text could contain the token.
-        throw Object.assign(new AuthError(`getting the token ${what}`), { transient: true })
-      } finally {
-        clearTimeout(timer)
-      }
-      // A file that is rewritten in place is empty for a moment.
-      if (typeof token === 'string' && !token.trim()) {
-        const error = new AuthError('the token is empty; check its file or function')
-        throw Object.assign(error, { transient: true })
-      }
-    }
+    if (typeof token === 'function') token = await this.#callForToken(token, timeout)
     if (typeof token === 'string' && /^[!-~]+$/.test(token.trim())) return token.trim()
     throw new AuthError('a token must be a string of visible ASCII characters')
   }
 
+  async #callForToken(get: () => string | Promise<string>, timeout: number): Promise<string> {
+    const { inFlight } = this.#connections
+    let what = 'getting the token failed'
+    let giveUp = () => {}
+    const expiry = new Promise<never>((_, reject) => {
+      giveUp = () => reject(new Error((what = 'getting the token timed out')))
+    })
+    const timer = timers.setTimeout(giveUp, milliseconds(timeout))
+    inFlight.add(giveUp)
+    try {
+      const token = await Promise.race([this.isClosed ? '' : get(), expiry])
+      // A file that is rewritten in place is empty for a moment.
+      if (typeof token !== 'string' || token.trim()) return token
+      what = 'the token is empty; check its file or function'
+    } catch (error) {
+      // Only a system error's code: the text of the cause could contain the token.
+      const code = (error as NodeJS.ErrnoException | undefined)?.code
+      if (typeof code === 'string' && /^E[A-Z]+$/.test(code)) what += ` with ${code}`
+    } finally {
+      timers.clearTimeout(timer)
+      inFlight.delete(giveUp)
+    }
+    if (this.isClosed) throw new ClosedError('the client is closed')
+    const error = Object.assign(new AuthError(what), { transient: true })
+    this.warnOfFailure(this.#settings.urls.join(), '', error)
+    throw error
+  }
+
   async #send(request: Request & { timeout: number }, token?: string): Promise<Response> {
-    const { urls, account } = this.#settings
-    const { path, body, signal } = request
+    const { account } = this.#settings
+    const { path, body, signal, hangUp } = request
     const tries = this.#nodes.tries(path)
     const headers = {
       ...(body && { 'content-type': 'application/json', 'content-length': `${body.length}` }),
@@ -121,20 +154,25 @@ export class Transport {
     }
     for (let tried = 1; ; tried++) {
       signal?.throwIfAborted()
-      if (this.#isClosed) throw new ClosedError('the client is closed')
+      if (this.isClosed) throw new ClosedError('the client is closed')
       const node = this.#nodes.choose(path)
       try {
-        const response = await exchange(this.#agent, urls[node], { ...request, headers })
+        const response = await exchange(this.#connections, node, { ...request, headers })
         const { error, leader } = response
+        // Other refusals are final, and the caller gets them.
+        if (error?.transient) this.warnOfFailure(response.url, path, error)
         if (error instanceof BadAddressError || (error?.status ?? 0) >= 500) {
           this.#nodes.failed(node)
-        } else if (!error && leader !== undefined && !this.#isClosed) {
+        } else if (!error && leader !== undefined && !this.isClosed) {
           for (const it of this.#nodes.hinted(node, path, leader)) this.#lookUp(it, token)
         }
         return response
       } catch (error) {
         signal?.throwIfAborted()
         assertOurs(error)
+        // A poll that was ended on purpose says nothing about its node.
+        if (hangUp?.aborted && error.transient && !error.timedOut) throw error
+        this.warnOfFailure(this.#connections.describe(node), path, error)
         this.#nodes.failed(node)
         // One node with a bad certificate is no reason to give up on the others.
         if (error.transient || tried >= tries) throw error
@@ -144,13 +182,13 @@ export class Transport {
 
   /** Asks a URL for its node's number. If that fails, the number stays unknown. */
   #lookUp(node: number, token?: string): void {
-    const { urls, account, requestTimeout: timeout } = this.#settings
+    const { account, requestTimeout: timeout } = this.#settings
     const headers = {
       ...(account && { 'millrace-account': account }),
       ...(token && { authorization: `Bearer ${token}` }),
     }
     const request = { method: 'GET', path: '/v1/me', headers, timeout, background: true }
-    exchange(this.#agent, urls[node], request).then(
+    exchange(this.#connections, node, request).then(
       (response) => this.#nodes.identified(node, response.member('node')),
       () => {},
     )

@@ -2,17 +2,15 @@
 
 import { randomUUID } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
-import { setImmediate } from 'node:timers/promises'
-import { types } from 'node:util'
 import { assertOurs, HandlersStuckError, MillraceError } from './errors.js'
-import { readMessages, type Message, type Received } from './events.js'
-import { Reject, Retry, textOf, verdictOf, type Handler } from './handler.js'
+import { Message, type Received } from './events.js'
+import { Caller, type Handler } from './handler.js'
 import { Leases, type Lease } from './leases.js'
-import { check, workSettings, type WorkOptions } from './options.js'
+import { check, workSettings, type WorkOptions, type WorkSettings } from './options.js'
 import { Routes, type Verdict } from './routes.js'
 import type { Session } from './session.js'
-import { askedPause, backoff, now, Retries, sleep } from './time.js'
-import { traced } from './tracing.js'
+import { checkOptions, isOptions } from './spelling.js'
+import { askedPause, backoff, nextTurn, now, sleep } from './time.js'
 
 const POLL_SECONDS_MAX = 20
 // Between the starts of two long polls that return nothing.
@@ -20,7 +18,21 @@ const POLL_INTERVAL_SECONDS = 0.5
 const RETRY_AFTER_SECONDS_MAX = 30
 // How long the message of a cancelled handler stays leased, so that the handler can return first.
 const WIND_DOWN_SECONDS = 5
+// After handlers have computed for this long, acks and extensions get a moment to leave.
+const SLICE_SECONDS = 0.1
+const BREAK_SECONDS = 0.005
 const RELEASE: Verdict = { verb: 'release' }
+
+type State =
+  | 'created'
+  /** It was stopped before `run`, which then ends at once. */
+  | 'cancelled'
+  | 'receiving'
+  /** It finds out what its last receive has leased. */
+  | 'stopping'
+  /** It waits for its handlers, and settles their messages. */
+  | 'draining'
+  | 'ended'
 
 /** A handler that has not returned. It keeps its slot and key even without its lease. */
 interface Call {
@@ -34,8 +46,8 @@ interface Call {
 export class Worker<T = unknown> {
   readonly #session: Session
   readonly #queue: string
-  readonly #handler: Handler<T>
-  readonly #options: Required<WorkOptions>
+  readonly #caller: Caller<T>
+  readonly #options: WorkSettings
   readonly #routes: Routes
   readonly #leases: Leases
   readonly #calls = new Set<Call>()
@@ -43,25 +55,24 @@ export class Worker<T = unknown> {
   readonly #blocked = new Set<Lease>()
   readonly #stopping = new AbortController()
   readonly #ended = new AbortController()
+  #state: State = 'created'
+  #finished?: Promise<unknown>
   #graceEnds = Infinity
+  /** When a stop no longer waits for the broker. */
+  #giveUp = Infinity
   /** The name of a receive, and whether one with that name may have leased messages. */
   #attempt = randomUUID()
   #mayHoldLeases = false
-  #hasRun = false
   #error?: Error
 
   /** @internal */
   constructor(
     session: Session, queue: string, path: string, handler: Handler<T>, options: WorkOptions,
   ) {
-    if (typeof handler !== 'function') throw new TypeError('the handler must be a function')
-    if (types.isGeneratorFunction(handler)) {
-      throw new TypeError('the handler cannot be a generator: calling one does not run it')
-    }
     this.#session = session
     this.#queue = queue
-    this.#handler = handler
-    this.#options = workSettings(options)
+    this.#options = workSettings(options, this.#log)
+    this.#caller = new Caller(session, queue, handler, this.#options.onError)
     const { leaseSeconds } = this.#options
     const { signal } = this.#ended
     setMaxListeners(0, signal)
@@ -71,66 +82,99 @@ export class Worker<T = unknown> {
     this.#leases = new Leases(this.#routes, leaseSeconds, signal, this.#fail)
   }
 
+  /** Whether `run` has been called and has not ended. */
+  get running(): boolean {
+    return ['receiving', 'stopping', 'draining'].includes(this.#state)
+  }
+
+  /** Whether it is running, and has reached the broker since its latest failed attempt. */
+  get connected(): boolean {
+    return this.running && this.#routes.isConnected === true
+  }
+
   /**
    * Works until `stop` is called or `signal` is aborted, and resolves when the messages are
    * settled. Waits out an absent broker, and rejects with an error whose cause is permanent.
+   * With `untilEmpty`, it also ends when it holds no message and the queue has none that is ready.
    */
-  async run({ signal }: { signal?: AbortSignal } = {}): Promise<void> {
-    if (this.#hasRun) throw new Error('a worker runs only once: call `work` again')
-    this.#hasRun = true
+  async run(options: { signal?: AbortSignal; untilEmpty?: boolean } = {}): Promise<void> {
+    checkOptions('run', options, ['signal', 'untilEmpty'], this.#log)
+    const { signal, untilEmpty = false } = options
+    if (this.#finished) throw new Error('a worker runs only once: call `work` again')
     const stop = () => this.stop()
+    const abandon = () => {
+      this.#giveUp = 0
+      this.#leases.changed.ring()
+    }
     if (signal?.aborted) stop()
     signal?.addEventListener('abort', stop)
-    try {
-      await this.#session.supervise(stop, () => this.#work())
-    } finally {
-      signal?.removeEventListener('abort', stop)
-    }
+    const ended = this.#session.supervise({ stop, abandon }, () => this.#work(untilEmpty))
+    this.#finished = ended.catch(() => {}).then(() => signal?.removeEventListener('abort', stop))
+    return ended
   }
 
-  /** Stops receiving, and cancels the handlers that outlast the grace. Await `run` for the end. */
-  stop({ graceSeconds = this.#options.graceSeconds }: { graceSeconds?: number } = {}): void {
+  /** Stops receiving, and cancels the handlers that outlast the grace. `close` also waits. */
+  stop(options: { graceSeconds?: number } = {}): void {
+    if (isOptions(options)) checkOptions('stop', options, ['graceSeconds'], this.#log)
+    const { graceSeconds = this.#options.graceSeconds } = options
     check(graceSeconds >= 0, 'graceSeconds cannot be negative')
     this.#graceEnds = Math.min(this.#graceEnds, now() + Number(graceSeconds))
+    if (this.#state === 'created') this.#state = 'cancelled'
+    if (this.#state === 'receiving') this.#state = 'stopping'
     this.#stopping.abort()
     for (const lease of this.#leases.held) lease.changed.ring()
     this.#leases.changed.ring()
   }
 
+  /** Stops, and resolves when the worker has ended. An error that ends it goes to `run`. */
+  async close(options: { graceSeconds?: number } = {}): Promise<void> {
+    if (this.#session.isHandling(this.#caller)) {
+      throw new Error('a handler cannot wait for its own worker; call `stop`')
+    }
+    this.stop(options)
+    await this.#finished
+  }
+
   get #isStopping(): boolean {
-    return this.#stopping.signal.aborted
+    return this.#state !== 'receiving'
+  }
+
+  get #log() {
+    return this.#session.transport.settings.log
   }
 
   readonly #fail = (error: unknown): void => {
+    if (this.#state === 'ended') return
+    if (!this.#error) this.#log.warn(`the worker of ${this.#queue} stops`, error)
     this.#error ??= error as Error
     this.stop()
   }
 
-  async #work(): Promise<void> {
+  async #work(untilEmpty: boolean): Promise<void> {
     const { held, changed } = this.#leases
-    const { timeout, warn } = this.#routes.transport.settings
-    let isReceiving = true
+    const { timeout } = this.#session.transport.settings
+    this.#state = this.#state === 'created' ? 'receiving' : 'stopping'
     this.#leases.keepExtending().catch(this.#fail)
-    void this.#keepReceiving().catch(this.#fail).then(() => {
-      isReceiving = false
+    void this.#keepReceiving(untilEmpty).catch(this.#fail).then(() => {
+      if (this.#state === 'stopping') this.#state = 'draining'
       this.#leases.expectReceive(false)
       changed.ring()
     })
-    let giveUp = Infinity
-    while ((isReceiving || held.size) && now() < giveUp) {
+    const isDraining = () => this.#state === 'draining'
+    while ((!isDraining() || held.size) && now() < this.#giveUp) {
       if (this.#isStopping && [...held].every((it) => it.isSettling)) {
         // With the broker away, a stop waits no longer than a lease lasts.
-        giveUp = Math.min(giveUp, now() + Math.min(this.#options.leaseSeconds, timeout))
+        this.#giveUp = Math.min(this.#giveUp, now() + Math.min(this.#options.leaseSeconds, timeout))
       }
-      await changed.wait(giveUp)
+      await changed.wait(this.#giveUp)
     }
-    if (held.size) warn(`the worker of ${this.#queue} stopped`, `${held.size} unsettled`)
-    if (isReceiving) this.#warnOfLeases('no node responded in time')
-    // Taken first, since the abort fails the requests that are left.
-    const error = this.#error
+    if (held.size) this.#log.warn(`the worker of ${this.#queue} stopped`, `${held.size} unsettled`)
+    if (!isDraining()) this.#warnOfLeases('no node responded in time')
+    this.#state = 'ended'
     this.#ended.abort()
-    changed.ring()
-    if (error) throw error
+    this.#leases.abandon()
+    this.#log.flush()
+    if (this.#error) throw this.#error
   }
 
   /** A message whose ack can go with the receive no longer counts. */
@@ -153,10 +197,10 @@ export class Worker<T = unknown> {
       await changed.wait(stuckAt)
     }
     // Lets the handlers that return in this turn of the event loop share the request.
-    await setImmediate()
+    await nextTurn()
   }
 
-  async #keepReceiving(): Promise<void> {
+  async #keepReceiving(untilEmpty: boolean): Promise<void> {
     let failures = 0
     for (;;) {
       this.#leases.expectReceive(true)
@@ -164,12 +208,11 @@ export class Worker<T = unknown> {
       if (this.#isStopping) break
       let pause: number
       try {
-        pause = await this.#receive()
+        pause = await (untilEmpty ? this.#receiveUntilEmpty() : this.#receiveOrWait())
         failures = 0
       } catch (error) {
         assertOurs(error)
         if (!error.transient) throw error
-        if (!this.#isStopping) this.#routes.warnOfRetry(error)
         pause = Math.max(backoff(++failures), Math.min(askedPause(error), RETRY_AFTER_SECONDS_MAX))
       }
       if (pause <= 0) continue
@@ -180,26 +223,46 @@ export class Worker<T = unknown> {
     if (!this.#mayHoldLeases) return
     // Asks what the last receive has leased, in order to release it, until `#work` gives up.
     const { signal } = this.#ended
-    await new Retries(Infinity, { signal, harmless: true })
-      .run(() => this.#receive())
+    await this.#session.transport
+      .retries(Infinity, { signal, harmless: true })
+      .run(() => this.#receive(0))
       .catch((error: unknown) => signal.aborted || this.#warnOfLeases(error))
   }
 
   #warnOfLeases(cause: unknown): void {
     const subject = `the last receive of ${this.#queue} may have left messages leased`
-    this.#routes.transport.settings.warn(subject, cause)
+    this.#log.warn(subject, cause)
   }
 
   /** Makes one attempt. Returns how long to pause before the next. */
-  async #receive(): Promise<number> {
+  async #receiveOrWait(): Promise<number> {
+    // Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
+    const longest = Math.min(Math.floor(this.#options.leaseSeconds / 3), POLL_SECONDS_MAX)
+    const wait = this.#leases.acks.length ? 0 : longest
+    const nextPoll = now() + POLL_INTERVAL_SECONDS
+    return (await this.#receive(wait)) || !wait ? 0 : nextPoll - now()
+  }
+
+  /** Like `#receiveOrWait`, but never asks the broker to wait. */
+  async #receiveUntilEmpty(): Promise<number> {
+    const { held, changed } = this.#leases
+    // A message that is settled meanwhile may come back, or make the next of its key ready.
+    const wasIdle = !held.size
+    const nextPoll = now() + POLL_INTERVAL_SECONDS
+    if (await this.#receive(0)) return 0
+    if (wasIdle) this.stop()
+    this.#leases.expectReceive(false)
+    while (held.size && !this.#isStopping && now() < nextPoll) await changed.wait(nextPoll)
+    return 0
+  }
+
+  /** Makes one attempt, and starts the handlers. Returns the number of messages. */
+  async #receive(wait: number): Promise<number> {
     const { ordered, leaseSeconds } = this.#options
     const { transport } = this.#routes
     const onePerKey = ordered && transport.supports('max_per_key')
     const max = ordered && !onePerKey ? 1 : Math.max(this.#freeSlots(), 1)
     const acks = this.#leases.acks.splice(0)
-    // Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
-    const longest = Math.min(Math.floor(leaseSeconds / 3), POLL_SECONDS_MAX)
-    const wait = acks.length || this.#isStopping ? 0 : longest
     if (wait) this.#leases.expectReceive(false)
     // A name costs the acks a commit of their own, so a busy unordered worker goes without.
     const attempt = ordered || wait || this.#mayHoldLeases ? this.#attempt : undefined
@@ -216,7 +279,8 @@ export class Worker<T = unknown> {
     let messages: Message<T>[]
     try {
       const response = await this.#routes.post('receive', fields, { wait, hangUp, urgent: true })
-      messages = readMessages(response.list<Received>('messages'), response.text)
+      const { decoder } = transport.settings
+      messages = Message.read(response.list<Received>('messages'), response.text, decoder)
       this.#leases.confirm(acks, response.member('failed') ?? [])
     } catch (error) {
       this.#leases.confirm(acks)
@@ -234,10 +298,27 @@ export class Worker<T = unknown> {
     this.#mayHoldLeases = wait > 0 && !messages.length && this.#isStopping
     // A name is used up by its response: after a release it would repeat a receipt.
     if (!this.#mayHoldLeases) this.#attempt = randomUUID()
-    for (const message of messages) {
-      this.#serve(message, this.#leases.hold(message.receipt, sent)).catch(this.#fail)
+    await this.#start(messages, sent)
+    return messages.length
+  }
+
+  /** Starts one handler per turn of the event loop, so that short computations do not add up. */
+  async #start(messages: Message<T>[], sent: number): Promise<void> {
+    const leases = messages.map((it) => this.#leases.hold(it.receipt, sent))
+    let sliceEnds = now() + SLICE_SECONDS
+    for (const [at, message] of messages.entries()) {
+      // The messages that a stop releases share one request.
+      if (at > 0 && !this.#isStopping) {
+        this.#leases.expectReceive(true)
+        await nextTurn()
+      }
+      if (now() > sliceEnds) {
+        this.#leases.expectReceive(false)
+        await sleep(BREAK_SECONDS)
+        sliceEnds = now() + SLICE_SECONDS
+      }
+      this.#serve(message, leases[at]).catch(this.#fail)
     }
-    return wait && !messages.length ? sent + POLL_INTERVAL_SECONDS - now() : 0
   }
 
   /** Waits while the condition holds, the lease lasts, and the deadline has not come. */
@@ -270,7 +351,7 @@ export class Worker<T = unknown> {
     this.#calls.add(call)
     // The receiving loop learns when this call would count as stuck.
     this.#leases.changed.ring()
-    this.#call(message, cancel.signal).then((verdict) => {
+    this.#caller.call(message, cancel.signal).then((verdict) => {
       outcome = verdict
       this.#calls.delete(call)
       for (const it of [lease, ...this.#blocked, this.#leases]) it.changed.ring()
@@ -279,35 +360,17 @@ export class Worker<T = unknown> {
     if (outcome) return outcome
 
     let verdict = RELEASE
-    let reason = this.#leases.isValid(lease) ? 'the worker is stopping' : 'the lease is lost'
+    const isLost = this.running && !this.#leases.isValid(lease)
+    let reason = isLost ? 'the lease is lost' : 'the worker is stopping'
     if (now() >= call.deadline) {
       reason = `the handler timed out after ${timeout} s`
       verdict = { verb: 'nack', reason }
-      this.#routes.transport.settings.warn(`cancelling a handler of ${this.#queue}`, reason)
+      this.#log.warn(`cancelling a handler of ${this.#queue}`, reason)
     }
     cancel.abort(new DOMException(reason, 'AbortError'))
     // A cancelled handler that returns has not necessarily done its work.
     const windDownEnds = now() + WIND_DOWN_SECONDS
     await this.#waitWhile(lease, () => !outcome, () => windDownEnds)
     return verdict
-  }
-
-  async #call(message: Message<T>, signal: AbortSignal): Promise<Verdict> {
-    const handler = this.#handler
-    try {
-      await traced('process', this.#queue, message.event, async () => {
-        if (types.isGeneratorObject(await this.#session.handle(() => handler(message, signal)))) {
-          throw new TypeError('the handler returned a generator, whose code has not run')
-        }
-      })
-      return { verb: 'ack' }
-    } catch (thrown) {
-      if (!(thrown instanceof Retry || thrown instanceof Reject || signal.aborted)) {
-        const stack = textOf(() => (thrown instanceof Error && thrown.stack) || thrown)
-        const detail = `event ${message.id}: ${stack}`
-        this.#routes.transport.settings.warn(`the handler of ${this.#queue} threw`, detail)
-      }
-      return verdictOf(thrown)
-    }
   }
 }

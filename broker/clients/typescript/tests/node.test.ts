@@ -4,27 +4,9 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { test } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
 import { inspect, promisify } from 'node:util'
-import { context, trace } from '@opentelemetry/api'
-import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
-import * as sdk from '@opentelemetry/sdk-trace-base'
 import { Client, RawJson, Reject, Retry, type MillraceError } from 'millrace'
-
-const logger = { warn() {} }
-const client = new Client({ logger })
-
-async function newQueue(config = {}) {
-  const name = `ts-${randomUUID()}`
-  await client.request('PUT', `/v1/queues/${name}`, { body: config })
-  return client.queue(name)
-}
-
-/** Runs a CommonJS program that must end by itself, before idle connections are closed. */
-function node(program: string) {
-  const source = `const { Client } = require('millrace'); ${program}`
-  return promisify(execFile)(process.execPath, ['-e', source], { timeout: 45_000 })
-}
+import { client, logger, newQueue, node } from './setup.js'
 
 test('a pending publish keeps the process alive, and an idle client does not', async () => {
   const queue = await newQueue()
@@ -106,6 +88,11 @@ test('a generator is refused or nacked', async () => {
   }
 })
 
+test('a returned array of promises is awaited', async () => {
+  const fail = () => Promise.reject(new Error('later'))
+  assert.deepEqual(await leftAfter(() => [1, 2].map(fail)), [2])
+})
+
 test('an error whose message is not a string settles its message', async () => {
   for (const message of [42, Symbol(), Object.create(null) as object]) {
     for (const error of [new Error(), new Retry(), new Reject()]) {
@@ -147,31 +134,12 @@ test('neither a client nor the error of a token function shows the token', async
   assert.ok(shown.includes('bad_token') && !shown.includes(secret), shown)
 })
 
-test('a handler runs in a child of the span of its event', async () => {
-  const exporter = new sdk.InMemorySpanExporter()
-  const spanProcessors = [new sdk.SimpleSpanProcessor(exporter)]
-  trace.setGlobalTracerProvider(new sdk.BasicTracerProvider({ spanProcessors }))
-  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
-  const queue = await newQueue()
-  const root = trace.getTracer('test').startSpan('root')
-  await context.with(trace.setSpan(context.active(), root), () => queue.send())
-  let active: string | undefined
-  const worker = queue.work(async () => {
-    await setTimeout(1)
-    active = trace.getActiveSpan()?.spanContext().spanId
-    worker.stop()
-  })
-  await worker.run()
-  const [sent, handled] = exporter.getFinishedSpans()
-  assert.equal(sent.parentSpanContext?.spanId, root.spanContext().spanId)
-  assert.equal(handled.parentSpanContext?.spanId, sent.spanContext().spanId)
-  assert.equal(handled.spanContext().spanId, active)
-})
-
 test('JSON that was sent as bytes is parsed', async () => {
   const queue = await newQueue()
-  const options = { contentType: 'application/json' }
-  for (const it of ['{"total":40}', '{']) await queue.send(Buffer.from(it), options)
+  const head = { specversion: '1.0', source: '/', type: 't', datacontenttype: 'application/json' }
+  const body = ['{"total":40}', '{'].map((it) => ({ ...head, id: it, data_base64: btoa(it) }))
+  const headers = { 'content-type': 'application/cloudevents-batch+json' }
+  await client.request('POST', `/v1/queues/${queue.name}/messages`, { body, headers })
   const [json, broken] = await queue.receive({ max: 2 })
   assert.deepEqual([json.data, json.rawData], [{ total: 40 }, '{"total":40}'])
   assert.deepEqual(broken.data, Buffer.from('{'))

@@ -11,11 +11,12 @@ type Event = EventOptions &
 /** The fields of all commands. Each has only those of its `op`. */
 type Command = Record<'op' | 'queue' | 'method' | 'path' | 'outcome', string> &
   Record<'ref' | 'call' | 'lease', number> &
-  Partial<Record<'topic' | 'token' | 'token_file' | 'ca' | 'cert' | 'reason', string>> &
+  Partial<Record<'topic' | 'token' | 'token_file' | 'ca' | 'cert' | 'key' | 'reason', string>> &
   { header?: string } &
   Partial<Record<'timeout' | 'request_timeout' | 'buffer_bytes' | 'max' | 'wait', number>> &
-  Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay', number>> &
-  Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> & {
+  Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay' | 'limit', number>> &
+  Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> &
+  Partial<Record<'until_empty' | 'on_error', boolean>> & {
     urls: string[]
     receipts: string[]
     event: Event
@@ -69,10 +70,15 @@ function publish({ topic, queue, event }: Command) {
   return client.queue(queue).send(data, options)
 }
 
+async function counts(call: 'flush' | 'close', timeoutSeconds: number) {
+  const { failed, pending } = await client[call]({ timeoutSeconds })
+  return { failed, pending }
+}
+
 const operations: Record<string, (it: Command) => unknown> = {
-  connect({ urls, token, token_file: file, ca, cert, ...it }) {
+  connect({ urls, token, token_file: file, ca, cert, key, ...it }) {
     client = new Client({
-      ...{ urls, ca, cert },
+      ...{ urls, ca, cert, key },
       token: file ? () => readFile(file, 'utf8') : token,
       timeoutSeconds: it.timeout,
       requestTimeoutSeconds: it.request_timeout,
@@ -82,8 +88,8 @@ const operations: Record<string, (it: Command) => unknown> = {
   },
   ping() {},
   publish,
-  flush: () => client.flush(),
-  close: () => client.close(),
+  flush: ({ limit }) => (limit == null ? client.flush() : counts('flush', limit)),
+  close: ({ limit }) => (limit == null ? client.close() : counts('close', limit)),
   work(it) {
     worker = client.queue(it.queue).work(handle, {
       concurrency: it.concurrency,
@@ -91,9 +97,11 @@ const operations: Record<string, (it: Command) => unknown> = {
       leaseSeconds: it.lease,
       handlerTimeoutSeconds: it.handler_timeout,
       graceSeconds: it.grace,
+      onError: it.on_error ? (error, { id }) => emit({ failure: String(error), id }) : undefined,
     })
-    return worker.run()
+    return worker.run({ untilEmpty: it.until_empty })
   },
+  status: () => ({ running: worker.running, connected: worker.connected }),
   stop: (it) => worker.stop({ graceSeconds: it.grace }),
   finish: (it) => calls.get(it.call)!(it),
   async receive({ queue, max, wait, lease }) {

@@ -1,0 +1,26 @@
+// Builds the package. Node.js gets the CommonJS build for both `require` and `import`, so that each
+// class exists once and `instanceof` holds. Bundlers get the ES modules for both, through the
+// condition `module`, since an ES module bundle cannot `require` the modules of Node.js.
+
+import { execFileSync } from 'node:child_process'
+import { rmSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import process from 'node:process'
+
+const require = createRequire(import.meta.url)
+
+/** @param {string[]} flags */
+function compile(...flags) {
+  const tsc = require.resolve('typescript/bin/tsc')
+  execFileSync(process.execPath, [tsc, ...flags], { stdio: 'inherit' })
+}
+
+rmSync('dist', { recursive: true, force: true })
+compile('--noCheck')
+compile(
+  '--module', 'commonjs', '--verbatimModuleSyntax', 'false', '--esModuleInterop',
+  '--declaration', '--outDir', 'dist/cjs',
+)
+writeFileSync('dist/cjs/package.json', '{ "type": "commonjs" }\n')
+const names = Object.keys(require('../dist/cjs/index.js'))
+writeFileSync('dist/index.js', `export { ${names.join(', ')} } from './cjs/index.js'\n`)
