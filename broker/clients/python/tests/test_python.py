@@ -295,7 +295,7 @@ class Threads(WithQueue, unittest.TestCase):
             threads = [threading.Thread(target=queue.send, args=[it]) for it in (large, "small")]
             for count, thread in enumerate(threads, 1):
                 thread.start()
-                while thread.is_alive() and len(waiters) < count:
+                while thread.is_alive() and sum(map(len, waiters.copy().values())) < count:
                     time.sleep(0.01)
             gate.set()
             for thread in threads:

@@ -48,3 +48,13 @@ class Tracing(WithQueue, unittest.TestCase):
         (span,) = [it for it in self.exporter.get_finished_spans() if it.kind.name == "CONSUMER"]
         self.assertEqual([it.name for it in span.events], ["late", "exception"])
         self.assertEqual(span.status.status_code.name, "ERROR")
+
+    def test_a_retry_is_no_error(self):
+        def handle(message):
+            raise millrace.Retry(seconds=3600)
+
+        self.exporter.clear()
+        self.queue.send("one").result()
+        self.queue.work(handle, until_empty=True).run()
+        (span,) = [it for it in self.exporter.get_finished_spans() if it.kind.name == "CONSUMER"]
+        self.assertEqual(span.status.status_code.name, "UNSET")

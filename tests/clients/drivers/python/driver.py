@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import asdict
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
@@ -82,10 +83,14 @@ def connect(urls: list[str] | None = None, token_file: str = "", **options: Any)
 def publish(event: dict[str, Any], topic: str = "", queue: str = "") -> Future[millrace.Accepted]:
     data = event.pop("text", None)
     if "json" in event:
-        data = json.loads(event.pop("json"))
+        data = json.loads(event.pop("json"), parse_float=Decimal)
     elif "base64" in event:
         data = base64.b64decode(event.pop("base64"))
     return (client.topic(topic).publish if topic else client.queue(queue).send)(data, **event)
+
+
+def counts(report: millrace.Report) -> dict[str, int]:
+    return {"failed": report.failed, "pending": report.pending}
 
 
 def begin(op: str, fields: dict[str, Any]) -> Future[Any] | Callable[[], object] | None:
@@ -97,8 +102,13 @@ def begin(op: str, fields: dict[str, Any]) -> Future[Any] | Callable[[], object]
         case "publish":
             return publish(**fields)
         case "flush" | "close":
-            return client.flush if op == "flush" else client.close
+            end = client.flush if op == "flush" else client.close
+            return (lambda: counts(end(fields["limit"]))) if "limit" in fields else end
+        case "status":
+            return lambda: {"running": worker.running, "connected": worker.connected}
         case "work":
+            if fields.pop("on_error", False):
+                fields["on_error"] = lambda error, it: emit(failure=str(error), id=it.id)
             worker = client.queue(fields.pop("queue")).work(handle, **fields)
             return worker.run
         case "finish":

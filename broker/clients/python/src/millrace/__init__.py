@@ -20,9 +20,12 @@ from ._errors import (
     Unavailable,
 )
 from ._events import Accepted, EventOptions, Message
-from ._handlers import Reject, Retry
-from ._runtime import Future
-from ._worker import Worker
+from ._future import Future
+from ._handlers import Handler
+from ._producer import Report
+from ._verdicts import Reject, Retry
+from ._version import __version__
+from ._worker import Worker, run
 
 __all__ = [
     "Accepted",
@@ -36,6 +39,7 @@ __all__ = [
     "Error",
     "EventOptions",
     "Future",
+    "Handler",
     "HandlersStuck",
     "LeaseLost",
     "Message",
@@ -46,9 +50,12 @@ __all__ = [
     "RateLimited",
     "Refused",
     "Reject",
+    "Report",
     "Retry",
     "TooLarge",
     "Topic",
     "Unavailable",
     "Worker",
+    "__version__",
+    "run",
 ]

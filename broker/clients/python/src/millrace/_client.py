@@ -5,21 +5,28 @@ import math
 import os
 import re
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, overload
 from urllib.parse import quote, unquote, urlencode
 
 from . import _errors as errors
+from ._addresses import parse_urls
 from ._errors import Error, LeaseLost
-from ._events import Accepted, EventOptions, Message, build_event, key_of
-from ._handlers import Handler
+from ._events import Accepted, EventOptions, Message, build_event, encode_event, key_of
+from ._future import Future
+from ._handlers import ErrorHook, Handler
+from ._json import Decoder, Encoder, encode
 from ._leases import Leases, cut
+from ._log import warn_of
+from ._options import Seconds, checks_options, whole_seconds
 from ._pool import Options
-from ._runtime import Future
-from ._session import Sessions, all_done, drain_if_exiting
+from ._producer import Report
+from ._receive import Receive
+from ._session import Sessions, drain_if_exiting
+from ._tls import Tls
 from ._tracing import start_send
-from ._transport import Retries, Settings, check_urls, encode, tls_context
+from ._transport import Retries, Settings
 from ._worker import Worker
 
 if TYPE_CHECKING:
@@ -30,14 +37,18 @@ class Client:
     """A connection to a broker, for any number of threads and event loops. Times are in seconds.
 
     `urls` are the nodes. A `token` function is called for each request. `ca` and `cert` are PEM
-    files: the authority to trust, and the client's certificate with its key. These and `account`
-    default to the variables of the CLI.
+    files: the authority to trust, and the client's certificate. These and `account` default to
+    the variables of the CLI. `key` is the file of the private key, unless `cert` includes it.
 
     A call is retried for `timeout`, which must stay well below `deduplication_seconds`. A node
     that is silent for `request_timeout`, or a third of `timeout`, is left for the next. With
     `follow_leader`, requests for a topic or queue go to the URL of the node that leads it.
+
+    `encoder` turns an event's data into JSON text, unless that is `str`, `bytes` or None.
+    `decoder` turns the JSON text of a message into its `data`.
     """
 
+    @checks_options
     def __init__(
         self,
         urls: str | Sequence[str] | None = None,
@@ -45,36 +56,35 @@ class Client:
         token: str | Callable[[], str] | None = None,
         ca: str | os.PathLike[str] | None = None,
         cert: str | os.PathLike[str] | None = None,
+        key: str | os.PathLike[str] | None = None,
         account: str | None = None,
         timeout: float = 60,
         request_timeout: float = 10,
         buffer_bytes: int = 32 << 20,
         follow_leader: bool = True,
+        encoder: Encoder | None = None,
+        decoder: Decoder | None = None,
     ) -> None:
         if not (timeout > 0 and 0 < request_timeout < math.inf and buffer_bytes > 0):
             raise ValueError("timeout, request_timeout and buffer_bytes must be positive")
         if urls is None:
             urls = _variable("SERVER") or "http://127.0.0.1:7440"
-        nodes = check_urls(urls.split(",") if isinstance(urls, str) else urls)
+        nodes = parse_urls(urls.split(",") if isinstance(urls, str) else urls)
         if token is None:
             file = _variable("TOKEN_FILE")
             token = Path(file).read_text if file else _variable("TOKEN")
         ca_file = os.fspath(ca) if ca else _variable("CA")
         cert_file = os.fspath(cert) if cert else _variable("CERT")
-        tls = tls_context(nodes[0], ca_file, cert_file)
+        tls = Tls(ca_file, cert_file, os.fspath(key) if key else None) if nodes[0].is_tls else None
         account, limit = account or _variable("ACCOUNT"), min(request_timeout, timeout / 3)
-        self._timeout = timeout
+        if account and not _HEADER.fullmatch(f"account\n{account}"):
+            raise ValueError("account must be the name or id of an account")
+        if not all(it is None or callable(it) for it in (encoder, decoder)):
+            raise TypeError("encoder and decoder must be functions")
+        self._timeout, self._encoder = timeout, encoder
         self._sessions = Sessions(
             Settings(
-                nodes,
-                token,
-                account,
-                tls,
-                bool(cert_file),
-                timeout,
-                limit,
-                buffer_bytes,
-                follow_leader,
+                nodes, token, account, tls, timeout, limit, buffer_bytes, follow_leader, decoder
             )
         )
 
@@ -84,6 +94,7 @@ class Client:
     def queue(self, name: str) -> "Queue":
         return Queue(self, name)
 
+    @checks_options
     def request(
         self,
         method: str,
@@ -110,20 +121,25 @@ class Client:
         content = body if body is None or isinstance(body, bytes) else encode(body)
         fields = {"idempotency-key": str(uuid.uuid4())} if method == "POST" else {}
         fields |= {name.lower(): value for name, value in (headers or {}).items()}
-        _check_request(method, path, fields)
+        if refusal := _refusal(method, path, fields):
+            raise ValueError(refusal)
+        path = re.sub('["<>`]', lambda it: quote(it[0]), path)
+        subject = f"{method} {path.partition('?')[0]}"
         is_read = method in ("GET", "HEAD", "OPTIONS")
         if idempotent is None:
             idempotent = is_read or method in ("PUT", "DELETE")
 
         async def call() -> Any:
-            retries = Retries(self._timeout + wait, has_effect=not is_read)
+            retries = Retries(subject, self._timeout + wait, has_effect=not is_read)
             while True:
                 try:
-                    return (
-                        await session.transport.attempt(method, path, content, fields, wait=wait)
-                    ).checked()
+                    response = await session.transport.attempt(
+                        method, path, content, fields, wait=wait, progress=retries.progress
+                    )
+                    return response.checked()
                 except Error as error:
                     if error._in_doubt and not idempotent:
+                        warn_of(subject, error)
                         raise errors.unknown(error) from error
                     await retries.after(error)
 
@@ -131,19 +147,49 @@ class Client:
             session.runtime.submit(call(), cancellable=True) if is_read else session.finish(call())
         )
 
-    def flush(self) -> None:
-        """Waits until the events and changes submitted so far have their results."""
-        self._flush().result()
+    @overload
+    def flush(self) -> None: ...
+    @overload
+    def flush(self, timeout: float = ...) -> Report: ...
+    def flush(self, timeout: float | None = None) -> Report | None:
+        """Waits until the events and changes submitted so far have their results.
 
-    async def aflush(self) -> None:
-        await self._flush()
+        With a `timeout`, which may be `math.inf`, it waits no longer and returns a report.
+        """
+        return self._flush(timeout).result()
 
-    def close(self) -> None:
-        """Stops the workers, flushes, and closes the connections."""
-        self._sessions.close().result()
+    @overload
+    async def aflush(self) -> None: ...
+    @overload
+    async def aflush(self, timeout: float = ...) -> Report: ...
+    async def aflush(self, timeout: float | None = None) -> Report | None:
+        return await self._flush(timeout)
 
-    async def aclose(self) -> None:
-        await self._sessions.close()
+    @overload
+    def close(self) -> None: ...
+    @overload
+    def close(self, timeout: float = ...) -> Report: ...
+    def close(self, timeout: float | None = None) -> Report | None:
+        """Stops the workers, flushes, and closes the connections.
+
+        With a `timeout` it returns a report. When that runs out, or at Ctrl-C, the events without
+        a result fail with `Closed`, or with `OutcomeUnknown` if they were sent.
+        """
+        closed = self._sessions.close(_limit(timeout))
+        try:
+            report = closed.result()
+        except KeyboardInterrupt:
+            self._sessions.close(0)
+            raise
+        return None if timeout is None else report
+
+    @overload
+    async def aclose(self) -> None: ...
+    @overload
+    async def aclose(self, timeout: float = ...) -> Report: ...
+    async def aclose(self, timeout: float | None = None) -> Report | None:
+        report = await self._sessions.close(_limit(timeout))
+        return None if timeout is None else report
 
     def __enter__(self) -> "Self":
         return self
@@ -157,42 +203,40 @@ class Client:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    def _flush(self) -> Future[None]:
+    def _flush(self, timeout: float | None) -> Future[Report | None]:
         session = self._sessions.current()
-        return session.runtime.submit(all_done(session.unfinished()))
+        return session.runtime.submit(session.flush(_limit(timeout)))
 
 
-_OWN_HEADERS = re.compile(
+def _limit(timeout: float | None) -> float | None:
+    if timeout is not None and not timeout >= 0:
+        raise ValueError("timeout cannot be negative")
+    return timeout
+
+
+_HEADER = re.compile(r"[\w.-]+\n([!-~]([\t -~]*[!-~])?)?", re.ASCII)
+_FRAMING = re.compile(
     "accept-encoding|connection|content-length|expect|host|transfer-encoding|upgrade"
 )
 
 
-def _check_request(method: str, path: str, headers: Mapping[str, str]) -> None:
-    """Refuses what would reach another route, never end, or have an effect as a read."""
+def _refusal(method: str, path: str, headers: Mapping[str, str]) -> str | None:
+    """Why a call cannot be sent unchanged as one request with one JSON response."""
+    route, accept = unquote(path.partition("?")[0]), headers.get("accept", "").lower()
     if not re.fullmatch("GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE", method):
-        raise ValueError("the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE")
-    if len(path) > 65_000:
-        raise ValueError("the path and query may have at most 65000 bytes")
-    if any(_OWN_HEADERS.fullmatch(it) for it in headers):
-        raise ValueError("the library sets the headers for framing and encoding itself")
-    route = unquote(path.partition("?")[0])
-    if not re.fullmatch(r"/(?!/)[!-~]*", path) or re.search(r"[#\\]", path):
-        raise ValueError("the path must start with one / and be percent-encoded, as in /v1/queues")
-    if {".", ".."} & set(route.split("/")):
-        raise ValueError("a path cannot have the segment . or ..")
-    accept = headers.get("accept", "").lower()
-    if re.fullmatch("/v1/queues/[^/]+/stream", route) or "text/event-stream" in accept:
-        raise ValueError("a stream has no end; use receive or a worker, or poll the route")
-    if (
-        method != "POST"
-        and not route.startswith("/v1/")
-        and re.search("[?&]Action=", unquote(path))
-    ):
-        raise ValueError("an Action of the AWS or CMQ API may have an effect; use POST")
-    # httpx would refuse it with an error that looks like a broken connection.
+        return "the method must be GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE"
+    is_encoded = re.fullmatch(r"/(?!/)[!-~]{0,64999}", path) and not re.search(r"[#\\]", path)
+    if not is_encoded or {".", ".."} & set(route.split("/")):
+        return "the path must be percent-encoded like /v1/queues, without . or .., in 65000 bytes"
     for name, value in headers.items():
-        if not re.fullmatch(r"[\w.-]+\n([!-~]([\t -~]*[!-~])?)?", f"{name}\n{value}", re.ASCII):
-            raise ValueError(f"the header {name!r} is malformed")
+        if _FRAMING.fullmatch(name) or not _HEADER.fullmatch(f"{name}\n{value}"):
+            return f"the header {name!r} is malformed, or one that the library sets itself"
+    if re.fullmatch("/v1/queues/[^/]+/stream", route) or "text/event-stream" in accept:
+        return "a stream has no end; use receive or a worker, or poll the route"
+    is_action = not route.startswith("/v1/") and re.search("[?&]Action=", unquote(path))
+    if is_action and method != "POST":
+        return "an Action of the AWS or CMQ API may have an effect; use POST"
+    return None
 
 
 def _variable(name: str) -> str | None:
@@ -210,16 +254,18 @@ class _Destination:
         self._path = f"/v1/{self._KIND}/{quote(name, safe=':')}"
 
     def _add(self, data: object, options: EventOptions) -> Future[Accepted]:
-        event = build_event(data, options)
+        event, text = build_event(data, options, self._client._encoder)
         end_span = start_send(self.name, event)
         try:
             producer = self._client._sessions.current().producer
             path, is_bytes = f"{self._path}/messages", "data_base64" in event
-            future = producer.add(path, encode(event), key_of(event), is_bytes)
+            future = producer.add(path, encode_event(event, text), key_of(event), is_bytes)
         except BaseException as error:
-            end_span(error)
+            if end_span:
+                end_span(error)
             raise
-        future.add_done_callback(lambda it: end_span(it.exception()))
+        if end_span:
+            future.add_done_callback(lambda it: end_span(it.exception()))
         drain_if_exiting()
         return future
 
@@ -240,7 +286,8 @@ class Topic(_Destination):
 class Queue(_Destination):
     """A queue. Creating this object sends no request.
 
-    The methods that settle take messages or receipts, and fail with `LeaseLost` if leases ended.
+    The methods that settle take messages, receipts or lists of them, and fail with `LeaseLost` if
+    leases ended.
     """
 
     _KIND = "queues"
@@ -249,6 +296,7 @@ class Queue(_Destination):
         """Like `Topic.publish`."""
         return self._add(data, options)
 
+    @checks_options
     def work(
         self,
         handler: Handler,
@@ -258,12 +306,15 @@ class Queue(_Destination):
         lease: int = 30,
         handler_timeout: float = 3600,
         grace: float = 20,
+        on_error: ErrorHook | None = None,
+        until_empty: bool = False,
     ) -> Worker:
         """A worker that acks a message if `handler` returns, and nacks it if that raises.
 
         Set `ordered` for a FIFO queue. `lease` replaces the queue's `visibility_seconds`, and is
         extended while a handler runs. A handler is cancelled after `handler_timeout`, and `grace`
-        after a stop.
+        after a stop. `on_error(error, message)` takes the handler's errors instead of the log.
+        With `until_empty`, the worker ends when it holds no message and finds none.
         """
         if not callable(handler):
             raise TypeError("the handler must be a function that takes a message")
@@ -275,64 +326,75 @@ class Queue(_Destination):
             raise ValueError("lease must be an integer from 3 to 43200")
         if not (handler_timeout > 0 and grace >= 0):
             raise ValueError("handler_timeout must be positive, and grace cannot be negative")
-        options = Options(concurrency, ordered, lease, handler_timeout, grace)
-        return Worker(self._client._sessions, self.name, self._path, handler, options)
+        if on_error is not None and (
+            not callable(on_error) or inspect.iscoroutinefunction(on_error)
+        ):
+            raise TypeError("on_error must be a plain function that takes an error and a message")
+        options = Options(concurrency, ordered, lease, handler_timeout, grace, until_empty)
+        return Worker(self._client._sessions, self.name, self._path, handler, on_error, options)
 
+    @checks_options
     def receive(
-        self, max: int = 1, *, wait: int = 0, lease: int | None = None
+        self, max: int = 1, *, wait: int | Seconds = 0, lease: int | None = None
     ) -> Future[list[Message]]:
         """Leases up to `max` messages, waiting up to `wait` seconds for the first.
 
-        Nothing extends these leases. Cancelling the future ends the wait.
+        Nothing extends these leases. Cancelling the future ends the wait, and releases the
+        messages that were on their way. `wait` is rounded up to whole seconds.
         """
-        session = self._client._sessions.current()
-        name = str(uuid.uuid4()) if wait else None
-        fields = {"max": max, "wait_seconds": wait, "visibility_seconds": lease, "attempt": name}
+        fields = {"max": max, "wait_seconds": whole_seconds(wait), "visibility_seconds": lease}
+        return Receive(self._client._sessions.current(), self._path, fields).start()
 
-        async def call() -> list[Message]:
-            leases = Leases(session.transport, self._path)
-            retries = Retries(self._client._timeout + wait, has_effect=False)
-            while True:
-                try:
-                    response = await leases.post("receive", fields)
-                    return [Message(it) for it in response.field("messages")]
-                except Error as error:
-                    await retries.after(error)
-
-        return session.runtime.submit(call(), cancellable=True)
-
-    def ack(self, *messages: Message | str) -> Future[None]:
+    def ack(self, *messages: Message | str | Iterable[Message | str]) -> Future[None]:
         """Deletes the messages."""
         return self._settle("ack", messages)
 
+    @checks_options
     def nack(
-        self, *messages: Message | str, delay: int | None = None, reason: str | None = None
+        self,
+        *messages: Message | str | Iterable[Message | str],
+        delay: int | Seconds | None = None,
+        reason: str | None = None,
     ) -> Future[None]:
         """Returns the messages after `delay` seconds, by default the queue's `retry_seconds`."""
-        return self._settle("nack", messages, delay_seconds=delay, reason=cut(reason))
+        return self._settle(
+            "nack", messages, delay_seconds=whole_seconds(delay), reason=cut(reason)
+        )
 
-    def reject(self, *messages: Message | str, reason: str | None = None) -> Future[None]:
+    @checks_options
+    def reject(
+        self, *messages: Message | str | Iterable[Message | str], reason: str | None = None
+    ) -> Future[None]:
         """Dead-letters the messages, or deletes them if there is no dead-letter queue."""
         return self._settle("reject", messages, reason=cut(reason))
 
-    def extend(self, *messages: Message | str, lease: int) -> Future[None]:
+    @checks_options
+    def extend(
+        self, *messages: Message | str | Iterable[Message | str], lease: int
+    ) -> Future[None]:
         """Makes the leases end `lease` seconds from now."""
         return self._settle("extend", messages, visibility_seconds=lease)
 
-    def release(self, *messages: Message | str) -> Future[None]:
+    def release(self, *messages: Message | str | Iterable[Message | str]) -> Future[None]:
         """Returns messages that were not tried, so that their receive does not count."""
         return self._settle("release", messages)
 
-    def _settle(self, verb: str, messages: Sequence[Message | str], **fields: Any) -> Future[None]:
-        receipts = [it if isinstance(it, str) else it.receipt for it in messages]
+    def _settle(
+        self, verb: str, messages: Sequence[Message | str | Iterable[Message | str]], **fields: Any
+    ) -> Future[None]:
+        groups = [[it] if isinstance(it, Message | str) else it for it in messages]
+        receipts = [it if isinstance(it, str) else it.receipt for group in groups for it in group]
+        subject = f"the {verb} of messages of {self._path}"
         session = self._client._sessions.current()
 
         async def call() -> None:
-            retries, leases = Retries(self._client._timeout), Leases(session.transport, self._path)
+            retries = Retries(subject, self._client._timeout)
+            leases = Leases(session.transport, self._path)
             if lost := await leases.settle(verb, receipts, fields, retries):
                 detail = f"{len(lost)} of {len(receipts)} receipts have no lease"
                 error = LeaseLost(detail, next(iter(lost.values())))
                 error.receipts = list(lost)
+                warn_of(subject, error)
                 # An attempt without a response may be what ended the leases.
                 is_unknown = retries.in_doubt and verb not in ("ack", "extend")
                 raise errors.unknown(error) if is_unknown else error

@@ -15,6 +15,7 @@ class Error(Exception):
     """The seconds that the broker asked to wait."""
     _transient = False
     _in_doubt = False
+    _url = ""
 
     def __init__(
         self, detail: str, code: str = "", status: int | None = None, request_id: str | None = None
@@ -134,7 +135,7 @@ def unknown(last: Error) -> OutcomeUnknown:
     """The final error of a request of which an attempt may have taken effect."""
     detail = f"the request may have taken effect; it ended with {last.code}: {last.args[0]}"
     error = OutcomeUnknown(detail, status=last.status, request_id=last.request_id)
-    error.__cause__ = last
+    error.__cause__, error._url = last, last._url
     return error
 
 

@@ -1,31 +1,34 @@
 """Events as producers write them and consumers read them."""
 
 import base64
-import re
 import threading
 import uuid
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from typing import Any, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict
 
-from ._transport import decode
+from . import _json
+from ._options import to_seconds, unknown_option
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 class EventOptions(TypedDict, total=False):
     """The attributes of an event, as keyword arguments of `publish` and `send`."""
 
-    id: str | None
+    id: str | uuid.UUID | None
     """By default a random UUID."""
     type: str | None
     """By default `millrace.message`."""
     source: str | None
     """By default `/millrace/client`."""
-    subject: str | None
-    key: str | None
+    subject: str | uuid.UUID | None
+    key: str | uuid.UUID | None
     """The `partitionkey`. Events with one key are stored in the order of the calls."""
-    delay: float | None
+    delay: float | timedelta | None
     """Seconds until delivery, by this machine's clock. Even 0 overrides the queue's."""
     content_type: str | None
     """By default text for `str`, `application/octet-stream` for `bytes`, and otherwise JSON."""
@@ -40,10 +43,12 @@ _RENAMED = {"key": "partitionkey", "content_type": "datacontenttype"}
 _OWN = {"specversion", "id", "type", "source", "subject", "datacontenttype", "data", "data_base64"}
 
 
-def build_event(data: object, options: EventOptions) -> dict[str, Any]:
-    """The CloudEvent in its JSON form. The broker checks the values."""
-    if wrong := options.keys() - EventOptions.__optional_keys__:
-        raise TypeError(f"unexpected keyword arguments {sorted(wrong)}; use `extensions`")
+def build_event(
+    data: object, options: EventOptions, encoder: _json.Encoder | None = None
+) -> tuple[dict[str, Any], bytes | None]:
+    """The CloudEvent without `data`, and the JSON text of that. The broker checks the values."""
+    for name in options.keys() - EventOptions.__optional_keys__:
+        raise unknown_option(name, EventOptions.__optional_keys__, "use `extensions`")
     extensions = options.get("extensions") or {}
     if wrong := extensions.keys() & _OWN:
         raise ValueError(f"{sorted(wrong)} cannot be extensions")
@@ -55,20 +60,34 @@ def build_event(data: object, options: EventOptions) -> dict[str, Any]:
         "source": "/millrace/client",
         "time": now.isoformat(timespec="milliseconds"),
     }
+    text, is_json = None, _json.is_media_type(options.get("content_type"))
     if isinstance(data, bytes | bytearray | memoryview):
         event["datacontenttype"] = "application/octet-stream"
-        event["data_base64"] = base64.b64encode(data).decode()
+        if is_json and _json.is_valid(content := bytes(data)):
+            text = content
+        else:
+            event["data_base64"] = base64.b64encode(data).decode()
+    elif isinstance(data, str):
+        event["datacontenttype"] = "text/plain; charset=utf-8"
+        is_document = is_json and data.lstrip().startswith(("{", "["))
+        is_encoded = is_document and _json.is_valid(data.encode())
+        text = data.encode() if is_encoded else _json.encode(data)
     elif data is not None:
-        is_text = isinstance(data, str)
-        event["datacontenttype"] = "text/plain; charset=utf-8" if is_text else "application/json"
-        event["data"] = data
+        event["datacontenttype"] = "application/json"
+        text = _json.encode_with(encoder, data)
     event.update(extensions)
     for name, value in options.items():
         if value is not None and name not in ("delay", "extensions"):
             event[_RENAMED.get(name, name)] = value
     if (delay := options.get("delay")) is not None:
-        event["deliverat"] = (now + timedelta(seconds=delay)).isoformat(timespec="milliseconds")
-    return event
+        due = now + timedelta(seconds=to_seconds(delay))
+        event["deliverat"] = due.isoformat(timespec="milliseconds")
+    return event, text
+
+
+def encode_event(event: Mapping[str, Any], data: bytes | None) -> bytes:
+    attributes = _json.encode(event)
+    return attributes if data is None else b'%b,"data":%b}' % (attributes[:-1], data)
 
 
 def key_of(event: Mapping[str, Any]) -> str | None:
@@ -94,9 +113,9 @@ def _data_of(event: Mapping[str, Any]) -> Any:
         return event.get("data")
     data = base64.b64decode(event["data_base64"])
     # A producer may pass JSON as bytes. The broker does not check those, so they may stay bytes.
-    if re.match(r"[^;]*[/+]json\s*(;|$)", event.get("datacontenttype") or "", re.IGNORECASE):
+    if _json.is_media_type(event.get("datacontenttype")):
         with suppress(ValueError, RecursionError):
-            return decode(data)
+            return _json.decode(data)
     return data
 
 
@@ -125,6 +144,51 @@ class Message:
         """The origin of a dead letter, with `queue`, `reason` and `detail`."""
         self.cancelled = threading.Event()
         """Set when the handler should stop. The worker then ignores its outcome."""
+
+    @classmethod
+    def of(
+        cls, data: object = None, *, receive_count: int = 1, **options: "Unpack[EventOptions]"
+    ) -> "Message":
+        """The message that `send(data, **options)` would deliver, for a test of a handler."""
+        event = _json.decode(encode_event(*build_event(data, options)))
+        return cls({"event": event, "receipt": "", "sequence": 1, "receive_count": receive_count})
+
+    def _decode_with(self, decoder: _json.Decoder, exact: Mapping[str, Any]) -> None:
+        """Leaves JSON data to its first use, so that an error fails only this message."""
+        if isinstance(self.data, bytes) or not _json.is_media_type(self.content_type or "/json"):
+            return
+        if "data_base64" in exact:
+            text = base64.b64decode(exact["data_base64"]).decode(errors="replace")
+        elif "data" in exact:
+            text = _json.verbatim(exact["data"])
+        else:
+            return
+        del self.data
+        self._undecoded = (decoder, text)
+
+    if not TYPE_CHECKING:  # Type checkers would accept any attribute.
+
+        def __getattr__(self, name: str) -> Any:
+            if name != "data":
+                raise AttributeError(f"'Message' object has no attribute {name!r}")
+            decoder, text = self._undecoded
+            self.data = decoder(text)
+            return self.data
+
+    def __getstate__(self) -> dict[str, Any]:
+        state = {name: it for name, it in vars(self).items() if name != "_undecoded"}
+        return state | {"data": self.data, "cancelled": self.cancelled.is_set()}
+
+    def __setstate__(self, state: Mapping[str, Any]) -> None:
+        """A copy does not learn of a later cancellation."""
+        vars(self).update(state, cancelled=threading.Event())
+        if state["cancelled"]:
+            self.cancelled.set()
+
+    def __copy__(self) -> "Message":
+        copy = object.__new__(type(self))
+        vars(copy).update(vars(self))
+        return copy
 
     def __repr__(self) -> str:
         return f"Message(id={self.id!r}, type={self.type!r}, sequence={self.sequence})"

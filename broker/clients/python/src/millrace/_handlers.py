@@ -1,25 +1,28 @@
 """Runs a worker's handler on threads or on the application's event loop."""
 
 import asyncio
+import concurrent.futures
 import contextvars
 import inspect
-import math
 import queue
-import threading
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
 from ._events import Message
 from ._leases import cut
-from ._runtime import warn
+from ._log import Throttle
+from ._loop import is_green, start_thread
 from ._tracing import Processing
+from ._verdicts import Reject, Retry
 
 Handler = Callable[[Message], object]
+ErrorHook = Callable[[BaseException, Message], object]
 # The route that settles a message, and the fields of its request.
 Verdict = tuple[str, dict[str, Any]]
-DELAY_SECONDS_MAX = 3_162_240_000
+_Call = Callable[[], None] | None
 # Holds the owner of a handler until that returns, since tasks that it starts inherit its context.
 _owners: contextvars.ContextVar[list[object]] = contextvars.ContextVar("millrace_owners")
 
@@ -28,38 +31,52 @@ def is_in_handler(owner: object) -> bool:
     return owner in _owners.get([])
 
 
-class Retry(Exception):
-    """Raise this in a handler to get the message again, by default after `retry_seconds`."""
-
-    def __init__(self, reason: str | None = None, *, seconds: float | None = None) -> None:
-        if seconds is not None and not 0 <= seconds <= DELAY_SECONDS_MAX:
-            raise ValueError(f"seconds must be 0 to {DELAY_SECONDS_MAX}")
-        super().__init__(reason)
-        self.reason = None if reason is None else str(reason)
-        self.seconds = None if seconds is None else math.ceil(seconds)
+_LAZY = (GeneratorType, AsyncGeneratorType, map, filter)
+_COLLECTIONS = (list, tuple, set)
 
 
-class Reject(Exception):
-    """Raise this in a handler to dead-letter the message, or delete it if its queue cannot."""
-
-    def __init__(self, reason: str | None = None) -> None:
-        super().__init__(reason)
-        self.reason = None if reason is None else str(reason)
+def _is_work(result: object) -> bool:
+    return inspect.isawaitable(result) or isinstance(result, (concurrent.futures.Future, *_LAZY))
 
 
-def _check_result(result: object) -> None:
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError("the handler returned a generator, whose code has not run")
+def _work_in(result: object) -> list[Any]:
+    """What a handler has returned that may not have finished."""
+    if result is None:
+        return []
+    return [it for it in (result if isinstance(result, _COLLECTIONS) else [result]) if _is_work(it)]
+
+
+async def _complete(result: object) -> None:
+    for work in _work_in(result):
+        if isinstance(work, _LAZY):
+            raise TypeError("the handler returned a generator, whose code has not run")
+        if inspect.isawaitable(work):
+            await _complete(await work)
+            continue
+        wrapped = asyncio.wrap_future(work)
+        try:
+            await _complete(await asyncio.shield(wrapped))
+        except asyncio.CancelledError:
+            # An executor cannot interrupt its work, which keeps the slot like any handler.
+            if not work.cancel():
+                await asyncio.wait([wrapped])
+            raise
 
 
 class Handlers:
     """Created on the application's loop, and used from the I/O thread."""
 
-    def __init__(self, handler: Handler, queue_name: str, owner: object) -> None:
+    def __init__(
+        self, handler: Handler, on_error: ErrorHook | None, queue_name: str, owner: object
+    ) -> None:
+        self._on_error, self._failures = on_error, Throttle()
         self._handler, self._queue_name, self._owner = handler, queue_name, owner
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
         self._is_async = inspect.iscoroutinefunction(handler)
-        self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        # eventlet does not patch the faster one, which would block all greenlets.
+        self._calls: queue.Queue[_Call] | queue.SimpleQueue[_Call] = (
+            queue.Queue() if is_green() else queue.SimpleQueue()
+        )
         self._threads = 0
         # Set on the application's loop when the worker's own task is cancelled.
         self.is_abandoned = False
@@ -81,10 +98,9 @@ class Handlers:
         if self._is_async:
             context.run(self._on_loop, message, span, None, done)
             return
-        # Daemons, unlike the threads of an executor: a handler that hangs must not block the exit.
         if running > self._threads:
             self._threads += 1
-            threading.Thread(target=self._serve, name="millrace-handler", daemon=True).start()
+            start_thread(self._serve, "millrace-handler")
         self._calls.put(lambda: context.run(self._call, message, span, done))
 
     def cancel(self, message: Message) -> None:
@@ -93,6 +109,7 @@ class Handlers:
             self._loop.call_soon_threadsafe(self._cancel_task, message)
 
     def close(self) -> None:
+        self._failures.flush()
         for _ in range(self._threads):
             self._calls.put(None)
 
@@ -106,10 +123,9 @@ class Handlers:
             with span.current():
                 result = self._handler(message)
                 # Such as a lambda around an `async def`, whose work has not begun yet.
-                if inspect.isawaitable(result):
-                    self._on_loop(message, span, result, done)
+                if work := _work_in(result):
+                    self._on_loop(message, span, work, done)
                     return
-                _check_result(result)
         except BaseException as error:  # noqa: BLE001 - any failure must settle the message
             done(self._verdict(message, error))
         else:
@@ -125,8 +141,7 @@ class Handlers:
             nonlocal verdict, failure
             try:
                 with span.current():
-                    work: Any = begun or self._handler(message)
-                    _check_result(await work)
+                    await _complete(begun or self._handler(message))
                 verdict = ("ack", {})
             except BaseException as error:
                 failure = error
@@ -168,6 +183,21 @@ class Handlers:
         if isinstance(error, Retry):
             return "nack", {"delay_seconds": error.seconds, "reason": cut(error.reason)}
         if not message.cancelled.is_set():
-            warn(f"the handler of {self._queue_name} raised {type(error).__name__}", message, error)
-        lines = traceback.format_exception_only(type(error), error)
-        return "nack", {"reason": cut("".join(lines).strip())}
+            self._report(message, error)
+        return "nack", {"reason": cut(_describe(error))}
+
+    def _report(self, message: Message, error: BaseException) -> None:
+        culprit = "the handler"
+        if self._on_error:
+            try:
+                self._on_error(error, message)
+                return
+            except BaseException as failure:  # noqa: BLE001 - it must not change the verdict
+                culprit, error = "the on_error hook", failure
+        text = _describe(error)
+        subject = f"{culprit} of {self._queue_name} raised {cut(text)}"
+        self._failures.warn(subject, message, hash(text), error)
+
+
+def _describe(error: BaseException) -> str:
+    return "".join(traceback.format_exception_only(type(error), error)).strip()

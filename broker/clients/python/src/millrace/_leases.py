@@ -3,10 +3,14 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ._errors import Error, Unavailable
-from ._runtime import warn
-from ._transport import Line, Response, Retries, Transport, encode
+from ._connections import Progress
+from ._errors import Error, Refused, Unavailable
+from ._events import Message
+from ._json import decode_verbatim, encode
+from ._transport import Response, Retries, Transport
 
+# A younger poll is left alone: the broker may be leasing, which a repetition can miss.
+POLL_AGE_MIN = 1
 RECEIPTS_MAX = 1000
 REASON_BYTES = 256
 LOST = ("receipt_expired", "receipt_invalid")
@@ -22,16 +26,50 @@ class Leases:
 
     def __init__(self, transport: Transport, path: str, timeout: float | None = None) -> None:
         self._transport, self._path, self._timeout = transport, path, timeout
+        self.is_reachable: bool | None = None
+        """Whether a broker served the latest attempt. None until the first has ended."""
 
     async def post(
-        self, verb: str, fields: Mapping[str, Any], line: Line | None = None
+        self,
+        verb: str,
+        fields: Mapping[str, Any],
+        progress: Progress | None = None,
+        *,
+        is_urgent: bool = False,
     ) -> Response:
         """Makes one attempt. Fields that are None are left out."""
         body = encode({name: value for name, value in fields.items() if value is not None})
-        path, wait = f"{self._path}/{verb}", fields.get("wait_seconds") or 0
-        return await self._transport.attempt(
-            "POST", path, body, timeout=self._timeout, wait=wait, line=line
-        )
+        try:
+            response = await self._transport.attempt(
+                "POST",
+                f"{self._path}/{verb}",
+                body,
+                timeout=self._timeout,
+                wait=fields.get("wait_seconds") or 0,
+                progress=progress,
+                is_urgent=is_urgent,
+            )
+        except Error:
+            self.is_reachable = False
+            raise
+        self.is_reachable = not response.error or isinstance(response.error, Refused)
+        return response
+
+    async def receive(
+        self,
+        fields: Mapping[str, Any],
+        progress: Progress | None = None,
+        *,
+        is_urgent: bool = False,
+    ) -> tuple[list[Message], list[Any]]:
+        """Makes one attempt. Returns the messages, and the acks that failed."""
+        response = await self.post("receive", fields, progress, is_urgent=is_urgent)
+        messages = [Message(it) for it in response.field("messages")]
+        if messages and (decoder := self._transport.settings.decoder):
+            exact = decode_verbatim(response.content)["messages"]
+            for message, it in zip(messages, exact, strict=True):
+                message._decode_with(decoder, it["event"])
+        return messages, response.body.get("failed", [])
 
     async def settle(
         self, verb: str, receipts: Sequence[str], fields: Mapping[str, Any], retries: Retries
@@ -53,7 +91,6 @@ class Leases:
             except Error as error:
                 if not (feature and self._transport.drop_if_unsupported(feature, error)):
                     await retries.after(error)
-                    warn(f"retrying requests to {self._path}", error)
         return lost
 
     def _request(

@@ -2,7 +2,8 @@
 
 import random
 import re
-import time
+
+from ._loop import monotonic
 
 DESTINATIONS_MAX = 1000
 LOOKUP_INTERVAL_SECONDS = 30
@@ -28,7 +29,7 @@ class Nodes:
         self._leaders: dict[str, str] = {}
 
     def choose(self, path: str) -> int:
-        leader = self._leaders.get(_destination(path))
+        leader = self._leaders.get(_destination(path)) if self._leaders else None
         return self._numbers.index(leader) if leader and leader in self._numbers else self._current
 
     def tries(self, path: str) -> int:
@@ -38,7 +39,7 @@ class Nodes:
     def failed(self, index: int) -> None:
         """The URL is not preferred again until it has responded to a lookup."""
         self._numbers[index] = None
-        self._lookup_after[index] = max(self._lookup_after[index], time.monotonic() + AVOID_SECONDS)
+        self._lookup_after[index] = max(self._lookup_after[index], monotonic() + AVOID_SECONDS)
         if self._current == index:
             self._current = (index + 1) % len(self._numbers)
 
@@ -54,7 +55,7 @@ class Nodes:
             self._numbers[index] = BALANCER
         if leader in self._numbers:
             return []
-        now = time.monotonic()
+        now = monotonic()
         unknown = [it for it, number in enumerate(self._numbers) if number is None]
         due = [it for it in unknown if self._lookup_after[it] <= now]
         for it in due:

@@ -1,90 +1,28 @@
-"""The thread that does a client's I/O, and the futures that carry results out of it."""
+"""The thread that does a client's I/O.
+
+It shares no lock with the application's threads: a signal handler may interrupt one of those at
+any point, and then wait for this thread, or raise.
+"""
 
 import asyncio
-import concurrent.futures
 import contextvars
-import logging
-import threading
-import time
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, TypeVar
 
 from ._errors import Closed
+from ._future import Future, running
+from ._loop import Loop, as_io_thread, raise_in_main_greenlet, start_thread
 
 T = TypeVar("T")
-log = logging.getLogger("millrace")
-_warned: dict[str, tuple[float, int]] = {}
 
 
-def warn(subject: str, text: object, cause: BaseException | None = None) -> None:
-    """Logs at most one line in ten seconds for each subject, and counts the others."""
-    now = time.monotonic()
-    quiet_until, skipped = _warned.get(subject, (now, 0))
-    if now < quiet_until:
-        _warned[subject] = (quiet_until, skipped + 1)
-        return
-    if len(_warned) > 1000:
-        _warned.clear()
-    _warned[subject] = (now + 10, 0)
-    more = f" (and {skipped} more since the last report)" if skipped else ""
-    log.warning("%s: %s%s", subject, text, more, exc_info=cause)
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
-
-
-def is_io_thread() -> bool:
-    return isinstance(running_loop(), _Loop)
-
-
-async def wait_for(event: asyncio.Event, seconds: float | None = None) -> None:
-    """Waits until the event is set anew, or the time is over."""
-    event.clear()
-    timer = None if seconds is None else asyncio.get_running_loop().call_later(seconds, event.set)
-    try:
-        await event.wait()
-    finally:
-        if timer:
-            timer.cancel()
-
-
-class Future(concurrent.futures.Future[T]):
-    """A result to wait for with `result()`, or to `await`.
-
-    Callbacks run on the client's I/O thread. They may publish, but must not block.
-    """
-
-    def __await__(self) -> Generator[Any, None, T]:
-        return asyncio.wrap_future(self).__await__()
-
-    def result(self, timeout: float | None = None) -> T:
-        if not self.done() and is_io_thread():
-            raise RuntimeError("a callback cannot wait for a result: use add_done_callback")
-        return super().result(timeout)
-
-    def add_done_callback(self, fn: Callable[["Future[T]"], object]) -> None:
-        # It gets the future as an argument, since `self` would make a reference cycle.
-        def call(future: Any) -> None:
-            try:
-                fn(future)
-            except SystemExit as error:  # It would end only the I/O thread.
-                raise RuntimeError("a callback cannot exit the process") from error
-
-        super().add_done_callback(call)
-
-
-class _Loop(asyncio.SelectorEventLoop):
+class _IoLoop(Loop):
     def run_in_executor(
         self, executor: object, func: Callable[..., T], *args: object
     ) -> "asyncio.Future[T]":
         """Python shuts its executors down before `atexit`, where names must still resolve."""
-        future: Future[T] = Future()
-        future.set_running_or_notify_cancel()
+        future: Future[T] = running()
 
         def call() -> None:
             try:
@@ -93,35 +31,50 @@ class _Loop(asyncio.SelectorEventLoop):
                 future.set_exception(error)
 
         try:
-            threading.Thread(target=call, name="millrace-call", daemon=True).start()
+            start_thread(call, "millrace-call")
         except RuntimeError:  # Python 3.12 starts no threads at exit.
             call()
         return asyncio.wrap_future(future, loop=self)
 
 
 class Runtime:
-    """An event loop on its own thread, which handlers and the application cannot starve."""
+    """An event loop on its own thread, which keeps running while a handler blocks."""
 
     def __init__(self) -> None:
-        self._loop = _Loop()
+        self._loop = _IoLoop()
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._lock = threading.RLock()
+        self._unstarted: dict[Future[Any], Coroutine[Any, Any, Any]] = {}
         self._is_stopped = False
-        threading.Thread(target=self._run, name="millrace", daemon=True).start()
+        self.was_interrupted = False
+        """Whether a signal handler has raised in the loop's greenlet, and may have ended a task."""
+        start_thread(self._run, "millrace")
 
     def _run(self) -> None:
-        self._loop.run_forever()
-        tasks = asyncio.all_tasks(self._loop)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            self._loop.run_until_complete(asyncio.wait(tasks))
-        self._loop.close()
+        with as_io_thread():
+            while not self._is_stopped:
+                try:
+                    self._loop.run_forever()
+                except (KeyboardInterrupt, SystemExit) as error:
+                    if self._loop.is_green:
+                        self.was_interrupted = True
+                        raise_in_main_greenlet(error)
+            while tasks := asyncio.all_tasks(self._loop):
+                for task in tasks:
+                    task.cancel()
+                self._loop.run_until_complete(asyncio.wait(tasks))
+            # One more turn closes the sockets.
+            self._loop.run_until_complete(asyncio.sleep(0))
+            self._loop.close()
+            for future, work in self._unstarted.copy().items():
+                work.close()
+                future._settle((None, Closed("the client was closed")))
 
     def stop(self) -> None:
-        with self._lock:
-            self.call(self._loop.stop)
+        def stop() -> None:
             self._is_stopped = True
+            self._loop.stop()
+
+        self.call(stop)
 
     def call(self, function: Callable[..., object], *args: object) -> None:
         """Runs a function on the loop, unless that has ended. For any thread."""
@@ -138,31 +91,28 @@ class Runtime:
 
     def submit(self, work: Coroutine[Any, Any, T], *, cancellable: bool = False) -> Future[T]:
         """Runs a coroutine on the loop. For any thread."""
-        future: Future[T] = Future()
-        if not cancellable:
-            future.set_running_or_notify_cancel()
+        future: Future[T] = Future() if cancellable else running()
 
         def finish(task: "asyncio.Task[T]") -> None:
             error = Closed("the client was closed") if task.cancelled() else task.exception()
-            if cancellable and not future.set_running_or_notify_cancel():
-                return
-            if error:
-                future.set_exception(error)
-            else:
-                future.set_result(task.result())
+            future._settle((None, error) if error else (task.result(), None))
 
         def start() -> None:
-            def forward_cancel(_: object) -> None:
+            if self._is_stopped:
+                return
+
+            def forward_cancel() -> None:
                 if future.cancelled():
                     self.call(task.cancel)
 
-            task = self.spawn(work)
+            task = self.spawn(self._unstarted.pop(future))
             task.add_done_callback(finish)
-            future.add_done_callback(forward_cancel)
+            if cancellable:
+                future._when_done(forward_cancel)
 
-        with self._lock:
-            if self._is_stopped:
-                work.close()
-                raise Closed("the client is closed")
-            self.call(start)
+        self._unstarted[future] = work
+        if self._is_stopped:
+            self._unstarted.pop(future).close()
+            raise Closed("the client is closed")
+        self.call(start)
         return future

@@ -2,23 +2,31 @@
 
 import asyncio
 import atexit
+import math
 import os
-import threading
 from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from . import _errors as errors
 from ._errors import Closed
+from ._future import Future, all_done, running
 from ._handlers import is_in_handler
+from ._log import log
+from ._loop import is_io_thread, within
 from ._pool import Pool
-from ._producer import Producer
-from ._runtime import Future, Runtime, is_io_thread
+from ._producer import Producer, Report
+from ._runtime import Runtime
 from ._transport import Settings, Transport
 
 T = TypeVar("T")
-_lock = threading.RLock()
+# A close or an exit that takes longer says what it waits for.
+NOTICE_SECONDS = 1
+# How long they wait for cancelled receives to give their messages back.
+CLEANUP_SECONDS = 5
 _open: set["Session"] = set()
 _inherited: list["Session"] = []
+_forks = 0
 _is_exiting = False
 
 
@@ -29,46 +37,98 @@ class Session:
         self.runtime, self.transport = Runtime(), Transport(settings)
         self.producer = Producer(self.runtime, self.transport)
         self.pools: dict[Pool, Future[None]] = {}
+        self.closed: Future[Report] = running()
+        self._closing: asyncio.Task[None] | None = None
         self._requests: set[Future[Any]] = set()
+        self._cleanups: set[Future[Any]] = set()
 
     def finish(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Runs a request that cannot be cancelled, and that a flush waits for."""
-        future = self.runtime.submit(work)
-        self._requests.add(future)
-        future.add_done_callback(self._requests.discard)
+
+        async def call() -> T:
+            try:
+                return await work
+            except asyncio.CancelledError:
+                raise errors.unknown(Closed("the client was closed")) from None
+
+        try:
+            future = self.runtime.submit(call())
+        except Closed:
+            work.close()
+            raise
+        self.runtime.call(_track, self._requests, future)
         drain_if_exiting()
         return future
 
-    def unfinished(self) -> list[Future[Any]]:
-        with self.producer.lock:
-            return [*self.producer.unfinished, *self._requests.copy()]
+    def track_cleanup(self, future: Future[None]) -> None:
+        _track(self._cleanups, future)
 
-    async def drain(self) -> None:
-        """Also waits for the events that callbacks publish meanwhile."""
-        while futures := self.unfinished():
+    def _unfinished(self) -> list[Future[Any]]:
+        return [*self.producer.unfinished(), *(it for it in self._requests if not it.done())]
+
+    async def flush(self, limit: float | None) -> Report | None:
+        futures = self._unfinished()
+        if limit is None:
             await all_done(futures)
+            return None
+        with suppress(TimeoutError):
+            await within(min(limit, 1e9), all_done(futures))
+        pending = set(futures).intersection(self.producer.unfinished())
+        return self.producer.report(len(pending))
 
-    async def close(self) -> None:
+    async def drain(self, occasion: str) -> None:
+        """Also waits for the events that callbacks publish meanwhile."""
+
+        def notice() -> None:
+            if unfinished := self._unfinished():
+                events = len(self.producer.unfinished())
+                what = f"{events} buffered events and {len(unfinished) - events} other requests"
+                log(f"{occasion} is waiting for {what}")
+
+        timer = asyncio.get_running_loop().call_later(NOTICE_SECONDS, notice)
+        try:
+            if self._cleanups:
+                with suppress(TimeoutError):
+                    await within(CLEANUP_SECONDS, all_done(list(self._cleanups)))
+            while futures := self._unfinished():
+                await all_done(futures)
+        finally:
+            timer.cancel()
+
+    def close(self, limit: float | None = None) -> None:
+        """Sets `closed` when it is done. A later call can shorten the limit. For any thread."""
+        if limit is None and self.runtime.was_interrupted:
+            limit = self.transport.settings.timeout
+        self.runtime.call(self._begin_closing, math.inf if limit is None else limit)
+
+    def _begin_closing(self, limit: float) -> None:
+        if self.closed.done():
+            return
+        self._closing = self._closing or self.runtime.spawn(self._close())
+        if limit < math.inf:
+            asyncio.get_running_loop().call_later(limit, self._end)
+
+    async def _close(self) -> None:
         pools = self.pools.copy()
         for pool in pools:
             pool.stop()
         await all_done(list(pools.values()))
-        await self.drain()
-        with self.producer.lock:
-            self.producer.is_closed = True
-        await self.drain()
-        await self.transport.line.pool.aclose()
+        await self.drain("closing the client")
+        self._end()
+
+    def _end(self) -> None:
+        if self.closed.done():
+            return
+        report = self.producer.close()
+        self.transport.close()
         _open.discard(self)
         self.runtime.stop()
+        self.closed.set_result(report)
 
 
-async def all_done(futures: list[Future[Any]]) -> None:
-    """Waits on the I/O thread, which completes the futures, and ignores their results."""
-    for future in futures:
-        if not future.done():
-            done = asyncio.Event()
-            future.add_done_callback(lambda _, done=done: done.set())  # type: ignore[misc]
-            await done.wait()
+def _track(futures: set[Future[Any]], future: Future[Any]) -> None:
+    futures.add(future)
+    future._when_done(lambda: futures.discard(future))
 
 
 class Sessions:
@@ -76,38 +136,37 @@ class Sessions:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._session: Session | None = None
-        self._closing: Future[None] | None = None
+        # By the number of forks. `setdefault` decides a race, where a lock could deadlock a signal
+        # handler. None stands for a client that was closed before its first use.
+        self._sessions: dict[int, Session | None] = {}
+        self._is_closed = False
 
     def __del__(self) -> None:
         """A client that nobody closed must not keep its thread."""
-        if (session := self.started()) and not self._closing:
-            session.runtime.call(lambda: session.runtime.spawn(session.close()))
-
-    def started(self) -> Session | None:
-        return self._session if self._session in _open else None
+        if session := self._sessions.get(_forks):
+            session.close()
 
     def current(self) -> Session:
-        with _lock:
-            if session := self.started():
-                return session
-            if self._closing:
-                raise Closed("the client is closed")
-            self._session = Session(self._settings)
-            _open.add(self._session)
-            return self._session
+        if _forks not in self._sessions and not self._is_closed:
+            _open.add(new := Session(self._settings))
+            if self._sessions.setdefault(_forks, new) is not new:
+                new.close()
+        session = self._sessions.get(_forks)
+        if not session or session.closed.done():
+            raise Closed("the client is closed")
+        return session
 
-    def close(self) -> Future[None]:
+    def close(self, limit: float | None) -> Future[Report]:
         if is_in_handler(self):
             raise RuntimeError("a handler cannot close its client; stop the worker")
-        with _lock:
-            session = self.started()
-            if not session:
-                self._closing = Future()
-                self._closing.set_result(None)
-            elif not self._closing:
-                self._closing = session.runtime.submit(session.close())
-            return self._closing
+        self._is_closed = True
+        session = self._sessions.setdefault(_forks, None)
+        if session and not session.closed.done():
+            session.close(limit)
+            return session.closed
+        nothing: Future[Report] = Future()
+        nothing.set_result(Report(0, 0, ()))
+        return nothing
 
 
 def _drain_at_exit() -> None:
@@ -121,15 +180,16 @@ def drain_if_exiting() -> None:
     if not _is_exiting or is_io_thread():
         return
     for session in _open.copy():
-        if session.unfinished():
-            with suppress(Closed):
-                session.runtime.submit(session.drain()).result()
+        if session.runtime.was_interrupted:
+            session.close()
+        with suppress(Closed):
+            session.runtime.submit(session.drain("the exit")).result()
 
 
 def _forget_after_fork() -> None:
     """The parent sends what was buffered. Finalizers must not touch the sockets that it shares."""
-    global _lock
-    _lock = threading.RLock()
+    global _forks
+    _forks += 1
     _inherited.extend(_open)
     _open.clear()
 

@@ -1,10 +1,11 @@
 """Producer and consumer spans, if OpenTelemetry is installed."""
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
 from ._events import Message
+from ._verdicts import Retry
 
 try:
     from opentelemetry import context, trace
@@ -27,11 +28,13 @@ def _attributes(destination: str, operation: str, event_id: str) -> dict[str, st
     }
 
 
-def start_send(destination: str, event: dict[str, Any]) -> Callable[[BaseException | None], None]:
+def start_send(
+    destination: str, event: dict[str, Any]
+) -> Callable[[BaseException | None], None] | None:
     """Puts a new span into an event that has no trace. Returns the function that ends it."""
     if not _is_installed or "traceparent" in event:
-        return lambda _: None
-    attributes = _attributes(destination, "send", event["id"])
+        return None
+    attributes = _attributes(destination, "send", str(event["id"]))
     span = _tracer.start_span(f"send {destination}", None, trace.SpanKind.PRODUCER, attributes)
     _propagator.inject(event, trace.set_span_in_context(span))
 
@@ -63,8 +66,20 @@ class Processing:
             self._span = _tracer.start_span(
                 f"process {queue}", parent, trace.SpanKind.CONSUMER, attributes
             )
-        scope: AbstractContextManager[object] = trace.use_span(self._span)
-        return scope
+        return self._recording()
+
+    @contextmanager
+    def _recording(self) -> Iterator[None]:
+        with trace.use_span(self._span, record_exception=False, set_status_on_exception=False):
+            try:
+                yield
+            except Retry:
+                raise
+            except Exception as error:
+                self._span.record_exception(error)
+                text = f"{type(error).__name__}: {error}"
+                self._span.set_status(trace.Status(trace.StatusCode.ERROR, text))
+                raise
 
     def end(self) -> None:
         if self._span is not None:

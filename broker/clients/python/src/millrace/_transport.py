@@ -1,95 +1,50 @@
 """Requests to the nodes of a broker: failover, timeouts, retries and optional features."""
 
 import asyncio
-import json
 import random
 import re
-import socket
-import ssl
-import time
-import weakref
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any
 
-import httpx
-
 from . import _errors as errors
-from ._errors import AuthError, BadAddress, CertificateError, Error, Unavailable
+from ._addresses import Address
+from ._connections import USER_AGENT, Connections, Progress, Request
+from ._errors import AuthError, BadAddress, CertificateError, Error
+from ._http import RawResponse
+from ._json import Decoder, decode
+from ._log import warn_of
+from ._loop import monotonic, within
 from ._nodes import Nodes
+from ._tls import Tls
 
 FEATURE_RETRY_SECONDS = 300
-# Below the broker's 75 s, so that it never closes a connection under a request.
-IDLE_SECONDS = 50
 CONCURRENT_REQUESTS = 32
-# How long a new connection waits for the broker to accept or refuse the client's certificate.
-CERTIFICATE_WAIT_SECONDS = 1
 
 
 @dataclass(frozen=True, repr=False)
 class Settings:
-    urls: Sequence[str]
+    addresses: Sequence[Address]
     token: str | Callable[[], str] | None
     account: str | None
-    tls: ssl.SSLContext
-    has_cert: bool
+    tls: Tls | None
     timeout: float
     request_timeout: float
     buffer_bytes: int
     follow_leader: bool
+    decoder: Decoder | None
 
 
-def check_urls(urls: Sequence[str]) -> list[str]:
-    """The errors do not quote a URL, which could contain a secret."""
-    try:
-        parsed = [httpx.URL(url.strip()) for url in urls]
-    except httpx.InvalidURL:
-        parsed = []
-    if not parsed or any(
-        url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) < 65536
-        for url in parsed
-    ):
-        raise BadAddress("give each node as http://HOST:PORT or https://HOST:PORT")
-    if any(url.userinfo or url.query or url.fragment for url in parsed):
-        raise BadAddress("a URL cannot have credentials, a query or a fragment; use `token`")
-    if len({url.scheme for url in parsed}) > 1:
-        raise BadAddress("the URLs mix http and https; use the same scheme for all nodes")
-    return [str(url).rstrip("/") for url in parsed]
-
-
-def tls_context(url: str, ca: str | None, cert: str | None) -> ssl.SSLContext:
-    if url.startswith("http:"):
-        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # Unused, so it need not load the roots.
-    try:
-        context = ssl.create_default_context(cafile=ca)
-        if cert:
-            context.load_cert_chain(cert)
-    except OSError as error:
-        raise CertificateError(f"cannot load ca={ca!r} or cert={cert!r}: {error}") from None
-    return context
-
-
-def encode(value: object) -> bytes:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
-
-
-def decode(text: bytes) -> Any:
-    try:
-        return json.loads(text)
-    except ValueError:
-        # Python refuses integers of over 4,300 digits, and one event must not fail a receive.
-        return json.loads(text, parse_int=lambda it: int(it) if len(it) < 640 else Decimal(it))
-
-
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Response:
+    url: str
+    content: bytes
     body: Any
     request_id: str | None
     retry_after: float
     error: Error | None
-    leader: str = ""
+    leader: str
 
     def checked(self) -> Any:
         if self.error:
@@ -99,34 +54,8 @@ class Response:
     def field(self, name: str) -> Any:
         """A member that every successful response of this route has."""
         if not isinstance(self.checked(), dict) or name not in self.body:
-            raise BadAddress("the response is not that of a Millrace broker; check the URL")
+            raise BadAddress(f"{self.url} does not respond as a Millrace broker; check the URL")
         return self.body[name]
-
-
-class Line:
-    """A pool of connections. Requests on different lines never wait for each other."""
-
-    def __init__(self, tls: ssl.SSLContext) -> None:
-        limits = httpx.Limits(max_keepalive_connections=None, keepalive_expiry=IDLE_SECONDS)
-        self.pool = httpx.AsyncHTTPTransport(verify=tls, limits=limits)
-        self._streams: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._is_hung_up = False
-
-    async def trace(self, event: str, info: Mapping[str, Any]) -> None:
-        if event.endswith(("connect_tcp.complete", "start_tls.complete")):
-            self._streams.add(info["return_value"])
-        elif self._is_hung_up and event.endswith("receive_response_headers.started"):
-            self._half_close()
-
-    def hang_up(self) -> None:
-        """Ends a long poll. Unlike a close, this lets a response on its way arrive."""
-        self._is_hung_up = True
-        self._half_close()
-
-    def _half_close(self) -> None:
-        for stream in self._streams:
-            with suppress(OSError):
-                stream.get_extra_info("socket").shutdown(socket.SHUT_WR)
 
 
 class Transport:
@@ -134,21 +63,27 @@ class Transport:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.line = Line(settings.tls)
+        self._connections = [Connections(it, settings.tls) for it in settings.addresses]
+        self._headers = {"user-agent": USER_AGENT}
+        if settings.account:
+            self._headers["millrace-account"] = settings.account
         self._turns = asyncio.Semaphore(CONCURRENT_REQUESTS)
-        self._nodes = Nodes(len(settings.urls), settings.follow_leader)
+        self._nodes = Nodes(len(settings.addresses), settings.follow_leader)
         self._lookups: set[asyncio.Task[None]] = set()
         self._dropped: dict[str, float] = {}
-        self._awaits_acceptance = settings.has_cert
+
+    def close(self) -> None:
+        for connections in self._connections:
+            connections.close()
 
     def supports(self, feature: str) -> bool:
-        return self._dropped.get(feature, 0) <= time.monotonic()
+        return self._dropped.get(feature, 0) <= monotonic()
 
     def drop_if_unsupported(self, feature: str, error: Error) -> bool:
         """Stops using a feature for a while if the error is that of an older broker."""
         if error.code not in ("unknown_field", "unknown_parameter", "not_found", "upgrade_first"):
             return False
-        self._dropped[feature] = time.monotonic() + FEATURE_RETRY_SECONDS
+        self._dropped[feature] = monotonic() + FEATURE_RETRY_SECONDS
         return True
 
     async def attempt(
@@ -160,33 +95,49 @@ class Transport:
         *,
         timeout: float | None = None,
         wait: float = 0,
-        line: Line | None = None,
+        progress: Progress | None = None,
+        is_urgent: bool = False,
     ) -> Response:
         """Sends a request to one node. Raises if there is no response from a broker.
 
-        `wait` is the time that the broker may take on purpose.
+        `wait` is the time that the broker may take on purpose. Such a request, and an urgent one,
+        does not queue behind others.
         """
+        fields = self._headers | ({"content-type": "application/json"} if body else {})
+        fields.update(headers or ())
         limit = timeout or self.settings.request_timeout
-        timeouts = {"connect": limit, "write": limit, "read": limit + wait}
-        fields = httpx.Headers({"content-type": "application/json"} if body else {})
-        if self.settings.account:
-            fields["millrace-account"] = self.settings.account
-        fields.update(headers)
-        async with nullcontext() if line or wait else self._turns:
-            token = await self._token(limit)
-            response = await self._send(method, path, body, fields, token, timeouts, line)
-            # The token may have been rotated while the request was on its way.
-            is_refused = response.error and response.error.status == 401
-            if is_refused and (newer := await self._token(limit)) != token:
-                response = await self._send(method, path, body, fields, newer, timeouts, line)
-        return response
+        request = Request(method, path, body, fields, limit, wait, progress or Progress())
+        if is_urgent or wait:
+            return await self._authenticate(request)
+        async with self._turns:
+            return await self._authenticate(request)
+
+    async def _authenticate(self, request: Request) -> Response:
+        """Tries once more if the token or a certificate was refused, and has been renewed."""
+        tls, token = self.settings.tls, await self._token(request.timeout)
+        context = tls and tls.context()
+
+        def is_renewed() -> bool:
+            return tls is not None and tls.context(look_now=True) is not context
+
+        try:
+            response = await self._send(request, token)
+        except CertificateError:
+            if not is_renewed():
+                raise
+        else:
+            if not (response.error and response.error.status == 401):
+                return response
+            refused, token = token, await self._token(request.timeout)
+            if not is_renewed() and token == refused:
+                return response
+        return await self._send(request, token)
 
     async def _token(self, timeout: float) -> str | None:
         token = self.settings.token
         if callable(token):
             try:
-                call = asyncio.get_running_loop().run_in_executor(None, token)
-                token = await asyncio.wait_for(call, timeout)
+                token = await within(timeout, asyncio.to_thread(token))
             except Exception as cause:  # noqa: BLE001 - its text could contain the token
                 error = AuthError(f"getting the token failed with {type(cause).__name__}")
                 error._transient = True
@@ -200,29 +151,22 @@ class Transport:
             raise AuthError("a token must be a string of visible ASCII characters")
         return token and token.strip()
 
-    async def _send(
-        self,
-        method: str,
-        path: str,
-        body: bytes | None,
-        headers: httpx.Headers,
-        token: str | None,
-        timeouts: Mapping[str, float],
-        line: Line | None,
-    ) -> Response:
+    async def _send(self, request: Request, token: str | None) -> Response:
+        path, headers = request.path, request.headers
         if token:
             headers["authorization"] = f"Bearer {token}"
         untried = self._nodes.tries(path)
         while True:
             node = self._nodes.choose(path)
             try:
-                response = await self._exchange(node, method, path, body, headers, timeouts, line)
+                response = await self._exchange(node, request)
             except Error as error:
                 self._nodes.failed(node)
                 # One node with a bad certificate is no reason to give up on the others.
                 untried -= 1
                 if error._transient or not untried:
                     raise
+                warn_of("a request", error)
                 continue
             failure = response.error
             if failure and ((failure.status or 0) >= 500 or isinstance(failure, BadAddress)):
@@ -233,77 +177,28 @@ class Transport:
                     task.add_done_callback(self._lookups.discard)
             return response
 
-    async def _look_up(self, node: int, sent: httpx.Headers) -> None:
+    async def _look_up(self, node: int, sent: Mapping[str, str]) -> None:
         """Asks a URL for its node's number, with the credentials of a request that succeeded."""
-        headers = {it: sent[it] for it in ("authorization", "millrace-account") if it in sent}
-        timeouts = dict.fromkeys(("connect", "write", "read"), self.settings.request_timeout)
-        with suppress(Error):
-            response = await self._exchange(node, "GET", "/v1/me", None, headers, timeouts, None)
-            self._nodes.identified(node, response.field("node"))
-
-    async def _exchange(
-        self,
-        node: int,
-        method: str,
-        path: str,
-        body: bytes | None,
-        headers: Mapping[str, str],
-        timeouts: Mapping[str, float],
-        line: Line | None,
-    ) -> Response:
-        async def trace(event: str, info: Mapping[str, Any]) -> None:
-            if self._awaits_acceptance and event.endswith("start_tls.complete"):
-                await self._await_acceptance(info["return_value"])
-            if line:
-                await line.trace(event, info)
-
-        url, is_traced = self.settings.urls[node], line or self._awaits_acceptance
-        extensions = {"timeout": timeouts} | ({"trace": trace} if is_traced else {})
-        request = httpx.Request(
-            method, url + path, content=body, headers=headers, extensions=extensions
+        names = ("authorization", "millrace-account", "user-agent")
+        headers, timeout = (
+            {it: sent[it] for it in names if it in sent},
+            self.settings.request_timeout,
         )
-        try:
-            answer = await (line or self.line).pool.handle_async_request(request)
-            try:
-                await answer.aread()
-            finally:
-                await answer.aclose()
-        except (httpx.RequestError, OSError) as cause:
-            error = _connection_error(url, cause)
-            errors.drop_tracebacks(cause)
-        else:
-            return _read(url, method, answer)
-        # Outside the handler, since a parser's error holds raw bytes, which may echo the token.
-        raise error
+        request = Request("GET", "/v1/me", None, headers, timeout, 0, Progress())
+        with suppress(Error):
+            self._nodes.identified(node, (await self._exchange(node, request)).field("node"))
 
-    async def _await_acceptance(self, stream: Any) -> None:
-        """Raises the alert with which TLS 1.3 refuses a certificate after the handshake.
-
-        A write would fail first, and asyncio would then discard the alert, which leaves the request
-        in doubt. A broker that accepts the certificate sends session tickets instead.
-        """
-        if stream.get_extra_info("ssl_object").version() != "TLSv1.3":
-            return
-        deadline = time.monotonic() + CERTIFICATE_WAIT_SECONDS
-        try:
-            while not stream.get_extra_info("is_readable"):
-                if time.monotonic() > deadline:
-                    self._awaits_acceptance = False  # Some proxies send no tickets.
-                    return
-                await asyncio.sleep(0.002)
-            with suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(stream.read(1), 0.005)
-        except BaseException:
-            await stream.aclose()
-            raise
+    async def _exchange(self, node: int, request: Request) -> Response:
+        connections = self._connections[node]
+        return _read(connections.url, request.method, await connections.send(request))
 
 
-def _read(url: str, method: str, answer: httpx.Response) -> Response:
-    status, request_id = answer.status_code, answer.headers.get("x-request-id")
-    after = answer.headers.get("retry-after", "")
+def _read(url: str, method: str, raw: RawResponse) -> Response:
+    status, request_id = raw.status, raw.header(b"x-request-id") or None
+    after, content = raw.header(b"retry-after"), b"".join(raw.pieces)
     retry_after = float(after) if after.isdecimal() else 0.0
-    body: Any = answer.content or None
-    if body and "json" in answer.headers.get("content-type", ""):
+    body: Any = content or None
+    if body and "json" in raw.header(b"content-type"):
         with suppress(ValueError):
             body = decode(body)
     error = None
@@ -318,34 +213,16 @@ def _read(url: str, method: str, answer: httpx.Response) -> Response:
         error = errors.from_problem(problem, request_id, retry_after)
         # Only the broker's own 503 promises that nothing has happened.
         error._in_doubt = status >= 500
+    elif status == 407:
+        detail = f"the proxy for {url} answers 407; check the credentials in MILLRACE_PROXY"
+        error = BadAddress(detail, status=status)
     elif status >= 300 and status != 304:
         detail = f"{url} answers {status}, and not as a Millrace broker; check the URL"
         error = BadAddress(detail, status=status)
-    return Response(body, request_id, retry_after, error, answer.headers.get("millrace-leader", ""))
-
-
-def _connection_error(url: str, failure: BaseException) -> Error:
-    cause, reason = failure, str(failure)
-    while not isinstance(cause, ssl.SSLError) and (inner := cause.__cause__ or cause.__context__):
-        cause = inner
-        reason = str(cause) if isinstance(cause, OSError) and cause.errno else reason
-    if isinstance(cause, ssl.SSLCertVerificationError):
-        return CertificateError(f"the certificate of {url} is not trusted: {reason}; check `ca`")
-    is_tls = isinstance(cause, ssl.SSLError)
-    if is_tls and re.search("ALERT.*(CERT|_CA|DECRYPT)", reason):
-        return CertificateError(f"{url} refused the client's certificate: {reason}; check `cert`")
-    is_unsent = isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout)
-    if is_tls and is_unsent and re.search("WRONG_VERSION|RECORD_LAYER_FAILURE", reason):
-        return BadAddress(f"{url} does not speak TLS; check the scheme and the port")
-    if isinstance(failure, httpx.RemoteProtocolError) and re.match(r"illegal \w+ line", reason):
-        return BadAddress(f"{url} does not speak HTTP; check the port, or use https")
-    if isinstance(failure, httpx.TimeoutException):
-        reason = "timed out"
-    if is_unsent:
-        return Unavailable(f"cannot connect to {url}: {reason}")
-    error = Unavailable(f"no response from {url}: {reason or 'the connection broke'}")
-    error._in_doubt = True
-    return error
+    if error:
+        error._url = url
+    leader = raw.header(b"millrace-leader")
+    return Response(url, content, body, request_id, retry_after, error, leader)
 
 
 def backoff(failures: int) -> float:
@@ -356,20 +233,23 @@ def backoff(failures: int) -> float:
 class Retries:
     """The attempts of one request. None starts after the deadline."""
 
-    def __init__(self, seconds: float, *, has_effect: bool = True) -> None:
-        self._deadline = time.monotonic() + seconds
+    def __init__(self, subject: str, seconds: float, *, has_effect: bool = True) -> None:
+        """`subject` names the request in the log."""
+        self._subject, self.progress = subject, Progress()
+        self._deadline = monotonic() + seconds
         self._has_effect = has_effect
         self._failures = 0
         self.in_doubt = False
 
     async def after(self, error: Error) -> None:
-        """Waits until the next attempt is due, or raises the final error."""
+        """Logs the failure. Waits until the next attempt is due, or raises the final error."""
+        warn_of(self._subject, error)
         self.in_doubt |= error._in_doubt and self._has_effect
         self._failures += 1
         pause = max(backoff(self._failures), error._asked_pause)
-        if error._transient and time.monotonic() + pause < self._deadline:
+        if error._transient and monotonic() + pause < self._deadline:
             await asyncio.sleep(pause)
             # A suspended process may wake up after the broker has forgotten the request.
-            if time.monotonic() < self._deadline:
+            if monotonic() < self._deadline:
                 return
         raise errors.unknown(error) if self.in_doubt else error

@@ -4,19 +4,24 @@ import asyncio
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from typing import Any
 
 from ._errors import Error
-from ._handlers import Handler, Handlers
+from ._future import Future
+from ._handlers import ErrorHook, Handler, Handlers
+from ._loop import Loop, is_green, running_loop
 from ._pool import Options, Pool
-from ._runtime import running_loop
+from ._runtime import Runtime
 from ._session import Sessions
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 # Undoes the signal handlers of the worker that runs on the main thread.
 _restorers: list[Callable[[], None]] = []
 _forking = threading.local()
+# The workers of this process that are running, with their ends.
+_running: dict["Worker", Future[None]] = {}
 
 
 def _before_fork() -> None:
@@ -30,6 +35,7 @@ def _after_fork() -> None:
 
 def _after_fork_in_child() -> None:
     """The child has no worker to stop, and would ignore `terminate()`."""
+    _running.clear()
     while _restorers:
         _restorers.pop()()
     _after_fork()
@@ -45,43 +51,50 @@ class Worker:
     """Calls a handler for the messages of a queue. `Queue.work` creates it, and it runs once."""
 
     def __init__(
-        self, sessions: Sessions, queue: str, path: str, handler: Handler, options: Options
+        self,
+        sessions: Sessions,
+        queue: str,
+        path: str,
+        handler: Handler,
+        on_error: ErrorHook | None,
+        options: Options,
     ) -> None:
         self._sessions, self._queue, self._path = sessions, queue, path
-        self._handler, self._options = handler, options
-        self._stop: Callable[[float | None], None] | None = None
+        self._handler, self._on_error, self._options = handler, on_error, options
         self._is_stopped = False
+        self._pool: tuple[Runtime, Pool] | None = None
+
+    @property
+    def running(self) -> bool:
+        """Whether it has started and not ended."""
+        ended = _running.get(self)
+        return ended is not None and not ended.done()
+
+    @property
+    def connected(self) -> bool:
+        """Whether it is running, and a broker has served its latest request."""
+        return self.running and self._pool is not None and self._pool[1].is_connected
 
     def run(self) -> None:
         """Works until `stop`, or on the main thread until SIGINT or SIGTERM.
 
-        Waits out an absent broker. Raises an `Error` whose cause is permanent.
+        Such a signal stops all workers of the process, and this call waits for them. It waits out
+        an absent broker, and raises an `Error` whose cause is permanent.
         """
-        if running_loop():
-            raise RuntimeError("run() would block the event loop: use `await worker.arun()`")
-        # Not `asyncio.run`, which would wait for handlers that ignore their cancellation.
-        loop = asyncio.new_event_loop()
-        try:
-            with self._stopping_on_signals():
-                loop.run_until_complete(self.arun())
-        except BaseException:
-            self.stop(0)
-            raise
-        finally:
-            loop.close()
+        run(self)
 
     async def arun(self) -> None:
         """Like `run`, but leaves signals to the application. Cancelling it stops without grace."""
-        if self._stop:
+        if self._pool:
             raise RuntimeError("a worker runs only once: call `work` again")
         session = self._sessions.current()
-        handlers = Handlers(self._handler, self._queue, self._sessions)
+        handlers = Handlers(self._handler, self._on_error, self._queue, self._sessions)
         pool = Pool(session.runtime, session.transport, self._path, self._options, handlers)
-        self._stop = lambda grace: session.runtime.call(pool.stop, grace)
+        self._pool = (session.runtime, pool)
         if self._is_stopped:
             return
-        ended = session.pools[pool] = session.runtime.submit(pool.run())
-        ended.add_done_callback(lambda _: session.pools.pop(pool))
+        ended = _running[self] = session.pools[pool] = session.runtime.submit(pool.run())
+        ended._when_done(lambda: (session.pools.pop(pool), _running.pop(self, None)))
         try:
             await ended
         except asyncio.CancelledError:
@@ -98,30 +111,77 @@ class Worker:
         messages are settled.
         """
         self._is_stopped = True
-        if self._stop:
-            self._stop(grace)
+        if self._pool:
+            runtime, pool = self._pool
+            runtime.call(pool.stop, grace)
 
-    @contextmanager
-    def _stopping_on_signals(self) -> Iterator[None]:
-        is_main = threading.current_thread() is threading.main_thread()
-        numbers = _SIGNALS if is_main else ()
-        before = {number: signal.getsignal(number) for number in numbers}
 
-        def restore() -> None:
-            for number, handler in before.items():
-                signal.signal(number, signal.SIG_DFL if handler is None else handler)
+def run(*workers: Worker) -> None:
+    """Runs several workers like `Worker.run`, until all have ended.
 
-        def stop(*_: object) -> None:
-            restore()  # A second signal has its usual effect.
-            self.stop()
+    If one fails, the others are stopped, and its error is raised.
+    """
+    if running_loop():
+        raise RuntimeError("run() would block the event loop: use `await worker.arun()`")
+    signalled: list[Future[None]] = []
 
-        if is_main:
-            _restorers.append(restore)
-        for number in numbers:
-            signal.signal(number, stop)
+    def stop_all() -> None:
+        running = _running.copy()
+        signalled.extend(running.values())
+        for worker in (*workers, *running):
+            worker.stop()
+
+    # Not `asyncio.run`, which would wait for handlers that ignore their cancellation.
+    loop = Loop() if is_green() else asyncio.new_event_loop()
+    try:
+        with _on_signals(stop_all):
+            loop.run_until_complete(_run_all(workers, signalled))
+    except BaseException:
+        for worker in workers:
+            worker.stop(0)
+        raise
+    finally:
+        loop.close()
+
+
+async def _run_all(workers: Sequence[Worker], signalled: Sequence[Future[None]]) -> None:
+    failures: list[Exception] = []
+
+    async def run_one(worker: Worker) -> None:
         try:
-            yield
-        finally:
-            restore()
-            with suppress(ValueError):
-                _restorers.remove(restore)
+            await worker.arun()
+        except Exception as error:  # noqa: BLE001 - it is raised when the others have ended
+            failures.append(error)
+            for other in workers:
+                other.stop()
+
+    await asyncio.gather(*map(run_one, workers))
+    # Workers on daemon threads would otherwise end with the process, before their grace is over.
+    await asyncio.gather(*signalled, return_exceptions=True)
+    if failures:
+        raise failures[0]
+
+
+@contextmanager
+def _on_signals(action: Callable[[], None]) -> Iterator[None]:
+    before: dict[signal.Signals, Any] = {}
+
+    def restore() -> None:
+        for number, handler in before.items():
+            signal.signal(number, signal.SIG_DFL if handler is None else handler)
+
+    def handle(*_: object) -> None:
+        restore()  # A second signal has its usual effect.
+        action()
+
+    if threading.current_thread() is threading.main_thread():
+        before = {number: signal.getsignal(number) for number in _SIGNALS}
+        _restorers.append(restore)
+    for number in before:
+        signal.signal(number, handle)
+    try:
+        yield
+    finally:
+        restore()
+        with suppress(ValueError):
+            _restorers.remove(restore)

@@ -1,0 +1,31 @@
+"""The exceptions with which a handler chooses what happens to its message."""
+
+import math
+from datetime import timedelta
+
+from ._options import checks_options, to_seconds
+
+DELAY_SECONDS_MAX = 3_162_240_000
+
+
+class Retry(Exception):
+    """Raise this in a handler to get the message again, by default after `retry_seconds`."""
+
+    @checks_options
+    def __init__(
+        self, reason: str | None = None, *, seconds: float | timedelta | None = None
+    ) -> None:
+        seconds = None if seconds is None else to_seconds(seconds)
+        if seconds is not None and not 0 <= seconds <= DELAY_SECONDS_MAX:
+            raise ValueError(f"seconds must be 0 to {DELAY_SECONDS_MAX}")
+        super().__init__(reason)
+        self.reason = None if reason is None else str(reason)
+        self.seconds = None if seconds is None else math.ceil(seconds)
+
+
+class Reject(Exception):
+    """Raise this in a handler to dead-letter the message, or delete it if its queue cannot."""
+
+    def __init__(self, reason: str | None = None) -> None:
+        super().__init__(reason)
+        self.reason = None if reason is None else str(reason)
