@@ -4,8 +4,8 @@ import "time"
 
 const (
 	lingerTime = time.Millisecond
-	// After a miss, so many batches go without lingering.
-	lingerPause = 64
+	// The most batches that go without lingering. Their number doubles with each miss in a row.
+	lingerPauseMax = 64
 )
 
 // Callers that await their results return together with their next events. Unless the sender
@@ -47,7 +47,9 @@ func (s *sender) linger() {
 	s.producer.mu.Lock()
 	defer s.producer.mu.Unlock()
 	if len(s.arrivals) < s.expected {
-		s.lingerSkips = lingerPause
+		s.lingerPause = least(greatest(2*s.lingerPause, 1), lingerPauseMax)
+	} else {
+		s.lingerPause = 0
 	}
-	s.expected = 0
+	s.expected, s.lingerSkips = 0, s.lingerPause
 }

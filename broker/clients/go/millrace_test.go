@@ -263,7 +263,8 @@ func TestACallThatWaitsForRoomBlocksNoOtherQueueAndFailsWithItsKey(t *testing.T)
 	<-ctx.waits
 	_, err = client.Queue(name+"-other").Send(background, millrace.Event{})
 	must(t, err)
-	put(name, map[string]int{"max_message_bytes": 2048})
+	// The queue stays full, or a send that has passed the old size check could get in.
+	put(name, map[string]int{"max_entries": 1, "max_message_bytes": 2048})
 	_, err = first.Wait(background)
 	expect(t, err, millrace.ErrTooLarge)
 	expect(t, <-second, millrace.ErrEarlierEventFailed)

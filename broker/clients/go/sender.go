@@ -26,7 +26,8 @@ type sender struct {
 	lastAccepted time.Time
 	stalls       int // The batches since the last progress.
 	wasRefused   bool
-	lingerSkips  int
+	lingerPause  int
+	lingerSkips  int // What is left of that pause.
 }
 
 func (s *sender) run() {
