@@ -66,7 +66,7 @@ export interface DeadLetter {
 export interface MessageOptions extends EventOptions, Codec {
   /** By default 1. */
   receiveCount?: number
-  deadLetter?: DeadLetter
+  deadLetter?: Readonly<DeadLetter>
 }
 
 const OPTIONS: (keyof EventOptions)[] = [
