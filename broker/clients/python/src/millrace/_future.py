@@ -14,7 +14,6 @@ from ._loop import is_io_thread, may_switch, running_loop
 T = TypeVar("T")
 _Outcome = tuple[Any, BaseException | None]
 _CANCELLED: _Outcome = (None, None)
-_LOCK_RETRY_SECONDS = 0.002
 
 
 class Future(concurrent.futures.Future[T]):
@@ -124,11 +123,12 @@ class Future(concurrent.futures.Future[T]):
             callback()
         return True
 
-    def _update_base(self) -> None:
+    def _update_base(self, pause: float = 0.001) -> None:
+        """The I/O thread does not wait for the lock, but tries again later."""
         loop = running_loop() if is_io_thread() else None
         if not self._condition.acquire(loop is None):
             assert loop
-            loop.call_later(_LOCK_RETRY_SECONDS, self._update_base)
+            loop.call_later(pause, self._update_base, pause * 2)
             return
         try:
             result, error = outcome = self._outcomes[0]

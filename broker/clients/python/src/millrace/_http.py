@@ -73,9 +73,9 @@ class Connection(asyncio.Protocol):
     def hang_up(self) -> None:
         """Ends a long poll. Unlike a close, this lets a response on its way arrive."""
         self._is_hung_up = True
-        if not self.failure:
+        if not self.failure and (raw := self.transport.get_extra_info("socket")):
             with suppress(OSError):
-                self.transport.get_extra_info("socket").shutdown(socket.SHUT_WR)
+                raw.shutdown(socket.SHUT_WR)
 
     def close(self, failure: OSError | None = None) -> None:
         if self.failure:

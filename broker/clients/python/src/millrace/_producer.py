@@ -28,7 +28,6 @@ EVENT_OVERHEAD = 2048
 OVERDRAFT_BYTES = 256 << 20
 BASE64_HINT = "bytes travel as base64, so about 768 KiB of them fill 1 MiB"
 REPORT_ERRORS_MAX = 10
-LINGER_SECONDS = 0.001
 
 
 @dataclass(frozen=True)
@@ -209,20 +208,17 @@ class _Destination:
         self._producer, self._transport, self._path = producer, producer.transport, path
         self._subject = f"sending events to {path}"
         self.waiting: deque[_Event] = deque()
-        # Set when so many events are waiting.
-        self._arrived, self._awaited = asyncio.Event(), 0
+        self._arrived = asyncio.Event()
         self._in_flight: tuple[list[_Event], Retries] | None = None
         self._last_accepted = 0.0
         # The batches since the last progress.
         self._stalls = 0
         self._was_refused = False
-        self._lingers = True
         self._task = producer.runtime.spawn(self._run())
 
     def append(self, event: _Event) -> None:
         self.waiting.append(event)
-        if len(self.waiting) >= self._awaited:
-            self._arrived.set()
+        self._arrived.set()
 
     def abandon(self) -> list[_Event]:
         """Stops sending. Returns the events that may have been stored."""
@@ -237,7 +233,7 @@ class _Destination:
             now = monotonic()
             if not (batch := self._take(now)):
                 due = min(it.not_before for it in self.waiting if it.not_before > now)
-                await self._await_events(0, due - now)
+                await wait_for(self._arrived, due - now)
                 continue
             try:
                 outcomes = await self._deliver(batch)
@@ -246,24 +242,11 @@ class _Destination:
                 warn_of(self._subject, error)
                 outcomes = [(event, error) for event in batch]
             self._in_flight = None
+            # Events in the inbox also wait behind a failed one, and can join the next batch.
             self._producer.take_inbox()
-            expected = min(len(self.waiting) + len(outcomes), BATCH_EVENTS)
             self._conclude(outcomes)
             self._producer.take_inbox()
-            if len(outcomes) > 1:
-                await self._linger(expected)
         del self._producer.destinations[self._path]
-
-    async def _await_events(self, count: int, seconds: float) -> None:
-        self._awaited = count
-        await wait_for(self._arrived, seconds)
-
-    async def _linger(self, count: int) -> None:
-        """Callers that just got their results often send again, and can then share a request."""
-        if self._lingers and len(self.waiting) < count:
-            await self._await_events(count, LINGER_SECONDS)
-            self._producer.take_inbox()
-        self._lingers = len(self.waiting) >= count
 
     def _deadline(self, event: _Event) -> float:
         """Waiting behind events that the broker accepts uses up no time."""
