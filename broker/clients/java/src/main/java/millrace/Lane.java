@@ -25,8 +25,6 @@ import millrace.MillraceException.TooLarge;
 final class Lane implements Runnable {
     private static final int BATCH_EVENTS = 1000;
     private static final int BATCH_BYTES = 512 << 10;
-    private static final long LINGER_NANOS = 1_000_000;
-    private static final int BATCHES_AFTER_MISS = 8;
 
     private final Producer producer;
     private final Transport transport;
@@ -39,10 +37,6 @@ final class Lane implements Runnable {
     private boolean wasRefused;
     /** The last failure of a batch that found no broker until its deadline. */
     private MillraceException outage;
-    /** How many events a linger waits for. Zero if there is none. */
-    private int expected;
-    /** How many batches go without a linger, because the last one was in vain. */
-    private int unlingered;
 
     private static final class Entry {
         final byte[] body;
@@ -82,9 +76,7 @@ final class Lane implements Runnable {
     /** The caller holds the producer's lock. */
     void add(byte[] body, String key, boolean isBytes, Result<Accepted> result) {
         waiting.add(new Entry(body, key, isBytes, result));
-        if (waiting.size() >= expected) {
-            arrived.signal();
-        }
+        arrived.signal();
     }
 
     @Override
@@ -109,7 +101,6 @@ final class Lane implements Runnable {
     private List<Entry> next() throws InterruptedException {
         producer.lock.lock();
         try {
-            linger();
             while (!waiting.isEmpty()) {
                 double now = Time.now();
                 List<Entry> batch = take(now);
@@ -124,16 +115,6 @@ final class Lane implements Runnable {
         } finally {
             producer.lock.unlock();
         }
-    }
-
-    /** Callers that have just got their results often send again, and can share the request. */
-    private void linger() throws InterruptedException {
-        long nanos = LINGER_NANOS;
-        while (waiting.size() < expected && nanos > 0) {
-            nanos = arrived.awaitNanos(nanos);
-        }
-        unlingered = waiting.size() < expected ? BATCHES_AFTER_MISS : Math.max(unlingered - 1, 0);
-        expected = 0;
     }
 
     private List<Entry> take(double now) {
@@ -350,9 +331,6 @@ final class Lane implements Runnable {
                 producer.turnAway(path, failed);
             }
             finished.forEach(entry -> producer.remove(path, entry.body));
-            if (finished.size() > 1 && failed.isEmpty() && unlingered == 0) {
-                expected = Math.min(waiting.size() + finished.size(), BATCH_EVENTS);
-            }
         } finally {
             producer.lock.unlock();
         }
