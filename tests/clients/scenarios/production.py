@@ -210,6 +210,42 @@ def a_queue_is_not_empty_while_the_worker_holds_a_message(scene: Scene):
 
 
 @scenario
+def a_queue_is_not_empty_while_its_rate_limit_holds_messages_back(scene: Scene):
+    client, queue = scene.client(), scene.queue(max_received_per_second=1)
+    names = ["a1", "a2", "a3", "a4"]
+    scene.fill(queue, *names)
+    client.on_call = Call.finish
+    # A failure to read the counters says nothing about the queue.
+    failure = scene.proxy.on(queue, answer=problem(503, "no_quorum"))
+    scene.work(client, queue, until_empty=True).ok()
+    equal((sorted(it.id for it in client.calls), scene.ids(queue)), (names, []))
+    equal(len(failure.seen), 1)
+
+
+@scenario
+def a_stop_ends_the_wait_for_a_paused_queue_to_be_empty(scene: Scene):
+    client, queue = scene.client(), scene.queue(paused=True)
+    scene.fill(queue, "a1")
+    worker = scene.work(client, queue, until_empty=True)
+    client.until("three looks", lambda: len(scene.proxy.requests(queue)) >= 3 or worker.line)
+    equal(worker.line, None)
+    client.ask("close").ok()
+    worker.ok()
+    equal(scene.ids(queue), ["a1"])
+
+
+@scenario
+def a_worker_that_cannot_read_its_queue_takes_an_empty_receive_as_the_end(scene: Scene):
+    node = start_with_tokens(scene)
+    queue = scene.queue(paused=True)
+    scene.fill(queue, "a1")
+    node.call("PUT", "/v1/users/ann", {"policies": ["consumer"]})
+    client = scene.client(token=node.call("POST", "/v1/users/ann/keys", {})["token"])
+    scene.work(client, queue, until_empty=True).ok()
+    equal([it.answer and it.answer.status for it in scene.proxy.requests(queue)], [403])
+
+
+@scenario
 def lone_and_concurrent_calls_are_each_stored_once(scene: Scene):
     """After a large batch, a library may linger for callers that never come."""
     client, queue, names = scene.client(), scene.queue(), []
