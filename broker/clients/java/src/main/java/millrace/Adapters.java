@@ -5,9 +5,11 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonNull;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
+import com.google.gson.JsonPrimitive;
 import com.google.gson.JsonSyntaxException;
 import com.google.gson.TypeAdapter;
 import com.google.gson.TypeAdapterFactory;
+import com.google.gson.annotations.JsonAdapter;
 import com.google.gson.annotations.SerializedName;
 import com.google.gson.reflect.TypeToken;
 import com.google.gson.stream.JsonReader;
@@ -46,7 +48,7 @@ import java.util.OptionalInt;
 import java.util.OptionalLong;
 import java.util.function.Function;
 
-/** Teaches Gson exact numbers, times, optional values and base64. */
+/** Teaches Gson strict numbers, booleans and enums, and times, optional values and base64. */
 final class Adapters implements TypeAdapterFactory {
     private static final List<Class<?>> OPTIONALS =
         List.of(Optional.class, OptionalInt.class, OptionalLong.class, OptionalDouble.class);
@@ -99,6 +101,13 @@ final class Adapters implements TypeAdapterFactory {
     /** Changes a part of what Gson does with a type, and still reads what Gson writes. */
     private TypeAdapter<Object> amended(Gson gson, TypeToken<Object> token) {
         Class<?> type = token.getRawType();
+        if (type == boolean.class || type == Boolean.class) {
+            TypeAdapter<Object> own = gson.getDelegateAdapter(this, token);
+            return adapter(own::write, textOr(own, type, Adapters::truth));
+        } else if (type.isEnum() && !type.isAnnotationPresent(JsonAdapter.class)) {
+            TypeAdapter<Object> own = gson.getDelegateAdapter(this, token);
+            return adapter(own::write, in -> parse(in, type, it -> constant(own, it))).nullSafe();
+        }
         Function<String, Object> number = Numbers.reader(type);
         boolean isCalendar = type == Calendar.class || type == GregorianCalendar.class;
         if (number == null && type != byte[].class && type != Date.class && !isCalendar) {
@@ -115,6 +124,20 @@ final class Adapters implements TypeAdapterFactory {
                 text -> GregorianCalendar.from(ZonedDateTime.parse(text)))).nullSafe();
         }
         return adapter(own::write, textOr(own, type, Base64.getDecoder()::decode));
+    }
+
+    /** Gson would read any other text as false. */
+    private static Object truth(String text) {
+        if (!text.equalsIgnoreCase("true") && !text.equalsIgnoreCase("false")) {
+            throw new IllegalArgumentException("neither true nor false");
+        }
+        return Boolean.valueOf(text);
+    }
+
+    /** Gson would read an unknown name as null. */
+    private static Object constant(TypeAdapter<Object> own, String name) {
+        return Optional.ofNullable(own.fromJsonTree(new JsonPrimitive(name)))
+            .orElseThrow(() -> new IllegalArgumentException("no such constant"));
     }
 
     private static String iso(Calendar time) {

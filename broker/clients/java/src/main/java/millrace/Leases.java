@@ -3,11 +3,13 @@ package millrace;
 import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
+import com.google.gson.JsonPrimitive;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import millrace.MillraceException.BadAddress;
 import millrace.MillraceException.Unavailable;
 
 /**
@@ -35,6 +37,20 @@ record Leases(Transport transport, String path, double limit, Health health) {
     Response receive(JsonObject fields, long wait) throws InterruptedException {
         fields.addProperty("wait_seconds", wait);
         return post("receive", fields, wait);
+    }
+
+    /** Makes one attempt to learn whether messages are ready. False if it may not ask. */
+    boolean hasReady() throws InterruptedException {
+        Response response = send(Request.builder("GET", path).build(), 0);
+        if (response.status() == 403) {
+            return false;
+        }
+        if (response.checked().json() instanceof JsonObject queue
+                && queue.get("counters") instanceof JsonObject counters
+                && counters.get("ready") instanceof JsonPrimitive ready && ready.isNumber()) {
+            return ready.getAsLong() > 0;
+        }
+        throw new BadAddress("the response is not that of a Millrace broker; check the URL");
     }
 
     List<Message> messages(Response response) {
@@ -103,6 +119,10 @@ record Leases(Transport transport, String path, double limit, Health health) {
     private Response post(String verb, JsonObject fields, long wait) throws InterruptedException {
         fields.entrySet().removeIf(field -> field.getValue().isJsonNull());
         var request = new Request("POST", path + "/" + verb, Map.of(), Json.encode(fields), true);
+        return send(request, wait);
+    }
+
+    private Response send(Request request, long wait) throws InterruptedException {
         try {
             Response response = transport.attempt(
                 new Exchange.Call(request, new Patience(limit, wait), health::sending));

@@ -46,6 +46,7 @@ public final class Message {
     public static Message of(Event event, int receiveCount, Codec codec) {
         String raw = "{\"receipt\":\"test\",\"sequence\":1,\"receive_count\":" + receiveCount
             + ",\"event\":" + event.write(event.stamp(), codec) + "}";
+        Json.encode(raw); // Refuses what a send would refuse.
         return new Message(JsonParser.parseString(raw).getAsJsonObject(), raw, codec);
     }
 
@@ -110,7 +111,7 @@ public final class Message {
 
     /**
      * JSON data, read by the client's {@link Codec} into a class such as a record. Bytes are read
-     * as JSON too. The standard codec throws if a number does not fit its field.
+     * as JSON too. The standard codec throws if a value does not fit its field.
      */
     public <T> T data(Class<T> type) {
         return data((Type) type);

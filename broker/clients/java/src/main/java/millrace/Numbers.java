@@ -6,7 +6,10 @@ import java.math.MathContext;
 import java.math.RoundingMode;
 import java.util.function.Function;
 
-/** Reads JSON numbers exactly. One that does not fit throws an {@link ArithmeticException}. */
+/**
+ * Reads JSON numbers exactly, except that {@code float} and {@code double} round. One that does not
+ * fit throws an {@link ArithmeticException}.
+ */
 final class Numbers {
     private Numbers() { }
 
@@ -34,15 +37,16 @@ final class Numbers {
     }
 
     private static Number checked(String text, Number binary) {
-        if (!keepsDigits(text, binary)) {
-            throw new ArithmeticException("digits would be lost");
+        // Some encoders write an infinite value as a string, which is no overflow.
+        if (Double.isInfinite(binary.doubleValue()) && !text.endsWith("Infinity")) {
+            throw new ArithmeticException("overflow");
         }
         return binary;
     }
 
     /** No binary number equals 0.1, so it is enough that the digits can be restored. */
-    private static boolean keepsDigits(String text, Number binary) {
-        if (!Double.isFinite(binary.doubleValue())) {
+    private static boolean keepsDigits(String text, Double binary) {
+        if (!Double.isFinite(binary)) {
             return false;
         }
         BigDecimal decimal = new BigDecimal(text);

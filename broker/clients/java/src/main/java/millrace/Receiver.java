@@ -1,6 +1,7 @@
 package millrace;
 
 import com.google.gson.JsonObject;
+import java.lang.System.Logger.Level;
 import java.util.List;
 import java.util.UUID;
 import millrace.MillraceException.Unavailable;
@@ -29,6 +30,9 @@ final class Receiver {
     private String attempt;
     /** Whether a receive with that name may have leased messages. */
     private boolean mayHoldLeases;
+    /** Whether the latest receive found nothing while the worker held nothing. */
+    private boolean isDrained;
+    private boolean hasLoggedHeldBack;
 
     Receiver(Pool pool, Leases leases) {
         this.pool = pool;
@@ -76,6 +80,9 @@ final class Receiver {
             double next;
             try {
                 next = receive();
+                if (options.untilEmpty() && isDrained && !pool.isStopping()) {
+                    stopUnlessReady();
+                }
                 failures = 0;
             } catch (MillraceException error) {
                 if (!error.isTransient) {
@@ -84,7 +91,18 @@ final class Receiver {
                 long asked = error.status == 503 ? 0 : Math.min(error.retryAfter, RETRY_AFTER_MAX);
                 next = Time.now() + Math.max(Time.backoff(++failures), asked);
             }
-            pauseUntil(next, options.untilEmpty() && failures == 0);
+            pauseUntil(next, options.untilEmpty() && failures == 0 && !isDrained);
+        }
+    }
+
+    /** A rate limit, a pause, {@code max_leased} or a blocked key can hold ready messages back. */
+    private void stopUnlessReady() throws InterruptedException {
+        if (!leases.hasReady()) {
+            pool.stop(options.grace());
+        } else if (!hasLoggedHeldBack) {
+            hasLoggedHeldBack = true;
+            Log.LOGGER.log(Level.INFO,
+                "the worker of " + leases.path() + " waits for ready messages that are held back");
         }
     }
 
@@ -183,9 +201,7 @@ final class Receiver {
                 takesAcks = !pool.isStopping();
                 pool.received(messages, sent, acks, Leases.codes(response.optionalList("failed")));
             }
-            if (options.untilEmpty() && wasIdle && messages.isEmpty()) {
-                pool.stop(options.grace());
-            }
+            isDrained = wasIdle && messages.isEmpty();
             return messages.isEmpty() && acks.isEmpty() ? sent + POLL_INTERVAL : 0;
         } catch (MillraceException error) {
             mayHoldLeases |= fields.has("attempt") && (error.inDoubt || error.status == 503);

@@ -23,7 +23,10 @@ public final class Worker implements AutoCloseable {
         return !pool.hasEnded();
     }
 
-    /** Whether it is running, and the broker served its latest request: a readiness check. */
+    /**
+     * Whether it is running, and the broker served its latest request: a readiness check. It is
+     * also true while the first long poll waits.
+     */
     public boolean isConnected() {
         return isRunning() && pool.leases.health().isConnected();
     }
@@ -118,7 +121,11 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
-        /** Whether the worker ends once it holds no message and finds none: false. For tests. */
+        /**
+         * Works only until no message is ready: false. It waits for ready messages that the queue
+         * holds back, but not for delayed ones or those of other consumers. If it may not read the
+         * queue's counters, it ends once it holds no message and receives none.
+         */
         public Builder untilEmpty(boolean value) {
             untilEmpty = value;
             return this;

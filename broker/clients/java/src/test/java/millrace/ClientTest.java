@@ -280,6 +280,34 @@ public class ClientTest extends ScriptedServer {
     }
 
     @Test
+    public void aWorkerIsConnectedWhileItsFirstPollWaits() throws Exception {
+        try (Client client = builder().build()) {
+            Worker worker = client.queue("q").worker(message -> { }).start();
+            Call poll = take();
+            assertTrue(poll.body(), poll.body().contains("\"wait_seconds\":10"));
+            assertTrue(worker.isConnected());
+            client.close(Duration.ZERO);
+        }
+    }
+
+    @Test
+    public void untilEmptyPausesWhileReadyMessagesAreHeldBack() throws Exception {
+        try (Client client = builder().build()) {
+            long began = System.nanoTime();
+            Worker worker = client.queue("q").worker(message -> { }).untilEmpty(true)
+                .lease(Duration.ofHours(1)).start();
+            for (int ready = 2; ready >= 0; ready--) {
+                take().answer("{'messages':[]}");
+                Call look = take();
+                assertEquals("GET /v1/queues/q HTTP/1.1", look.start());
+                look.answer("{'counters':{'ready':" + ready + ",'delayed':1,'leased':1}}");
+            }
+            worker.await();
+            assertTrue(System.nanoTime() - began >= Duration.ofSeconds(1).toNanos());
+        }
+    }
+
+    @Test
     public void aHandlerCannotCloseItsClientOrWorker() throws Exception {
         try (Client client = builder().build()) {
             var worker = new CompletableFuture<Worker>();

@@ -7,6 +7,7 @@ import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
 
 import com.google.gson.JsonSyntaxException;
+import com.google.gson.annotations.SerializedName;
 import com.google.gson.reflect.TypeToken;
 import java.io.IOException;
 import java.lang.reflect.Type;
@@ -40,6 +41,10 @@ public class CodecTest {
 
     record Typed(Map<String, Integer> content) { }
 
+    enum Kind { A, @SerializedName("c") C { } }
+
+    record Choice(Kind kind, boolean isOn, Map<Kind, Boolean> others) { }
+
     private static Message message(String json) {
         return Message.of(Event.rawJson(json.replace('\'', '"')).build());
     }
@@ -55,8 +60,7 @@ public class CodecTest {
             int.class, List.of("40.99", "3000000000", "4294967336", "1e999999999"),
             long.class, List.of("18446744073709551615", "9223372036854775808", "0.5"),
             byte.class, List.of("200"), Short.class, List.of("40000"),
-            double.class, List.of("9007199254740993", "1e400", "1e-400", "0.100000000000000000001"),
-            float.class, List.of("16777217", "1e39"));
+            double.class, List.of("1e400", "-1e400"), float.class, List.of("1e39"));
         cases.forEach((type, numbers) -> numbers.forEach(number -> assertThrows(
             number, JsonSyntaxException.class, () -> message(number).data(type))));
         assertThrows(JsonSyntaxException.class, () -> message("{'total':40.99}").data(Order.class));
@@ -73,6 +77,34 @@ public class CodecTest {
         assertEquals(List.of(3L, 9007199254740993L, 0.5, new BigInteger(big), new BigDecimal(fine)),
             message("[3,9007199254740993,0.5," + big + "," + fine + "]").data(List.class));
         assertRoundTrip("40.10", new BigDecimal("40.10"));
+    }
+
+    @Test
+    public void floatAndDoubleRound() {
+        assertEquals(0.12345679f, message("0.123456789").data(float.class), 0);
+        assertEquals(16777216f, message("16777217").data(Float.class), 0);
+        assertEquals(0.12345678901234568, message("0.12345678901234567890").data(double.class), 0);
+        assertEquals(0, message("1e-400").data(double.class), 0);
+        assertArrayEquals(new double[] {Double.NaN, Double.NEGATIVE_INFINITY},
+            message("['NaN','-Infinity']").data(double[].class), 0);
+    }
+
+    @Test
+    public void anUnknownConstantOrTruthValueIsAnError() {
+        for (String json : List.of("{'kind':'B'}", "{'isOn':'yes'}", "{'others':{'B':true}}",
+                "{'others':{'A':''}}")) {
+            assertThrows(json, JsonSyntaxException.class, () -> message(json).data(Choice.class));
+        }
+        assertRoundTrip("{'kind':'c','isOn':true,'others':{'A':false}}",
+            new Choice(Kind.C, true, Map.of(Kind.A, false)));
+        assertEquals(new Choice(null, true, null),
+            message("{'kind':null,'isOn':'true'}").data(Choice.class));
+    }
+
+    @Test
+    public void aTestMessageRefusesAnUnpairedSurrogate() {
+        assertThrows(IllegalArgumentException.class, () -> Message.of(Map.of("a", "\ud800")));
+        assertEquals("\ud83d\ude00", Message.of("\ud83d\ude00").data(String.class));
     }
 
     @Test
