@@ -79,7 +79,7 @@ func encodeJSON(value any) ([]byte, *Error) {
 }
 
 // checkIntact finds what encoding/json loses without an error: the invalid bytes of a string, and
-// a struct without exported fields. Both leave a trace, so most values need no second pass.
+// a struct whose fields are all hidden. Both leave a trace, so most values need no second pass.
 func checkIntact(value any, encoded []byte) *Error {
 	if !bytes.Contains(encoded, []byte("{}")) && !bytes.Contains(encoded, []byte(`\ufffd`)) {
 		return nil
@@ -130,7 +130,7 @@ func findLossInFields(v reflect.Value, depth int) *Error {
 	hasExported := false
 	var omitted []int // The path of an embedded struct that its tag leaves out.
 	for _, field := range reflect.VisibleFields(v.Type()) {
-		hasExported = hasExported || field.IsExported()
+		hasExported = hasExported || field.IsExported() && !field.Anonymous
 		if len(field.Index) > len(omitted) && omitted != nil &&
 			reflect.DeepEqual(field.Index[:len(omitted)], omitted) {
 			continue
@@ -150,7 +150,13 @@ func findLossInFields(v reflect.Value, depth int) *Error {
 	if hasExported || v.IsZero() {
 		return nil
 	}
-	const format = "a %s would be sent as {}: export its fields, or give it a MarshalJSON " +
-		"method (pass a pointer if that has a pointer receiver)"
+	// Embedded fields with one name hide each other, unless their tags tell them apart.
+	if v.CanInterface() {
+		if text, _ := json.Marshal(v.Interface()); string(text) != "{}" {
+			return nil
+		}
+	}
+	const format = "a %s would be sent as {}: export its fields under distinct names, or give " +
+		"it a MarshalJSON method (pass a pointer if that has a pointer receiver)"
 	return failure(ErrInvalidArgument, format, v.Type())
 }
