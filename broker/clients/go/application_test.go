@@ -110,7 +110,7 @@ func TestTheLogHasTheCausesAndTheCountOfAnError(t *testing.T) {
 	handle := func(context.Context, *millrace.Message) error { return opaque{io.ErrClosedPipe} }
 	deadLetters(t, millrace.Config{Slog: &log}, 2, handle, millrace.WorkerOptions{})
 	log.expect(t, "ERROR millrace: a handler failed", io.ErrClosedPipe.Error()+" repeats 1]",
-		"INFO millrace: the worker stopped", "the queue is empty")
+		"INFO millrace: the worker stopped", "it found no ready message")
 }
 
 func TestTheHookGetsAPanicAndItsOwnChangesNoVerdict(t *testing.T) {
@@ -183,6 +183,26 @@ func TestEverydayValuesSurviveAndOneThatWouldBeLostIsRefused(t *testing.T) {
 		_, err := millrace.NewMessage(millrace.Event{Data: data})
 		expect(t, err, millrace.ErrInvalidArgument)
 	}
+}
+
+func TestEmbeddedFieldsThatHideEachOtherAreNotSentAsAnEmptyObject(t *testing.T) {
+	type User struct{ ID int }
+	type Order struct{ ID int }
+	type Invoice struct {
+		ID int `json:"invoice"`
+	}
+	_, err := millrace.NewMessage(millrace.Event{Data: struct {
+		User
+		Order
+	}{User{1}, Order{2}}})
+	expect(t, err, millrace.ErrInvalidArgument)
+	// The empty object makes the library inspect the other value.
+	message, err := millrace.NewMessage(millrace.Event{Data: []any{struct{}{}, struct {
+		User
+		Invoice
+	}{User{1}, Invoice{2}}}})
+	must(t, err)
+	same(t, string(message.Data), `[{},{"ID":1,"invoice":2}]`)
 }
 
 func TestTheApplicationsEncoderAndDecoderAreUsed(t *testing.T) {

@@ -32,9 +32,13 @@ type response struct {
 // decode reads a successful response. The broker always sends the list, which is part of target.
 func decode[T any](r *response, target any, list *[]T) *Error {
 	if r.err == nil && (json.Unmarshal(r.body, target) != nil || *list == nil) {
-		return failure(ErrBadAddress, "the response is not from a Millrace broker; check the URL")
+		return notABroker()
 	}
 	return r.err
+}
+
+func notABroker() *Error {
+	return failure(ErrBadAddress, "the response is not from a Millrace broker; check the URL")
 }
 
 var errSilence = errors.New("timed out")

@@ -2,6 +2,7 @@ package millrace
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"strings"
 	"time"
@@ -93,6 +94,23 @@ func (l leases) receive(
 		messages[at].unmarshal = l.transport.config.Unmarshal
 	}
 	return messages, answer.Failed, nil
+}
+
+// ready makes one attempt to count the ready messages. It counts none without the permission.
+func (l leases) ready(ctx context.Context) (int64, *Error) {
+	r := request{method: http.MethodGet, path: l.path, timeout: l.timeout, urgent: true}
+	answer := l.transport.attempt(ctx, r)
+	if answer.status == http.StatusForbidden {
+		return 0, nil
+	}
+	l.health.finished(answer.err)
+	var queue struct{ Counters *struct{ Ready int64 } }
+	if answer.err != nil {
+		return 0, answer.err
+	} else if json.Unmarshal(answer.body, &queue) != nil || queue.Counters == nil {
+		return 0, notABroker()
+	}
+	return queue.Counters.Ready, nil
 }
 
 // apply makes one attempt.

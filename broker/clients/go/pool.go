@@ -68,6 +68,8 @@ type pool struct {
 	sending   bool   // A request for some of those is in flight.
 	receiver  receiver
 	extension activity
+
+	hasLoggedHeldBack bool
 }
 
 // activity is a kind of request of which one is in flight at a time.

@@ -22,6 +22,7 @@ type receiver struct {
 	attempt       string
 	mayHoldLeases bool // An attempt under this name may have leased messages.
 	recovering    bool // A stop is repeating that attempt.
+	heldBack      bool // The last receive found nothing, although messages are ready.
 }
 
 func (p *pool) receiveIfDue() {
@@ -30,7 +31,7 @@ func (p *pool) receiveIfDue() {
 	case r.busy:
 	case !p.isStopping():
 		mayBeDone := p.options.UntilEmpty && r.failures == 0 && len(p.jobs) == len(p.acks)
-		if p.freeSlots() > 0 && (mayBeDone || p.reached(r.notBefore)) {
+		if p.freeSlots() > 0 && (mayBeDone && !r.heldBack || p.reached(r.notBefore)) {
 			p.receive()
 		}
 	case r.mayHoldLeases && (!r.recovering || p.reached(r.notBefore)):
@@ -75,10 +76,12 @@ func (p *pool) receive() {
 				return
 			}
 			p.confirm(acks, failed)
+			failures := r.failures
 			*r = receiver{}
 			if p.options.UntilEmpty && len(messages) == 0 {
-				if r.notBefore = sent.Add(pollInterval); heldNone {
-					p.stop(p.options.Grace, "the queue is empty")
+				if r.notBefore = sent.Add(pollInterval); heldNone && !p.isStopping() {
+					r.failures = failures // The backoff grows while only the counting fails.
+					p.stopUnlessReady()
 				}
 			} else if body.Wait > 0 && len(messages) == 0 {
 				r.notBefore = sent.Add(pollInterval)
@@ -92,6 +95,29 @@ func (p *pool) receive() {
 					message: m, receipt: m.Receipt, key: m.Key,
 					renewed: sent, since: time.Now(),
 				})
+			}
+		}
+	})
+}
+
+// stopUnlessReady follows an empty receive, which a limit, a pause or a busy key can cause too.
+func (p *pool) stopUnlessReady() {
+	r := &p.receiver
+	r.busy = true
+	p.spawn(func(ctx context.Context) func() {
+		ready, err := p.leases.ready(ctx)
+		return func() {
+			if err != nil {
+				p.receiveFailed(receiveBody{}, err)
+				return
+			}
+			r.busy, r.failures, r.heldBack = false, 0, ready > 0
+			if !r.heldBack {
+				p.stop(p.options.Grace, "it found no ready message")
+			} else if !p.hasLoggedHeldBack {
+				p.hasLoggedHeldBack = true
+				p.leases.transport.log.out.Info("millrace: ready messages are held back; waiting",
+					"queue", p.queue.name, "ready", ready)
 			}
 		}
 	})

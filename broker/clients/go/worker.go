@@ -24,8 +24,9 @@ type WorkerOptions struct {
 	// Grace is how long handlers go on after a stop, by default 20 s. They are then cancelled, and
 	// their messages released. A negative value means no grace.
 	Grace time.Duration
-	// UntilEmpty ends the worker once a receive finds nothing while it holds no message. It does
-	// not wait for delayed messages, such as those of a retry.
+	// UntilEmpty works until no message is ready and the worker holds none. It waits for ready
+	// messages that a limit, a pause or a busy key holds back, if it may read the queue. It does
+	// not wait for delayed messages, such as those of a retry, or for those of other consumers.
 	UntilEmpty bool
 	// OnError gets the errors and panics of the handler, instead of the log. See [ErrorFunc].
 	OnError ErrorHandler
@@ -144,8 +145,9 @@ func (w *Worker) Running() bool {
 	return state != created && state != ended
 }
 
-// Connected reports whether the worker is running and the broker served its latest request. After
-// an outage, it becomes true with the next response, which an idle worker gets within 20 s.
+// Connected reports whether the worker is running and the broker served its latest finished
+// request, or its first long poll is still waiting. After an outage, it becomes true with the next
+// response, which an idle worker gets within 20 s.
 func (w *Worker) Connected() bool { return w.Running() && w.health.state.Load() == reachable }
 
 // Stop ends the receiving, and cancels the handlers that still run after grace. It returns at

@@ -54,6 +54,16 @@ struct Settled {
     failed: Vec<Failed>,
 }
 
+#[derive(Deserialize)]
+struct Described {
+    counters: Counters,
+}
+
+#[derive(Deserialize)]
+struct Counters {
+    ready: u64,
+}
+
 /// The leases of one queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Leases {
@@ -79,6 +89,19 @@ impl Leases {
         let mut call = self.call("receive", fields);
         call.has_left = has_left;
         self.attempt(call).await
+    }
+
+    /// Makes one attempt to count the ready messages. It counts none without the permission.
+    pub(crate) async fn ready(&self) -> Result<u64> {
+        let call = Call {
+            limit: self.limit,
+            is_urgent: true,
+            ..Call::new(Method::GET, self.path.to_string())
+        };
+        match self.attempt::<Described>(call).await {
+            Err(error) if error.status == Some(403) => Ok(0),
+            result => result.map(|it| it.counters.ready),
+        }
     }
 
     /// Makes one attempt.

@@ -118,9 +118,11 @@ impl Worker {
         self
     }
 
-    /// Makes the worker end once a receive without a wait finds nothing while it holds no message.
+    /// Makes the worker run until no message is ready and it holds none.
     ///
-    /// It does not wait for delayed messages, such as those that it has nacked with a delay.
+    /// It waits for ready messages that a limit, a pause or a busy key holds back, if it may read
+    /// the queue. It does not wait for delayed messages, such as those that it has nacked with a
+    /// delay, or for those of other consumers.
     pub fn until_empty(mut self, until_empty: bool) -> Self {
         self.options.until_empty = until_empty;
         self

@@ -25,7 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, PartialEq)]
 enum State {
     IdleUntil(Instant),
-    /// A receive without a wait is in flight.
+    /// A receive without a wait is in flight, or the count that follows an empty one.
     Fetching,
     Polling,
     /// After a stop, the last receive is repeated in order to release what it has leased.
@@ -43,6 +43,9 @@ pub(super) struct Receiver {
     /// Whether a receive under that name may have leased messages.
     may_hold_leases: bool,
     failures: u32,
+    /// Whether the last receive found nothing, although messages are ready.
+    is_held_back: bool,
+    has_logged_held_back: bool,
     hang_up: CancellationToken,
 }
 
@@ -63,6 +66,8 @@ impl Receiver {
             name: Uuid::new_v4(),
             may_hold_leases: false,
             failures: 0,
+            is_held_back: false,
+            has_logged_held_back: false,
             hang_up: CancellationToken::new(),
         }
     }
@@ -112,6 +117,7 @@ impl Pool {
     fn may_be_empty(&self) -> bool {
         self.options.until_empty
             && self.receiver.failures == 0
+            && !self.receiver.is_held_back
             && (self.jobs.is_empty() || !self.due_acks().is_empty())
     }
 
@@ -167,12 +173,40 @@ impl Pool {
         });
     }
 
+    /// Follows an empty receive, which a limit, a pause or a busy key can cause too.
+    fn stop_unless_ready(&mut self, mut sent: Sent) {
+        // The receive has succeeded, so a failure from here on leaves no lease in doubt.
+        (sent.is_named, sent.has_max_per_key) = (false, false);
+        self.receiver.may_hold_leases = false;
+        self.receiver.name = Uuid::new_v4();
+        let leases = self.leases.clone();
+        let request = async move { leases.ready().await };
+        self.spawn(request, |pool, result: Result<u64>| match result {
+            Ok(ready) => pool.counted(sent.at, ready),
+            Err(error) => pool.receive_failed(sent, error),
+        });
+    }
+
+    fn counted(&mut self, sent_at: Instant, ready: u64) {
+        let receiver = &mut self.receiver;
+        receiver.state = State::IdleUntil(sent_at + POLL_INTERVAL_MIN);
+        receiver.failures = 0;
+        receiver.is_held_back = ready > 0;
+        if ready == 0 {
+            self.stop(None);
+        } else if !receiver.has_logged_held_back {
+            receiver.has_logged_held_back = true;
+            let path = &*self.leases.path;
+            tracing::info!(target: "millrace_client", path, ready, "ready messages are held back");
+        }
+    }
+
     fn received(&mut self, sent: Sent, received: Received) {
         let is_empty = received.messages.is_empty();
-        if self.options.until_empty && is_empty && sent.was_idle {
-            self.stop(None);
-        }
         let is_stopping = !self.is_working();
+        if self.options.until_empty && is_empty && sent.was_idle && !is_stopping {
+            return self.stop_unless_ready(sent);
+        }
         let receiver = &mut self.receiver;
         let is_idle = receiver.state == State::Polling && is_empty;
         let pause = if is_idle || (is_empty && self.options.until_empty) {
@@ -182,6 +216,7 @@ impl Pool {
         };
         receiver.state = State::IdleUntil(sent.at + pause);
         receiver.failures = 0;
+        receiver.is_held_back = false;
         // An interrupted poll can come back empty although the leader has leased.
         receiver.may_hold_leases = is_idle && is_stopping;
         if !receiver.may_hold_leases {
