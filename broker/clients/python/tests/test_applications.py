@@ -161,7 +161,13 @@ class Workers(WithQueue, unittest.TestCase):
             return pool.submit(job, message)
 
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            handlers = (lambda it: pool.submit(job, it), lambda it: [pool.submit(job, it)], submit)
+            handlers = (
+                lambda it: pool.submit(job, it),
+                lambda it: [pool.submit(job, it)],
+                lambda it: {pool.submit(job, it): 1},
+                lambda it: {"a": [pool.submit(job, it)]}.values(),
+                submit,
+            )
             for count, handler in enumerate(handlers, 1):
                 for data in ("good", "bad"):
                     self.queue.send(data).result()

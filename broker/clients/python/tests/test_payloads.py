@@ -54,6 +54,14 @@ class Payloads(WithQueue, unittest.TestCase):
         self.assertEqual(model.data["prices"], [PRICE])
         self.assertEqual(Order.model_validate(model.data), order)
 
+    def test_a_dataclass_of_pydantic_keeps_its_aliases_and_exclusions(self):
+        @pydantic.dataclasses.dataclass
+        class Login:
+            count: int = pydantic.Field(alias="N")
+            password: str = pydantic.Field(default="secret", exclude=True)
+
+        self.assertEqual(millrace.Message.of(Login(N=1)).data, {"N": 1})
+
     def test_a_value_that_would_change_is_refused(self):
         class Reading(pydantic.BaseModel):
             value: float = 0

@@ -314,7 +314,7 @@ class Queue(_Destination):
         Set `ordered` for a FIFO queue. `lease` replaces the queue's `visibility_seconds`, and is
         extended while a handler runs. A handler is cancelled after `handler_timeout`, and `grace`
         after a stop. `on_error(error, message)` takes the handler's errors instead of the log.
-        With `until_empty`, the worker ends when it holds no message and finds none.
+        With `until_empty`, the worker runs until no message is ready.
         """
         if not callable(handler):
             raise TypeError("the handler must be a function that takes a message")

@@ -6,7 +6,7 @@ import contextvars
 import inspect
 import queue
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, KeysView, ValuesView
 from contextlib import suppress
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
@@ -32,18 +32,26 @@ def is_in_handler(owner: object) -> bool:
 
 
 _LAZY = (GeneratorType, AsyncGeneratorType, map, filter)
-_COLLECTIONS = (list, tuple, set)
+_COLLECTIONS = (list, tuple, set, frozenset, ValuesView, KeysView)
+# Bounds the search of a result, which may contain itself.
+_DEPTH_MAX = 4
 
 
 def _is_work(result: object) -> bool:
     return inspect.isawaitable(result) or isinstance(result, (concurrent.futures.Future, *_LAZY))
 
 
-def _work_in(result: object) -> list[Any]:
+def _work_in(result: object, depth: int = 0) -> list[Any]:
     """What a handler has returned that may not have finished."""
-    if result is None:
+    if result is None or depth > _DEPTH_MAX:
         return []
-    return [it for it in (result if isinstance(result, _COLLECTIONS) else [result]) if _is_work(it)]
+    if _is_work(result):
+        return [result]
+    # A dictionary of futures has them as its keys or as its values.
+    parts = [*result, *result.values()] if isinstance(result, dict) else result
+    if not isinstance(parts, _COLLECTIONS):
+        return []
+    return [work for it in parts for work in _work_in(it, depth + 1)]
 
 
 async def _complete(result: object) -> None:

@@ -9,6 +9,7 @@ import secrets
 from collections.abc import Callable
 from datetime import date, time
 from decimal import Decimal
+from functools import partial
 from typing import Any, NoReturn
 from uuid import UUID
 
@@ -32,9 +33,10 @@ def _simplify(value: Any) -> object:
     if isinstance(value, enum.Enum):
         return value.value
     if not isinstance(value, type):
-        if hasattr(value, "__pydantic_serializer__") and hasattr(value, "model_dump"):
-            dumps = (value.model_dump(mode=it, by_alias=True) for it in ("python", "json"))
-            return _restore(*dumps)
+        if serializer := getattr(value, "__pydantic_serializer__", None):
+            # pydantic's dataclasses have aliases and excluded fields too, but no `model_dump`.
+            dump = getattr(value, "model_dump", None) or partial(serializer.to_python, value)
+            return _restore(*(dump(mode=it, by_alias=True) for it in ("python", "json")))
         if dataclasses.is_dataclass(value):
             return {it.name: getattr(value, it.name) for it in dataclasses.fields(value)}
     name = type(value).__name__

@@ -71,6 +71,17 @@ class Leases:
                 message._decode_with(decoder, it["event"])
         return messages, response.body.get("failed", [])
 
+    async def count_ready(self) -> int:
+        """Makes one attempt. A caller that may not read the queue gets 0."""
+        try:
+            response = await self._transport.attempt("GET", self._path, None, timeout=self._timeout)
+            return int(response.field("counters")["ready"])
+        except Error as error:
+            if error.status == 403:
+                return 0
+            self.is_reachable = isinstance(error, Refused)
+            raise
+
     async def settle(
         self, verb: str, receipts: Sequence[str], fields: Mapping[str, Any], retries: Retries
     ) -> dict[str, str]:

@@ -359,7 +359,7 @@ class Pool:
                 self._lose(job, code)
 
     async def _receive_until_stopped(self) -> None:
-        failures = 0
+        failures, has_warned = 0, False
         try:
             while self._grace_ends is None:
                 self._receiver = _Receiver.READY
@@ -369,6 +369,8 @@ class Pool:
                 try:
                     held = any(job.has_slot for job in self._jobs)
                     count = await self._receive()
+                    may_end = self._options.until_empty and not (count or held or self._grace_ends)
+                    ready = await self._leases.count_ready() if may_end else 0
                     failures = 0
                 except Error as error:
                     if not error._transient:
@@ -381,7 +383,10 @@ class Pool:
                     continue
                 if count:
                     continue
-                if self._receiver is _Receiver.POLLING:
+                if ready and not has_warned:
+                    has_warned = True
+                    log(f"waiting for {ready} ready messages that {self._path} holds back")
+                if ready or self._receiver is _Receiver.POLLING:
                     due = self._poll_sent + POLL_INTERVAL_MIN
                     await self._rest(_Receiver.PAUSED, due - monotonic())
                 elif self._options.until_empty and held:

@@ -106,6 +106,9 @@ class Session:
             return
         self._closing = self._closing or self.runtime.spawn(self._close())
         if limit < math.inf:
+            # The other half is for releasing the messages, and for the buffered events.
+            for pool in self.pools.copy():
+                pool.stop(limit / 2)
             asyncio.get_running_loop().call_later(limit, self._end)
 
     async def _close(self) -> None:
