@@ -17,6 +17,8 @@ export type Handler<T = unknown> = (message: Message<T>, signal: AbortSignal) =>
 
 const DELAY_SECONDS_MAX = 3_162_240_000
 const CAUSES_MAX = 10
+// How many arrays and plain objects may enclose the work that a handler returns.
+const DEPTH_MAX = 8
 
 /** Throw this in a handler to get the message again, by default after `retry_seconds`. */
 export class Retry extends Error {
@@ -81,14 +83,40 @@ function verdictOf(thrown: unknown): Verdict {
   return { verb: 'nack', reason: summaryOf(thrown) }
 }
 
-/** Waits for the work that a handler returns, and refuses work that has not started. */
-async function finish(returned: unknown): Promise<void> {
+const isThenable = (it: object) => typeof (it as { then?: unknown }).then === 'function'
+
+/** The members of an array or a plain object, without calling getters. */
+function membersOf(value: object): unknown[] {
+  if (Array.isArray(value)) return value
+  // Under Jest, there is more than one `Object.prototype`.
+  const prototype: unknown = Object.getPrototypeOf(value)
+  if (prototype && Object.getPrototypeOf(prototype)) return []
+  return Object.values(Object.getOwnPropertyDescriptors(value)).map((it): unknown => it.value)
+}
+
+/**
+ * Waits for the work that a handler returns, as in `items.map(async …)` or `{ a: save() }`, and
+ * refuses work that has not started. `seen` has the least depth at which each object was found.
+ */
+async function finish(returned: unknown, depth = 0, seen?: Map<object, number>): Promise<void> {
   const result = await returned
-  // `items.map(async …)` is a common last line.
-  const parts: unknown[] = Array.isArray(result) ? await Promise.all(result) : [result]
-  if (parts.some(types.isGeneratorObject)) {
-    throw new TypeError('the handler returned a generator, whose code has not run')
+  if (Object(result) !== result) return
+  const depths = seen ?? new Map<object, number>()
+  const pending: Promise<void>[] = []
+  let hasGenerator = false
+  const visit = (member: unknown, at: number): void => {
+    if (Object(member) !== member) return
+    const value = member as object
+    if ((depths.get(value) ?? Infinity) <= at) return
+    depths.set(value, at)
+    if (types.isGeneratorObject(value)) hasGenerator = true
+    else if (isThenable(value)) pending.push(finish(value, at, depths))
+    else if (at < DEPTH_MAX) for (const it of membersOf(value)) visit(it, at + 1)
   }
+  visit(result, depth)
+  // All at once, since a rejection that nothing waits for yet would end the process.
+  await Promise.all(pending)
+  if (hasGenerator) throw new TypeError('the handler returned a generator, whose code has not run')
 }
 
 /** @internal Calls the handler of one worker, and reports its errors. */

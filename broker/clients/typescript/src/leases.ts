@@ -24,6 +24,8 @@ export class Leases {
   readonly acks: Lease[] = []
   /** The releases, nacks and rejects that wait for a request, oldest first, by their JSON. */
   readonly #verdicts = new Map<string, { verdict: Verdict; leases: Lease[] }>()
+  /** Wakes the extensions, which only a new lease can make due sooner. */
+  readonly #rescheduled = new Bell()
   #isReceiveNear = false
   #isAcking = false
   #isSendingVerdicts = false
@@ -38,6 +40,7 @@ export class Leases {
   hold(receipt: string, renewed: number): Lease {
     const lease = { receipt, renewed, changed: new Bell(), isSettling: false }
     this.held.add(lease)
+    this.#rescheduled.ring()
     this.changed.ring()
     return lease
   }
@@ -65,6 +68,7 @@ export class Leases {
   /** Gives up all leases, which then expire at the broker. */
   abandon(): void {
     for (const lease of this.held) this.#end(lease)
+    this.#rescheduled.ring()
     this.changed.ring()
   }
 
@@ -93,7 +97,7 @@ export class Leases {
       const due = Math.min(...Array.from(this.held, (it) => it.renewed)) + this.seconds / 3
       if (now() < due) {
         failures = 0
-        await this.changed.wait(due)
+        await this.#rescheduled.wait(due)
         continue
       }
       if (failures) await sleep(Math.min(backoff(failures), this.seconds / 12), this.ended)

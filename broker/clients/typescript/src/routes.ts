@@ -1,6 +1,6 @@
 // The requests that take and settle leases, with their fallbacks for older brokers.
 
-import { UnavailableError } from './errors.js'
+import { BadAddressError, UnavailableError } from './errors.js'
 import type { Request, Response } from './http.js'
 import type { Retries } from './time.js'
 import type { Feature, Transport } from './transport.js'
@@ -44,12 +44,31 @@ export class Routes {
   ) {}
 
   /** Makes one attempt. */
-  async post(verb: string, fields: object, options?: Partial<Request>): Promise<Response> {
+  post(verb: string, fields: object, options?: Partial<Request>): Promise<Response> {
     const body = Buffer.from(JSON.stringify(fields))
-    const path = `${this.path}/${verb}`
-    const request = { method: 'POST', path, body, onConnect: this.#onConnect }
+    return this.#attempt({ method: 'POST', path: `${this.path}/${verb}`, body, ...options })
+  }
+
+  /** Makes one attempt. Undefined if the caller may not read the queue, or `signal` is aborted. */
+  async countReady(signal: AbortSignal): Promise<number | undefined> {
+    let response: Response
     try {
-      const response = await this.transport.attempt({ ...request, ...this.defaults, ...options })
+      response = await this.#attempt({ method: 'GET', path: this.path, signal, urgent: true })
+    } catch (error) {
+      if (signal.aborted) return undefined
+      throw error
+    }
+    if (response.error?.status === 403) return undefined
+    if (response.error) throw response.error
+    const ready = response.member<{ ready?: unknown }>('counters')?.ready
+    if (typeof ready === 'number') return ready
+    throw new BadAddressError('the response is not that of a Millrace broker; check the URL')
+  }
+
+  async #attempt(request: Request): Promise<Response> {
+    const onConnect = this.#onConnect
+    try {
+      const response = await this.transport.attempt({ onConnect, ...this.defaults, ...request })
       const { error } = response
       this.isConnected = !error || (error.status! < 500 && !error.code.startsWith('http_'))
       return response

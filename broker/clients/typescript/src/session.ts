@@ -15,6 +15,8 @@ export interface FlushOptions {
 
 interface Supervised {
   stop(): void
+  /** Shortens the grace of a stop. */
+  hurry(graceSeconds: number): void
   /** Ends the worker without waiting for its handlers or settling its messages. */
   abandon(): void
 }
@@ -90,6 +92,10 @@ export class Session {
     const { timeoutSeconds = Infinity } = options
     check(timeoutSeconds >= 0, 'timeoutSeconds cannot be negative')
     const ended = this[call]()
+    if (call === 'close' && this.#closing) {
+      // The other half is for releasing the messages, and for the buffered events.
+      for (const worker of this.#workers.keys()) worker.hurry(timeoutSeconds / 2)
+    }
     const isInTime = await endsWithin(timeoutSeconds, ended)
     const pending = isInTime ? 0 : this.producer.pending
     const report = { ...this.producer.takeFailures(), pending }

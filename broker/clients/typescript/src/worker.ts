@@ -18,6 +18,10 @@ const POLL_INTERVAL_SECONDS = 0.5
 const RETRY_AFTER_SECONDS_MAX = 30
 // How long the message of a cancelled handler stays leased, so that the handler can return first.
 const WIND_DOWN_SECONDS = 5
+// After starts of handlers have taken this long, the event loop turns.
+const TURN_SECONDS = 0.01
+// How many microtasks count as the start of a handler, which may compute after its first awaits.
+const START_MICROTASKS = 6
 // After handlers have computed for this long, acks and extensions get a moment to leave.
 const SLICE_SECONDS = 0.1
 const BREAK_SECONDS = 0.005
@@ -63,6 +67,7 @@ export class Worker<T = unknown> {
   /** The name of a receive, and whether one with that name may have leased messages. */
   #attempt = randomUUID()
   #mayHoldLeases = false
+  #hasLoggedHoldBack = false
   #error?: Error
 
   /** @internal */
@@ -95,7 +100,8 @@ export class Worker<T = unknown> {
   /**
    * Works until `stop` is called or `signal` is aborted, and resolves when the messages are
    * settled. Waits out an absent broker, and rejects with an error whose cause is permanent.
-   * With `untilEmpty`, it also ends when it holds no message and the queue has none that is ready.
+   * With `untilEmpty`, it works until no message is ready and it holds none. If it may not read
+   * the queue's counters, a receive that finds nothing counts as that.
    */
   async run(options: { signal?: AbortSignal; untilEmpty?: boolean } = {}): Promise<void> {
     checkOptions('run', options, ['signal', 'untilEmpty'], this.#log)
@@ -104,11 +110,13 @@ export class Worker<T = unknown> {
     const stop = () => this.stop()
     const abandon = () => {
       this.#giveUp = 0
+      stop()
       this.#leases.changed.ring()
     }
     if (signal?.aborted) stop()
     signal?.addEventListener('abort', stop)
-    const ended = this.#session.supervise({ stop, abandon }, () => this.#work(untilEmpty))
+    const hurry = (graceSeconds: number) => this.stop({ graceSeconds })
+    const ended = this.#session.supervise({ stop, hurry, abandon }, () => this.#work(untilEmpty))
     this.#finished = ended.catch(() => {}).then(() => signal?.removeEventListener('abort', stop))
     return ended
   }
@@ -160,6 +168,8 @@ export class Worker<T = unknown> {
       this.#leases.expectReceive(false)
       changed.ring()
     })
+    // The loop below has nothing to decide before a stop, and each message would wake it.
+    await sleep(Infinity, this.#stopping.signal)
     const isDraining = () => this.#state === 'draining'
     while ((!isDraining() || held.size) && now() < this.#giveUp) {
       if (this.#isStopping && [...held].every((it) => it.isSettling)) {
@@ -250,10 +260,23 @@ export class Worker<T = unknown> {
     const wasIdle = !held.size
     const nextPoll = now() + POLL_INTERVAL_SECONDS
     if (await this.#receive(0)) return 0
-    if (wasIdle) this.stop()
+    if (wasIdle) {
+      if (!this.#isStopping && (await this.#isHoldingBack())) return nextPoll - now()
+      this.stop()
+    }
     this.#leases.expectReceive(false)
     while (held.size && !this.#isStopping && now() < nextPoll) await changed.wait(nextPoll)
     return 0
+  }
+
+  /** A rate limit, a pause, `max_leased` or a blocked key can keep ready messages back. */
+  async #isHoldingBack(): Promise<boolean> {
+    const ready = await this.#routes.countReady(this.#stopping.signal)
+    if (ready && !this.#hasLoggedHoldBack) {
+      this.#hasLoggedHoldBack = true
+      this.#log.warn(`the worker of ${this.#queue} waits`, 'ready messages are held back')
+    }
+    return Boolean(ready)
   }
 
   /** Makes one attempt, and starts the handlers. Returns the number of messages. */
@@ -302,15 +325,20 @@ export class Worker<T = unknown> {
     return messages.length
   }
 
-  /** Starts one handler per turn of the event loop, so that short computations do not add up. */
+  /** Lets the event loop turn between slow starts, so that short computations do not add up. */
   async #start(messages: Message<T>[], sent: number): Promise<void> {
     const leases = messages.map((it) => this.#leases.hold(it.receipt, sent))
+    let turnDue = now() + TURN_SECONDS
     let sliceEnds = now() + SLICE_SECONDS
     for (const [at, message] of messages.entries()) {
       // The messages that a stop releases share one request.
       if (at > 0 && !this.#isStopping) {
         this.#leases.expectReceive(true)
-        await nextTurn()
+        for (let step = 0; step < START_MICROTASKS; step++) await Promise.resolve()
+        if (now() > turnDue) {
+          await nextTurn()
+          turnDue = now() + TURN_SECONDS
+        }
       }
       if (now() > sliceEnds) {
         this.#leases.expectReceive(false)

@@ -18,6 +18,42 @@ test('short computations that add up to more than a lease are all acked', async 
   assert.deepEqual(counts, Array(20).fill(1))
 })
 
+test('quick handlers start without a turn of the event loop for each', async () => {
+  const queue = await newQueue()
+  await Promise.all(Array.from({ length: 64 }, () => queue.send()))
+  let turn = 0
+  const turns: number[] = []
+  await queue.work(() => {
+    turns.push(turn)
+    setImmediate(() => turn++)
+  }, { concurrency: 64 }).run({ untilEmpty: true })
+  assert.equal(turns.length, 64)
+  assert.ok(new Set(turns).size < 64)
+})
+
+test('work inside returned arrays and plain objects decides the verdict', async () => {
+  const late = () => setTimeout(50).then(() => Promise.reject(new Error('late')))
+  const cycle: Record<string, unknown> = { saved: setTimeout(50) }
+  cycle.self = Promise.resolve(cycle)
+  const results: Record<string, () => unknown> = {
+    object: () => ({ slow: setTimeout(100), saved: late() }),
+    nested: () => [[1, [late()]]],
+    resolved: () => ({ a: Promise.resolve([{ b: late() }]) }),
+    deepest: () => [[[[[[[[late()]]]]]]]],
+    generator: () => ({ steps: (function* () { yield 1 })() }),
+    cycle: () => cycle,
+    getter: () => ({ get lazy() { return late() } }),
+  }
+  const queue = await newQueue({ retry_seconds: [600] })
+  await Promise.all(Object.keys(results).map((it) => queue.send(it)))
+  const failed: unknown[] = []
+  await queue.work(({ data }) => results[String(data)](), {
+    concurrency: 8,
+    onError: (_, { data }) => void failed.push(data),
+  }).run({ untilEmpty: true })
+  assert.deepEqual(failed.sort(), ['deepest', 'generator', 'nested', 'object', 'resolved'])
+})
+
 test('errors are logged with their causes, and repeats are counted', async () => {
   const [own, lines] = logging()
   const queue = await newQueue({ retry_seconds: [600] }, own)
