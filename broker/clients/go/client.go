@@ -6,6 +6,7 @@ package millrace
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 )
@@ -22,6 +23,8 @@ type Client struct {
 
 	mu      sync.Mutex
 	closing chan struct{}
+	// graceMax limits the workers' grace. It is set before closing is closed.
+	graceMax time.Duration
 	// The workers and the cancelled receives. Close waits for them.
 	tasks     sync.WaitGroup
 	taskCount int
@@ -98,6 +101,11 @@ func (c *Client) CloseWithReport(ctx context.Context) (Report, error) {
 	}
 	c.mu.Lock()
 	if !isClosed(c.closing) {
+		c.graceMax = math.MaxInt64
+		if deadline, ok := ctx.Deadline(); ok {
+			// The other half is for releasing the messages, and for the buffered events.
+			c.graceMax = time.Until(deadline) / 2
+		}
 		close(c.closing)
 	}
 	c.mu.Unlock()

@@ -105,6 +105,7 @@ func runPool(ctx context.Context, w *Worker) *Error {
 			done, closing = nil, nil
 		} else if isClosed(closing) {
 			w.stop(w.options.Grace, "the client was closed")
+			w.stop(client.graceMax, "the client was closed")
 			done, closing = nil, nil
 		}
 		if p.review(); p.isFinished() {

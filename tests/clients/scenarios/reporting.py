@@ -4,8 +4,9 @@ import time
 
 from harness.driver import Driver
 from harness.proxy import problem
-from harness.scene import Scene, equal, scenario
+from harness.scene import Scene, Skipped, equal, scenario
 
+from .consuming import next_attempts
 from .producing import hold_a_request
 
 ERRORS = {"a1": "no such customer", "b1": "the disk is full", "c1": "a price is missing"}
@@ -175,6 +176,20 @@ def close_fails_the_events_that_outlast_its_limit(scene: Scene):
     held.release()
     client.until("the request that was held", lambda: held.wait().answer)
     equal((scene.ids(to["queue"]), len(scene.proxy.record)), (["a1"], 1))
+
+
+@scenario
+def close_cancels_handlers_in_time_to_release_their_messages(scene: Scene):
+    if scene.language == "rust":
+        raise Skipped("its workers outlast the limit, and release their messages then")
+    queue, client = scene.queue(), scene.client()
+    scene.fill(queue, "a1")
+    scene.work(client, queue, grace=600)
+    call, closed = client.call(1), client.ask("close", limit=24)
+    call.wait_for_cancellation()
+    call.finish()
+    closed.ok()
+    equal(next_attempts(scene, queue), {"a1": 1})
 
 
 @scenario

@@ -90,11 +90,11 @@ def django() -> None:
 
 
 def fastapi() -> None:
-    order = json.dumps({"total": "40.99", "placed": "2027-01-01T12:00:00Z"}).encode()
+    order = json.dumps({"total": "1234567890123456.99", "placed": "2027-01-01T12:00:00Z"}).encode()
     with serving("uvicorn --log-level warning --fd {} app:app") as url:
         eventually("a healthy worker", lambda: call("GET", f"{url}/health") == 200)
         assert call("POST", f"{url}/orders", order, **JSON) == 200
-        eventually("the bill", lambda: "billed 40.99" in Path("output").read_text())
+        eventually("the bill", lambda: "billed 1234567890123456.99" in Path("output").read_text())
 
 
 def unit_tests() -> None:

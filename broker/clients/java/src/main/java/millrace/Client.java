@@ -101,9 +101,8 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Like {@link #close()}, for at most the limit. Handlers are then cancelled, and their leases
-     * run out. Pending events fail with {@link Closed}, or {@link OutcomeUnknown} if they were
-     * sent.
+     * Like {@link #close()}, for at most the limit. Handlers are cancelled after half of it. At its
+     * end, pending events fail with {@link Closed}, or {@link OutcomeUnknown} if they were sent.
      */
     public Report close(Duration limit) {
         return calls.report(closeBy(Time.now() + Time.seconds(limit, "limit")));
@@ -118,6 +117,8 @@ public final class Client implements AutoCloseable {
             running = List.copyOf(workers);
         }
         running.forEach(Worker::stop);
+        // The other half is for releasing the messages, and for the buffered events.
+        running.forEach(worker -> worker.pool.stop(Math.max(0, deadline - Time.now()) / 2));
         for (Worker worker : running) {
             if (deadline == Time.NEVER) {
                 worker.close();
