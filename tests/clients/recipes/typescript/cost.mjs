@@ -1,9 +1,9 @@
 #!/usr/bin/env node
 // Compares the CPU per event, in microseconds, of builds of the library.
-//   tests/support/with-broker tests/clients/recipes/typescript/cost BUILD/dist/index.js…
+//   tests/support/with-broker tests/clients/recipes/typescript/cost.mjs BUILD/dist/index.js…
 
-const { execFileSync } = require('node:child_process')
-const { subscribe } = require('node:diagnostics_channel')
+import { execFileSync } from 'node:child_process'
+import { subscribe } from 'node:diagnostics_channel'
 
 const ROUNDS = 5
 const data = { pad: 'x'.repeat(1000) }
@@ -37,7 +37,7 @@ async function measure(library) {
 }
 
 function compare(libraries) {
-  const run = (it) => JSON.parse(execFileSync(process.execPath, [__filename, '--one', it]))
+  const run = (it) => JSON.parse(execFileSync(process.execPath, [process.argv[1], '--one', it]))
   const rounds = Array.from({ length: ROUNDS }, () => libraries.map(run))
   for (const name of Object.keys(rounds[0][0])) {
     const sorted = libraries.map((_, at) => rounds.map((it) => it[at][name]).sort((a, b) => a - b))
