@@ -13,8 +13,9 @@ use super::{cycles, relative, sources};
 const EXTENSIONS: [&str; 9] = ["rs", "ts", "js", "mjs", "svelte", "py", "md", "wit", "toml"];
 
 /// The beginnings of references to other projects, and to files that users or builds create.
-const FOREIGN: [&str; 8] = [
+const FOREIGN: [&str; 9] = [
     "std::",
+    "serde_json::",
     "SystemTime::",
     "Raft::",
     "/",

@@ -9,7 +9,7 @@ use reqwest::header::HeaderMap;
 use reqwest::{Certificate, Identity, Proxy, redirect};
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::lock;
+use crate::sync::lock;
 
 /// Below the broker's 75 s, so that it never closes a connection under a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use crate::transport::lock;
+use crate::sync::lock;
 
 #[derive(Debug, Default)]
 enum Status {

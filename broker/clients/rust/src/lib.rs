@@ -28,6 +28,7 @@ mod receive;
 mod request;
 mod retry;
 mod room;
+mod sync;
 mod telemetry;
 mod transport;
 mod worker;

@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::transport::lock;
+use crate::sync::lock;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const CAUSES_MAX: usize = 1000;

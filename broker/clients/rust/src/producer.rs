@@ -14,8 +14,9 @@ use crate::event::Event;
 use crate::ledger::{Ledger, Report};
 use crate::linger::Linger;
 use crate::room::Room;
+use crate::sync::lock;
 use crate::telemetry::Span;
-use crate::transport::{Transport, lock};
+use crate::transport::Transport;
 
 /// What an event's channel and bookkeeping take, generously.
 const EVENT_OVERHEAD: usize = 2048;

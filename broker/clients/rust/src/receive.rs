@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::leases::{Leases, Verdict};
 use crate::message::Message;
 use crate::retry::{Retries, seconds};
-use crate::transport::lock;
+use crate::sync::lock;
 use crate::worker::Workers;
 
 /// Short, since the leases of a parked response are running.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use crate::error::{Error, Result};
-use crate::transport::lock;
+use crate::sync::lock;
 
 pub(crate) struct Room {
     capacity: usize,

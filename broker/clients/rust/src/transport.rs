@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt::{self, Display};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::http::{Answer, Patience, exchange};
 use crate::log::Log;
 use crate::nodes::Nodes;
+use crate::sync::lock;
 
 const CONCURRENT_REQUESTS: usize = 32;
 const FEATURE_RETRY: Duration = Duration::from_secs(300);
@@ -29,11 +30,6 @@ const UPLOAD_RATE: f64 = 32_768.0;
 const UPLOAD_DOUBLINGS_MAX: u32 = 6;
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-/// No lock is held while the application's code runs, so poison says nothing about the data.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 #[derive(Clone)]
 pub(crate) enum Token {
