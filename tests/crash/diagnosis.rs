@@ -138,7 +138,7 @@ fn each_fault_of_a_disk_comes_first() {
     cluster.wait("the queue to recover", |it| {
         (full_disks(it, other) == 0).then_some(())
     });
-    // With no such node left, each node names its own disk, and the followers the leader's too.
+    // Once all disks are full, each node reports its own, and followers also report the leader's.
     for node in (1..=3).filter(|it| *it != leader) {
         cluster.disk(node).fill();
     }

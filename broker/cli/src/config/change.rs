@@ -43,7 +43,7 @@ pub(super) enum Verb {
     Deploy(Value),
     Delete,
     DeleteIfEmpty,
-    /// A change, named by this word, that is known to be refused and is not sent.
+    /// A change that the plan has refused, with its verb for messages. It is never sent.
     Refused(&'static str),
 }
 

@@ -52,7 +52,7 @@ impl Failure {
         matches!(self.verdict, Verdict::Reject(_))
     }
 
-    /// The reason for the broker. For an error, this is its text with those of its sources.
+    /// The reason that is sent to the broker. For an error, it includes the chain of causes.
     pub fn reason(&self) -> Option<&str> {
         match &self.verdict {
             Verdict::Nack(_, reason) | Verdict::Reject(reason) => reason.as_deref(),

@@ -101,7 +101,7 @@ impl Merge {
             self.written
                 .extend((broker != file).then(|| VERSION.to_owned()));
         } else if broker == file {
-            // The file has caught up with the version in force, beside somebody's trial.
+            // The file matches the version in force, so only the manual trial differs.
             self.drifted.push(VERSION.to_owned());
         } else {
             self.conflicting.push(VERSION.to_owned());

@@ -28,7 +28,8 @@ const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_mes
 /// The kinds that a version can need as its destinations.
 const DESTINATIONS: [&str; 4] = [ACCOUNTS, "queues", TOPICS, "queue_policies"];
 
-/// With at most a quarter as many keys in these events, a share of 10 % can miss them all.
+/// The number of recent events whose partition keys are counted. If there are at most 50 keys, a
+/// canary of 10 % may select none of them.
 const KEY_SAMPLE: u64 = 200;
 
 impl Planner<'_> {
