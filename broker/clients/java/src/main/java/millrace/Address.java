@@ -9,7 +9,7 @@ import millrace.MillraceException.BadAddress;
 
 /** The URL of a node or proxy. An IPv6 {@code host} has no brackets. No error quotes the URL. */
 record Address(boolean isTls, String authority, String host, int port, String prefix) {
-    /** {@link URI#getHost} refuses names with an underscore, which Docker allows. */
+    /** {@link URI#getHost} refuses names with an underscore, which a proxy may have. */
     private static final Pattern AUTHORITY =
         Pattern.compile("(?:([\\w.-]+)|\\[([^\\]]+)])(?::(\\d{0,5}))?");
 
@@ -20,6 +20,10 @@ record Address(boolean isTls, String authority, String host, int port, String pr
         }
         if (nodes.stream().map(Address::isTls).distinct().count() > 1) {
             throw new BadAddress("the URLs mix http and https; use the same scheme for all nodes");
+        }
+        if (nodes.stream().anyMatch(node -> URI.create(node.toString()).getHost() == null)) {
+            throw new BadAddress("the JDK's HTTP client refuses this host name, as any with an "
+                + "underscore; use the IP address, or an alias of letters, digits and hyphens");
         }
         return nodes;
     }
@@ -59,10 +63,6 @@ record Address(boolean isTls, String authority, String host, int port, String pr
     /** Whether a host is an IP address, which needs no lookup. */
     static boolean isLiteral(String host) {
         return host.matches("\\d{1,3}(\\.\\d{1,3}){3}|[\\p{XDigit}]*:[\\p{XDigit}:.]*");
-    }
-
-    String hostAndPort() {
-        return (host.contains(":") ? "[" + host + "]" : host) + ":" + port;
     }
 
     @Override

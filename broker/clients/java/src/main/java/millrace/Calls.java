@@ -25,7 +25,7 @@ final class Calls {
     /** For work that lasts, and must not wait for a thread. */
     final ExecutorService threads = Threads.growing("io", false);
     final Callbacks callbacks;
-    private final ExecutorService requests = Threads.bounded("request", CONCURRENT_REQUESTS);
+    private final ExecutorService requests = Threads.bounded("request", CONCURRENT_REQUESTS, false);
     private final Set<Result<?>> open = ConcurrentHashMap.newKeySet();
     private final List<Throwable> errors = new ArrayList<>();
     private long failed;

@@ -286,7 +286,7 @@ public final class Client implements AutoCloseable {
             }
             boolean isTls = nodes.get(0).isTls();
             var settings = new Transport.Settings(nodes, token, account,
-                isTls && tls == null ? new Tls(ca, cert, key) : new Tls(tls),
+                tls != null ? new Tls(tls) : isTls ? new Tls(ca, cert, key) : Tls.unused(),
                 new Proxies(System::getenv, isTls), codec, timeout,
                 Math.min(requestTimeout, timeout / 3), followLeader);
             return new Client(settings, this);

@@ -1,12 +1,16 @@
 package millrace;
 
-import java.io.IOException;
-import java.io.InterruptedIOException;
-import java.net.SocketTimeoutException;
-import java.net.UnknownHostException;
+import java.io.UncheckedIOException;
+import java.net.ConnectException;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
+import java.nio.channels.UnresolvedAddressException;
 import java.security.cert.CertificateException;
-import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeoutException;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
 import millrace.MillraceException.BadAddress;
@@ -16,6 +20,9 @@ import millrace.MillraceException.Unavailable;
 
 /** One request to one node. It blocks, and an interrupt closes its connection. */
 final class Exchange {
+    private static final String NOT_HTTP =
+        "(?s)Invalid status line.*|.*status line, receiving \\[[^H\\]].*";
+
     /** Unlike other interrupts, this one leaves the outcome of the request unknown. */
     static final class InterruptedAfterSending extends InterruptedException {
         private static final long serialVersionUID = 1;
@@ -28,93 +35,126 @@ final class Exchange {
         }
     }
 
-    private final Connections connections;
+    private final HttpClients clients;
     private final Address node;
+    /** That of {@code MILLRACE_PROXY}, or null. */
+    private final Proxies.Route proxy;
     private final Call call;
+    /** When the node will have been silent for too long. */
+    private volatile double deadline;
     private boolean isSent;
-    private boolean isComplete;
+    private boolean hasEnded;
 
-    Exchange(Connections connections, Address node, Call call) {
-        this.connections = connections;
+    Exchange(HttpClients clients, Address node, Call call) {
+        this.clients = clients;
         this.node = node;
         this.call = call;
+        proxy = clients.proxies.choose(node.host());
     }
 
-    Response run(Proxies proxies, SSLContext tls, Map<String, String> headers)
-            throws InterruptedException {
-        Connection connection = connections.take(node, tls);
+    Response run(SSLContext tls, HttpRequest.Builder builder) throws InterruptedException {
+        Request request = call.request;
+        if (proxy != null && proxy.authorization() != null) {
+            // The JDK keeps it out of a tunnel.
+            builder.setHeader("proxy-authorization", proxy.authorization());
+        }
+        builder.method(request.method, Progress.upload(request.body, this::start, this::wrote));
+        HttpClients.Shared client = null;
         try {
-            if (connection == null) {
-                connection = new Connection(node, tls);
-                connection.tcp.silence = call.patience.limit;
-                connection.open(proxies.choose(node));
+            client = clients.acquire(tls);
+            HttpResponse<byte[]> response = send(client.http, builder.build());
+            if (response.statusCode() == 407 && !isSent) {
+                throw new BadAddress("the proxy for " + node + " wants a valid password; the JDK "
+                    + "sends one for https only with -Djdk.http.auth.tunneling.disabledSchemes=");
             }
-            call.onSend.run();
-            // After `onSend`, so that a close either prevents the request or knows of it.
-            if (connections.isClosed()) {
-                throw new Closed();
-            }
-            return transfer(connection, headers);
-        } catch (IOException e) {
-            if (Thread.interrupted()) {
-                throw isSent ? new InterruptedAfterSending() : new InterruptedException();
-            }
-            if (isSent && e instanceof SocketTimeoutException) {
+            return new Response(node.toString(), request.method, response.statusCode(),
+                response.headers(), response.body());
+        } catch (InterruptedException e) {
+            throw isSent ? new InterruptedAfterSending() : e;
+        } catch (TimeoutException e) {
+            if (isSent) {
                 call.patience.timedOut();
             }
             throw classify(e);
+        } catch (ExecutionException | UncheckedIOException e) {
+            throw !isSent && clients.isClosed() ? new Closed() : classify(e.getCause());
         } finally {
-            if (isComplete && connection.isReusable()) {
-                connections.keep(connection);
-            } else if (connection != null) {
-                connection.close();
+            if (client != null) {
+                client.release();
             }
         }
     }
 
-    private Response transfer(Connection connection, Map<String, String> headers)
-            throws IOException {
-        Request request = call.request;
-        boolean isWritten = false;
-        isSent = true;
+    private HttpResponse<byte[]> send(HttpClient http, HttpRequest request)
+            throws InterruptedException, ExecutionException, TimeoutException {
+        allow(call.patience.limit);
+        Future<HttpResponse<byte[]>> response = clients.senders.submit(
+            () -> http.send(request, head -> Progress.download(() -> allow(call.patience.limit))));
         try {
-            connection.tcp.silence = call.patience.forUpload(request.body.length);
-            connection.send(request, headers);
-            isWritten = true;
-        } catch (InterruptedIOException e) {
-            throw e;
-        } catch (IOException e) {
-            // A node that closes early may have said why, in a response or a TLS alert.
+            while (!response.isDone()) {
+                if (Time.now() >= deadline) {
+                    throw new TimeoutException("timed out");
+                }
+                // The start of the response can bring the deadline forward.
+                Time.await(response, Math.min(deadline, Time.now() + call.patience.limit));
+            }
+            return response.get();
+        } finally {
+            synchronized (this) {
+                hasEnded = true;
+            }
+            // An interrupt of `send` closes its connection.
+            response.cancel(true);
         }
-        connection.tcp.silence = call.patience.forResponse(request.body.length);
-        Connection.Head head = connection.readHead();
-        connection.tcp.silence = call.patience.limit;
-        byte[] body = connection.readBody(request.method, head);
-        isComplete = isWritten;
-        return new Response(node.toString(), request.method, head.status(), head.headers(), body);
     }
 
-    private MillraceException classify(IOException failure) {
-        if (failure instanceof Connection.NotHttp) {
-            return new BadAddress(node + " does not speak HTTP; check the port, or use https");
+    /** The monitor ensures that a request which was reported as unsent stays so. */
+    private synchronized void start() {
+        if (!hasEnded) {
+            call.onSend.run();
         }
-        boolean isTls = failure instanceof SSLException;
-        for (Throwable cause = failure; isTls && cause != null; cause = cause.getCause()) {
+        // After `onSend`, so that a close either prevents the request or knows of it.
+        if (hasEnded || clients.isClosed()) {
+            throw new Closed();
+        }
+        isSent = true;
+        wrote();
+    }
+
+    private void wrote() {
+        allow(call.patience.forResponse(call.request.body.length));
+    }
+
+    private void allow(double seconds) {
+        deadline = Time.now() + seconds;
+    }
+
+    private MillraceException classify(Throwable failure) {
+        String reason = null;
+        boolean isTls = false;
+        for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
             String text = String.valueOf(cause.getMessage());
+            isTls |= cause instanceof SSLException;
             if (cause instanceof CertificateException || text.contains("PKIX path")) {
                 return new CertificateError(
                     "the certificate of " + node + " is not trusted: " + text + "; check `ca`");
-            } else if (text.matches(".*fatal alert: .*(certificate|_ca|decrypt).*")) {
+            } else if (isTls && text.matches(".*fatal alert: .*(certificate|_ca|decrypt).*")) {
                 return new CertificateError(
                     node + " refused the client's certificate: " + text + "; check `cert`");
-            } else if (!isSent && text.contains("nrecognized SSL message")) {
+            } else if (isTls && !isSent && text.contains("nrecognized SSL message")) {
                 return new BadAddress(node + " does not speak TLS; check the scheme and the port");
+            } else if (isSent && text.matches(NOT_HTTP)) {
+                return new BadAddress(node + " does not speak HTTP; check the port, or use https");
+            } else if (cause instanceof UnresolvedAddressException) {
+                reason = "the host is unknown";
             }
+            reason = reason == null ? cause.getMessage() : reason;
         }
-        String reason = failure instanceof UnknownHostException ? "the host is unknown"
-            : Objects.requireNonNullElse(failure.getMessage(), failure.toString());
-        var error = new Unavailable("unreachable",
-            (isSent ? "no response from " : "cannot reach ") + node + ": " + reason);
+        // The JDK loses the text of a refusal.
+        reason = Objects.requireNonNullElse(reason,
+            failure instanceof ConnectException ? "the connection failed" : failure.toString());
+        var error = new Unavailable("unreachable", (isSent ? "no response from " : "cannot reach ")
+            + node + (proxy == null ? "" : " through " + proxy) + ": " + reason);
         error.inDoubt = isSent;
         error.initCause(failure);
         return error;

@@ -17,12 +17,8 @@ final class Patience {
     }
 
     /** Buffers hide the progress of an upload, so it gets time for its size. */
-    double forUpload(int bytes) {
-        return limit + Math.scalb(bytes / SLOW_BYTES_PER_SECOND, timeouts);
-    }
-
     double forResponse(int bytes) {
-        return forUpload(bytes) + wait;
+        return limit + wait + Math.scalb(bytes / SLOW_BYTES_PER_SECOND, timeouts);
     }
 
     void timedOut() {

@@ -1,10 +1,12 @@
 package millrace;
 
+import java.io.IOException;
 import java.math.BigInteger;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.ProxySelector;
+import java.net.SocketAddress;
 import java.net.URI;
 import java.net.URLDecoder;
 import java.net.UnknownHostException;
@@ -19,11 +21,12 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import millrace.MillraceException.BadAddress;
 
-/** Chooses the proxy for a node: by {@code MILLRACE_PROXY} as the CLI does, or else as the JVM. */
-final class Proxies {
+/** Chooses the proxy for a node by {@code MILLRACE_PROXY}, as the CLI does. */
+final class Proxies extends ProxySelector {
     private static final Pattern URL = Pattern.compile("(?:http://)?(?:([^@/?#]*)@)?([^@/?#]+)/?");
 
-    private final boolean isConfigured;
+    /** If not, the JVM's selector applies. */
+    final boolean isConfigured;
     private final Route route;
     private final String[] exceptions;
 
@@ -50,16 +53,24 @@ final class Proxies {
     }
 
     /** Null for a direct connection. */
-    Route choose(Address node) {
-        if (isConfigured) {
-            String host = node.host().toLowerCase(Locale.ROOT);
-            return Arrays.stream(exceptions).anyMatch(it -> covers(it, host)) ? null : route;
+    Route choose(String host) {
+        if (route == null) {
+            return null;
         }
-        ProxySelector selector = ProxySelector.getDefault();
-        List<Proxy> found = selector == null ? List.of() : selector.select(URI.create("" + node));
-        return !found.isEmpty() && found.get(0).type() == Proxy.Type.HTTP
-            && found.get(0).address() instanceof InetSocketAddress proxy
-            ? new Route(proxy.getHostString(), proxy.getPort(), null) : null;
+        String name = host.toLowerCase(Locale.ROOT).replaceAll("[\\[\\]]", "");
+        return Arrays.stream(exceptions).anyMatch(it -> covers(it, name)) ? null : route;
+    }
+
+    @Override
+    public List<Proxy> select(URI url) {
+        Route found = choose(url.getHost());
+        return List.of(found == null ? Proxy.NO_PROXY : new Proxy(
+            Proxy.Type.HTTP, InetSocketAddress.createUnresolved(found.host, found.port)));
+    }
+
+    @Override
+    public void connectFailed(URI url, SocketAddress proxy, IOException error) {
+        // There is no other proxy to prefer.
     }
 
     private static String first(UnaryOperator<String> environment, String... names) {

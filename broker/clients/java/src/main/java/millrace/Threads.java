@@ -16,9 +16,9 @@ final class Threads {
             new SynchronousQueue<>(), factory(name, isDaemon));
     }
 
-    static ExecutorService bounded(String name, int size) {
+    static ExecutorService bounded(String name, int size, boolean isDaemon) {
         var pool = new ThreadPoolExecutor(size, size, 1, TimeUnit.SECONDS,
-            new LinkedBlockingQueue<>(), factory(name, false));
+            new LinkedBlockingQueue<>(), factory(name, isDaemon));
         pool.allowCoreThreadTimeOut(true);
         return pool;
     }

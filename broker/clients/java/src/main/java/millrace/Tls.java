@@ -40,7 +40,7 @@ final class Tls {
 
     private record Contents(String ca, String cert, String key) { }
 
-    /** A context that never changes. Null for plain HTTP. */
+    /** A context that never changes. */
     Tls(SSLContext fixed) {
         ca = null;
         cert = null;
@@ -62,6 +62,17 @@ final class Tls {
             load();
         } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
             throw new CertificateError(describe(e));
+        }
+    }
+
+    /** For plain HTTP, which need not load the system's authorities. */
+    static Tls unused() {
+        try {
+            SSLContext context = SSLContext.getInstance("TLS");
+            context.init(new KeyManager[0], new TrustManager[0], null);
+            return new Tls(context);
+        } catch (GeneralSecurityException e) {
+            throw new IllegalStateException("every JVM has TLS", e);
         }
     }
 

@@ -2,7 +2,8 @@ package millrace;
 
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
-import java.util.LinkedHashMap;
+import java.net.URI;
+import java.net.http.HttpRequest;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -49,13 +50,14 @@ final class Transport {
     final Log log = new Log();
     private final Nodes nodes;
     private final Map<String, Double> droppedUntil = new ConcurrentHashMap<>();
-    /** Calls token functions, looks up nodes, and closes idle connections. */
+    /** Calls token functions, and looks up nodes. */
     private final ExecutorService background = Threads.growing("background", true);
-    private final Connections connections = new Connections(background);
+    private final HttpClients clients;
 
     Transport(Settings settings) {
         this.settings = settings;
         nodes = new Nodes(settings.urls.size(), settings.followLeader);
+        clients = new HttpClients(settings.proxies, settings.tls.current(log));
     }
 
     boolean supports(String feature) {
@@ -78,7 +80,7 @@ final class Transport {
         } catch (RejectedExecutionException e) {
             throw new Closed();
         } catch (MillraceException error) {
-            if (!connections.isClosed()) {
+            if (!clients.isClosed()) {
                 warn(call, error);
             }
             throw error;
@@ -91,7 +93,7 @@ final class Transport {
 
     /** No request is sent after this. */
     void close() {
-        connections.close();
+        clients.close();
         background.shutdownNow();
     }
 
@@ -197,22 +199,18 @@ final class Transport {
             throws InterruptedException {
         Address url = settings.urls.get(node);
         Request request = call.request();
-        var headers = new LinkedHashMap<String, String>();
-        headers.put("host", url.authority());
-        headers.put("user-agent", USER_AGENT);
+        var builder = HttpRequest.newBuilder(URI.create(url + request.path));
+        builder.setHeader("user-agent", USER_AGENT);
         if (request.body.length > 0) {
-            headers.put("content-type", "application/json");
+            builder.setHeader("content-type", "application/json");
         }
         if (settings.account != null) {
-            headers.put("millrace-account", settings.account);
+            builder.setHeader("millrace-account", settings.account);
         }
-        headers.putAll(request.headers);
-        if (request.body.length > 0 || !request.isRead()) {
-            headers.put("content-length", String.valueOf(request.body.length));
-        }
+        request.headers.forEach(builder::setHeader);
         if (credentials.token != null) {
-            headers.put("authorization", "Bearer " + credentials.token);
+            builder.setHeader("authorization", "Bearer " + credentials.token);
         }
-        return new Exchange(connections, url, call).run(settings.proxies, credentials.tls, headers);
+        return new Exchange(clients, url, call).run(credentials.tls, builder);
     }
 }

@@ -4,52 +4,65 @@ import static org.junit.Assert.assertEquals;
 import static org.junit.Assert.assertNotNull;
 import static org.junit.Assert.assertNull;
 import static org.junit.Assert.assertThrows;
+import static org.junit.Assert.assertTrue;
 
 import java.net.InetSocketAddress;
 import java.net.ProxySelector;
-import java.nio.charset.StandardCharsets;
+import java.net.URI;
+import java.net.http.HttpRequest;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.FutureTask;
+import javax.net.ssl.SSLContext;
 import millrace.MillraceException.BadAddress;
 import millrace.MillraceException.OutcomeUnknown;
 import org.junit.Test;
 
-/** The forms of HTTP that a load balancer may use, and the choice of a proxy. */
+/** The life of connections, and proxies. */
 public class ConnectionTest extends ScriptedServer {
     private static final Request POST = Request.builder("POST", "/v1/any").build();
-    private static final String OK = "HTTP/1.1 200 OK\r\n";
+    private static final String NO_CONTENT = "HTTP/1.1 204 No Content\r\n\r\n";
 
     @Test
-    public void eachFramingOfABodyIsRead() throws Exception {
-        for (String response : List.of(
-                OK + "Transfer-Encoding: Chunked\r\n\r\n1;a=b\r\nx\r\n2\r\nyz\r\n0\r\nA: b\r\n\r\n",
-                "HTTP/1.1 100 Continue\r\n\r\n" + OK + "Content-Length:3\r\n\r\nxyz",
-                "HTTP/1.0 200\r\n\r\nxyz")) {
-            try (Client client = builder().build()) {
-                var result = client.request(POST);
-                Call call = take();
-                call.write(response);
-                call.socket().shutdownOutput();
-                assertEquals("xyz", new String(result.join().bytes(), StandardCharsets.UTF_8));
-            }
+    public void aBrokenResponseLeavesTheOutcomeUnknown() throws Exception {
+        try (Client client = builder().build()) {
+            var result = client.request(POST);
+            Call call = take();
+            call.write("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nxyz");
+            call.socket().shutdownOutput();
+            assertEquals(OutcomeUnknown.class,
+                assertThrows(CompletionException.class, result::join).getCause().getClass());
         }
     }
 
     @Test
-    public void aBrokenResponseLeavesTheOutcomeUnknown() throws Exception {
-        for (String rest : List.of("content-length: 5\r\n\r\nxyz", "content-length: -1\r\n\r\n",
-                "content-length: 1\r\ncontent-length: 2\r\n\r\nxy", "no colon\r\n\r\n",
-                "transfer-encoding: chunked\r\n\r\n1\r\nxy\r\n0\r\n\r\n")) {
-            try (Client client = builder().build()) {
-                var result = client.request(POST);
-                Call call = take();
-                call.write(OK + rest);
-                call.socket().shutdownOutput();
-                assertEquals(rest, OutcomeUnknown.class,
-                    assertThrows(CompletionException.class, result::join).getCause().getClass());
-            }
+    public void aRequestWhoseHandshakeTimesOutIsNotInDoubt() {
+        try (Client client = builder().urls("https://127.0.0.1:" + server.getLocalPort())
+                .timeout(Duration.ofSeconds(1)).build()) {
+            assertEquals(MillraceException.Unavailable.class, assertThrows(
+                CompletionException.class, client.request(POST)::join).getCause().getClass());
         }
+    }
+
+    @Test
+    public void newCertificatesCloseTheOldConnectionsAfterTheirRequests() throws Exception {
+        var clients = new HttpClients(new Proxies(name -> null, false), SSLContext.getDefault());
+        String url = "http://127.0.0.1:" + server.getLocalPort();
+        var exchange =
+            new Exchange(clients, Address.of(url), new Exchange.Call(POST, new Patience(100, 0)));
+        var result = new FutureTask<>(
+            () -> exchange.run(SSLContext.getDefault(), HttpRequest.newBuilder(URI.create(url))));
+        new Thread(result).start();
+        Call call = take();
+        SSLContext renewed = SSLContext.getInstance("TLS");
+        renewed.init(null, null, null);
+        clients.acquire(renewed).release();
+        call.write(NO_CONTENT);
+        assertEquals(204, result.get().status());
+        call.awaitClose();
+        clients.close();
     }
 
     @Test
@@ -58,34 +71,59 @@ public class ConnectionTest extends ScriptedServer {
         try (Client client = builder().build()) {
             var result = client.request(POST);
             Call first = take();
-            first.write("HTTP/1.1 204 No Content\r\n\r\n");
+            first.write(NO_CONTENT);
             result.join();
             result = client.request(POST);
             assertEquals('P', first.socket().getInputStream().read());
-            first.write("HTTP/1.1 204 No Content\r\n\r\n");
+            first.write(NO_CONTENT);
             result.join();
-            first.socket().close();
+            first.socket().shutdownOutput();
+            // This returns when the client has closed its end too.
+            first.socket().getInputStream().readAllBytes();
             result = client.request(POST);
             last = take();
-            last.write("HTTP/1.1 204 No Content\r\n\r\n");
+            last.write(NO_CONTENT);
             assertEquals(204, result.join().status());
         }
         last.awaitClose();
     }
 
     @Test
-    public void theJvmsProxyIsFollowedAndAHostMayHaveAnUnderscore() throws Exception {
+    public void theJvmsProxyIsFollowed() throws Exception {
         ProxySelector before = ProxySelector.getDefault();
         ProxySelector.setDefault(
             ProxySelector.of(new InetSocketAddress("127.0.0.1", server.getLocalPort())));
-        try (Client client = builder().urls("http://my_broker.invalid:7440/base/").build()) {
+        try (Client client = builder().urls("http://broker.invalid:7440/base/").build()) {
             client.request(POST);
             Call call = take();
             call.answer("{}");
-            assertEquals("POST http://my_broker.invalid:7440/base/v1/any HTTP/1.1", call.start());
+            assertEquals("POST http://broker.invalid:7440/base/v1/any HTTP/1.1", call.start());
         } finally {
             ProxySelector.setDefault(before);
         }
+    }
+
+    @Test
+    public void aTunnelThatNeedsAPasswordNamesTheJdksSetting() throws Exception {
+        ProxySelector before = ProxySelector.getDefault();
+        ProxySelector.setDefault(
+            ProxySelector.of(new InetSocketAddress("127.0.0.1", server.getLocalPort())));
+        try (Client client = builder().urls("https://broker.invalid").build()) {
+            var result = client.request(POST);
+            take().write("HTTP/1.1 407 No\r\nproxy-authenticate: Basic realm=\"a\"\r\n"
+                + "content-length: 0\r\n\r\n");
+            Throwable error = assertThrows(CompletionException.class, result::join).getCause();
+            assertEquals(BadAddress.class, error.getClass());
+            assertTrue(error.getMessage(), error.getMessage().contains("disabledSchemes="));
+        } finally {
+            ProxySelector.setDefault(before);
+        }
+    }
+
+    @Test
+    public void aHostWithAnUnderscoreIsRefusedWithTheRemedy() {
+        var error = assertThrows(BadAddress.class, builder().urls("http://a_b.invalid")::build);
+        assertTrue(error.getMessage(), error.getMessage().contains("underscore; use the IP"));
     }
 
     @Test
@@ -93,13 +131,13 @@ public class ConnectionTest extends ScriptedServer {
         var proxies = new Proxies(Map.of("MILLRACE_PROXY", "http://a:b%40+@proxy.invalid",
             "MILLRACE_NO_PROXY", "*.a.invalid, B.invalid,127.0.0.0/30,::1")::get, false);
         for (String host : List.of("a.invalid", "x.b.invalid", "127.0.0.3", "[::1]")) {
-            assertNull(host, proxies.choose(Address.of("http://" + host)));
+            assertNull(host, proxies.choose(host));
         }
         for (String host : List.of("xa.invalid", "127.0.0.4", "localhost")) {
-            assertNotNull(host, proxies.choose(Address.of("http://" + host)));
+            assertNotNull(host, proxies.choose(host));
         }
         assertEquals(new Proxies.Route("proxy.invalid", 80, "Basic YTpiQCs="),
-            proxies.choose(Address.of("http://localhost")));
+            proxies.choose("localhost"));
         for (String bad : List.of("https://p", "http://p:x", "http://a@b@p", "http://p/path")) {
             assertThrows(BadAddress.class,
                 () -> new Proxies(Map.of("MILLRACE_PROXY", bad)::get, false));
