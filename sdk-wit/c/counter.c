@@ -1,5 +1,5 @@
-/* Numbers the orders of each customer. Version 1 took the name as it was written; this one does not
- * tell small letters from large ones, and adds up what version 1 has counted apart. */
+/* Numbers the orders of each customer. Version 1 treated customer names as case-sensitive. This
+ * version ignores case, so its migration adds up the counts of names that differ only in case. */
 #include "millrace.h"
 
 #include <ctype.h>
@@ -18,14 +18,14 @@ void mr_configure(const cJSON *config, mr_setup *setup)
     mr_wish(setup, "subject");
 }
 
-/* The name in small letters; it is good until the next one is made. */
-static const char *small(const char *name)
+/* Returns `name` in lower case, in a static buffer that the next call overwrites. */
+static const char *to_lowercase(const char *name)
 {
     static char text[257];
-    size_t at = 0;
-    for (; name[at] != '\0' && at < sizeof text - 1; at++)
-        text[at] = (char)tolower((unsigned char)name[at]);
-    text[at] = '\0';
+    size_t i = 0;
+    for (; name[i] != '\0' && i < sizeof text - 1; i++)
+        text[i] = (char)tolower((unsigned char)name[i]);
+    text[i] = '\0';
     return text;
 }
 
@@ -37,11 +37,11 @@ void mr_handle(const mr_event *event, mr_answer *answer)
         mr_reject(answer, "no_customer", "the order names no customer");
         return;
     }
-    snprintf(orders, sizeof orders, "%lld", (long long)mr_add(answer, small(customer), 1));
+    snprintf(orders, sizeof orders, "%lld", (long long)mr_add(answer, to_lowercase(customer), 1));
     mr_set_attribute(mr_add_output(answer), "orders", orders);
 }
 
 void mr_migrate(const mr_old_entry *old, mr_answer *answer)
 {
-    mr_add(answer, small(old->key), atoll(old->value));
+    mr_add(answer, to_lowercase(old->key), atoll(old->value));
 }

@@ -1,4 +1,4 @@
-# Compiles a plugin. The Makefile of the plugin sets KIND, and includes this file.
+# Compiles a plugin. The plugin's Makefile sets KIND and then includes this file.
 CC = clang
 CFLAGS = -O2 -Wall -Wextra
 SOURCES = plugin.c
@@ -7,10 +7,11 @@ COMPONENT = plugin.wasm
 SDK_ROOT := $(dir $(lastword $(MAKEFILE_LIST)))
 SDK := $(SDK_ROOT)src
 
-# CJSON is the folder with cJSON.c and cJSON.h. Without it, the first build downloads this version.
+# CJSON is the folder with cJSON.c and cJSON.h. If it is unset, the first build downloads
+# CJSON_VERSION.
 CJSON_VERSION ?= 1.7.15
 CJSON_DOWNLOAD := $(SDK_ROOT).cache/cjson-$(CJSON_VERSION)
-# An SDK that was copied over that of Millrace 0.1.0 still has cJSON among its own files.
+# The SDK of Millrace 0.1.0 bundled cJSON, which is still there if this SDK was copied over it.
 CJSON ?= $(if $(wildcard $(SDK)/cJSON.c),$(SDK),$(CJSON_DOWNLOAD))
 ifneq ($(CJSON),$(CJSON_DOWNLOAD))
 ifneq ($(words $(wildcard $(CJSON)/cJSON.[ch])),2)
@@ -18,13 +19,13 @@ $(error CJSON is "$(CJSON)", which lacks cJSON.c or cJSON.h: name a folder with 
 endif
 endif
 
-# The linker of components comes with Rust.
+# The component linker ships with the Rust toolchain.
 TOOLS = $(shell rustc --print sysroot)/lib/rustlib/$(shell rustc --print host-tuple)/bin
 ifeq ($(wildcard $(TOOLS)/wasm-component-ld),)
 $(error there is no wasm-component-ld in $(TOOLS): install Rust, or set TOOLS to the folder that has it)
 endif
 
-# Both kinds that remember do so in the same way.
+# A migrating plugin shares state.c with the stateful kind, which gets it from its own folder.
 STATE = $(if $(filter migrating,$(KIND)),$(SDK)/stateful/state.c)
 
 $(COMPONENT): $(SOURCES) $(wildcard $(SDK)/*.[ch] $(SDK)/$(KIND)/*) $(STATE) $(CJSON)/cJSON.c

@@ -1,5 +1,7 @@
-/* Speaks the contract (`../../wit/plugin.wit`) for a plugin. `plugin.h` is what wit-bindgen makes of the
- * world of its kind; what all kinds share is the same in each. */
+/* Implements the exports of `../../wit/plugin.wit` by calling the plugin's `mr_*` functions.
+ *
+ * `plugin.h` is the header that wit-bindgen generates for the plugin's world. The shared types have
+ * the same names in every world, so only the exports at the end depend on the plugin's kind. */
 #include "millrace.h"
 
 #include <stdarg.h>
@@ -11,8 +13,8 @@
 #include "plugin.h"
 
 struct mr_answer {
-    bool keeps, has_failed, may_retry;
-    millrace_plugin_types_refusal_t failure; /* has all parts of any failure */
+    bool is_kept, has_failed, may_retry;
+    millrace_plugin_types_refusal_t failure; /* a refusal has the fields of every failure */
     plugin_list_string_t to;
     struct {
         mr_output *ptr;
@@ -22,7 +24,7 @@ struct mr_answer {
     struct {
         void **ptr;
         size_t len;
-    } borrowed;
+    } allocations; /* registered by `mr_free_later` */
 };
 
 struct mr_setup {
@@ -30,12 +32,13 @@ struct mr_setup {
     plugin_list_problem_t problems;
 };
 
-/* What `configure` got and asked for. */
-static plugin_list_string_t destinations, wished;
+/* The subscription's destinations, and the attributes that the plugin requested. */
+static plugin_list_string_t destinations, requested_attributes;
 
 /* ---- Random numbers ---- */
 
-/* In place of the C library's generator, which would run on from one event to the next. */
+/* `rand` and `srand` replace the C library's generator, whose state would carry over from one event
+ * to the next. */
 static unsigned short random_state[3];
 static bool is_seeded;
 
@@ -57,8 +60,8 @@ __attribute__((weak)) int rand(void)
 
 /* ---- Memory ---- */
 
-/* In place of the weak one of wit-bindgen: all that the broker hands over has a NUL behind it, and
- * so a string is one of C. */
+/* Overrides wit-bindgen's weak allocator to append a NUL to each allocation, so that strings from
+ * the broker are valid C strings. */
 __attribute__((export_name("cabi_realloc")))
 void *cabi_realloc(void *old, size_t old_size, size_t align, size_t size)
 {
@@ -72,56 +75,57 @@ void *cabi_realloc(void *old, size_t old_size, size_t align, size_t size)
     return memory;
 }
 
-/* Adds an item to a list, all zeros, and gives its place. */
+/* Appends a zeroed item to a list, and evaluates to its address. */
 #define ADD(list)                                                                    \
-    ((list)->ptr = grown((list)->ptr, (list)->len, sizeof *(list)->ptr),             \
+    ((list)->ptr = grow_by_one((list)->ptr, (list)->len, sizeof *(list)->ptr),       \
      &(list)->ptr[(list)->len++])
 
-static void *grown(void *items, size_t count, size_t size)
+static void *grow_by_one(void *items, size_t count, size_t size)
 {
     char *memory = cabi_realloc(items, 0, 8, (count + 1) * size);
     memset(memory + count * size, 0, size);
     return memory;
 }
 
-/* Text made by a format of printf. */
-static char *formatted(const char *format, va_list values)
+/* Formats like `vsprintf`, into a newly allocated string. */
+static char *format_alloc(const char *format, va_list args)
 {
-    va_list again;
-    va_copy(again, values);
-    int length = vsnprintf(NULL, 0, format, again);
-    va_end(again);
+    va_list copy;
+    va_copy(copy, args);
+    int length = vsnprintf(NULL, 0, format, copy);
+    va_end(copy);
     char *text = cabi_realloc(NULL, 0, 1, (size_t)length + 1);
-    vsnprintf(text, (size_t)length + 1, format, values);
+    vsnprintf(text, (size_t)length + 1, format, args);
     return text;
 }
 
 const char *mr_pointer(const char *format, ...)
 {
     static char pointer[1024];
-    va_list values;
-    va_start(values, format);
-    vsnprintf(pointer, sizeof pointer, format, values);
-    va_end(values);
+    va_list args;
+    va_start(args, format);
+    vsnprintf(pointer, sizeof pointer, format, args);
+    va_end(args);
     return pointer;
 }
 
-/* Hands allocated text over. */
-static void give(plugin_string_t *to, char *text)
+/* Transfers ownership of the allocated `text` to `to`. */
+static void move_string(plugin_string_t *to, char *text)
 {
     to->ptr = (uint8_t *)text;
     to->len = strlen(text);
 }
 
-static const char *text_of(const plugin_string_t *from)
+/* An empty string has no allocation, and thus no NUL. */
+static const char *to_c_string(const plugin_string_t *from)
 {
     return from->len == 0 ? "" : (const char *)from->ptr;
 }
 
 static bool contains(const plugin_list_string_t *names, const char *name)
 {
-    for (size_t at = 0; at < names->len; at++)
-        if (strcmp(text_of(&names->ptr[at]), name) == 0)
+    for (size_t i = 0; i < names->len; i++)
+        if (strcmp(to_c_string(&names->ptr[i]), name) == 0)
             return true;
     return false;
 }
@@ -138,17 +142,17 @@ void exports_plugin_describe(plugin_description_t *ret)
     ret->destinations.len = 0;
 }
 
-bool exports_plugin_configure(plugin_setup_t *given, plugin_wishes_t *ret,
+bool exports_plugin_configure(plugin_setup_t *raw, plugin_wishes_t *ret,
                               plugin_list_problem_t *err)
 {
     mr_setup setup = {0};
-    destinations = given->destinations;
-    mr_configure(cJSON_Parse(text_of(&given->config)), &setup);
-    plugin_string_free(&given->config);
+    destinations = raw->destinations;
+    mr_configure(cJSON_Parse(to_c_string(&raw->config)), &setup);
+    plugin_string_free(&raw->config);
     *ret = setup.wishes;
     *err = setup.problems;
-    for (size_t at = 0; at < setup.wishes.attributes.len; at++)
-        plugin_string_dup(ADD(&wished), text_of(&setup.wishes.attributes.ptr[at]));
+    for (size_t i = 0; i < setup.wishes.attributes.len; i++)
+        plugin_string_dup(ADD(&requested_attributes), to_c_string(&setup.wishes.attributes.ptr[i]));
     return setup.problems.len == 0;
 }
 
@@ -166,11 +170,11 @@ void mr_wish_body(mr_setup *setup)
 void mr_problem(mr_setup *setup, const char *pointer, const char *format, ...)
 {
     plugin_problem_t *problem = ADD(&setup->problems);
-    va_list values;
-    va_start(values, format);
+    va_list args;
+    va_start(args, format);
     plugin_string_dup(&problem->pointer, pointer);
-    give(&problem->message, formatted(format, values));
-    va_end(values);
+    move_string(&problem->message, format_alloc(format, args));
+    va_end(args);
 }
 
 bool mr_has_destination(const char *name)
@@ -180,7 +184,7 @@ bool mr_has_destination(const char *name)
 
 void mr_need_destination(mr_setup *setup, const char *pointer, const char *name)
 {
-    /* Without any, they are not known yet. */
+    /* An empty list means that the destinations are not known yet. */
     if (destinations.len > 0 && !mr_has_destination(name))
         mr_problem(setup, pointer, "the subscription declares no destination \"%s\"", name);
 }
@@ -190,9 +194,9 @@ void mr_need_destination(mr_setup *setup, const char *pointer, const char *name)
 const char *mr_attribute(const mr_event *event, const char *name)
 {
     const plugin_list_option_string_t *attributes = event->attributes;
-    for (size_t at = 0; at < wished.len; at++)
-        if (strcmp(text_of(&wished.ptr[at]), name) == 0)
-            return attributes->ptr[at].is_some ? text_of(&attributes->ptr[at].val) : NULL;
+    for (size_t i = 0; i < requested_attributes.len; i++)
+        if (strcmp(to_c_string(&requested_attributes.ptr[i]), name) == 0)
+            return attributes->ptr[i].is_some ? to_c_string(&attributes->ptr[i].val) : NULL;
     mr_log(MR_ERROR, "the plugin does not ask for the attribute %s: mr_wish", name);
     abort();
 }
@@ -202,7 +206,7 @@ cJSON *mr_json(const mr_event *event, mr_answer *answer)
     if (event->body == NULL)
         mr_refuse(answer, "/data", "no_data", "the event carries no data");
     else if (answer->json == NULL)
-        /* To the NUL behind the data, so that nothing else can follow. */
+        /* The length includes the NUL, so that cJSON rejects trailing characters. */
         answer->json = cJSON_ParseWithLengthOpts(event->body, event->body_length + 1, NULL, true);
     if (event->body != NULL && answer->json == NULL)
         mr_refuse(answer, "/data", "invalid_data", "the data is not JSON");
@@ -218,11 +222,11 @@ cJSON *mr_object(const mr_event *event, mr_answer *answer)
     return NULL;
 }
 
-/* ---- Answers ---- */
+/* ---- Results ---- */
 
 void mr_keep(mr_answer *answer)
 {
-    answer->keeps = true;
+    answer->is_kept = true;
 }
 
 void mr_send(mr_answer *answer, const char *destination)
@@ -277,89 +281,91 @@ void mr_delay(mr_output *output, uint64_t milliseconds)
 
 void *mr_free_later(mr_answer *answer, void *memory)
 {
-    *ADD(&answer->borrowed) = memory;
+    *ADD(&answer->allocations) = memory;
     return memory;
 }
 
-/* Frees the outputs from this one on, and the list of all. */
+/* Frees the outputs from index `from` on, and the list itself. */
 static void free_outputs(mr_answer *answer, size_t from)
 {
-    for (size_t at = from; at < answer->outputs.len; at++)
-        millrace_plugin_types_output_free(&answer->outputs.ptr[at]);
+    for (size_t i = from; i < answer->outputs.len; i++)
+        millrace_plugin_types_output_free(&answer->outputs.ptr[i]);
     free(answer->outputs.ptr);
 }
 
+/* Records a failure, unless the event has already failed. */
 static void fail(mr_answer *answer, const char *code, const char *pointer, const char *format,
-                 va_list values)
+                 va_list args)
 {
     if (answer->has_failed)
         return;
     answer->has_failed = true;
     plugin_string_dup(&answer->failure.code, code);
     plugin_string_dup(&answer->failure.pointer, pointer);
-    give(&answer->failure.detail, formatted(format, values));
+    move_string(&answer->failure.detail, format_alloc(format, args));
 }
 
 void mr_reject(mr_answer *answer, const char *code, const char *format, ...)
 {
-    va_list values;
-    va_start(values, format);
-    fail(answer, code, "", format, values);
-    va_end(values);
+    va_list args;
+    va_start(args, format);
+    fail(answer, code, "", format, args);
+    va_end(args);
 }
 
 void mr_refuse(mr_answer *answer, const char *pointer, const char *code, const char *format, ...)
 {
-    va_list values;
-    va_start(values, format);
-    fail(answer, code, pointer, format, values);
-    va_end(values);
+    va_list args;
+    va_start(args, format);
+    fail(answer, code, pointer, format, args);
+    va_end(args);
 }
 
 void mr_retry(mr_answer *answer, const char *code, const char *format, ...)
 {
-    va_list values;
-    va_start(values, format);
+    va_list args;
+    va_start(args, format);
     answer->may_retry = answer->may_retry || !answer->has_failed;
-    fail(answer, code, "", format, values);
-    va_end(values);
+    fail(answer, code, "", format, args);
+    va_end(args);
 }
 
 void mr_log(mr_level level, const char *format, ...)
 {
     plugin_string_t line;
-    va_list values;
-    va_start(values, format);
-    give(&line, formatted(format, values));
-    va_end(values);
+    va_list args;
+    va_start(args, format);
+    move_string(&line, format_alloc(format, args));
+    va_end(args);
     millrace_plugin_log_write((uint8_t)level, &line);
     free(line.ptr);
 }
 
 /* ---- Batches ---- */
 
-static void free_borrowed(mr_answer *answer)
+static void free_allocations(mr_answer *answer)
 {
-    for (size_t at = 0; at < answer->borrowed.len; at++)
-        free(answer->borrowed.ptr[at]);
-    free(answer->borrowed.ptr);
+    for (size_t i = 0; i < answer->allocations.len; i++)
+        free(answer->allocations.ptr[i]);
+    free(answer->allocations.ptr);
 }
 
-/* What the plugin makes of one event, by the function of its kind. */
-static mr_answer decided(const plugin_event_t *given, void (*decide)(const mr_event *, mr_answer *))
+/* Calls the plugin's handler for one event, and returns the result. */
+static mr_answer run_handler(const plugin_event_t *raw,
+                             void (*handler)(const mr_event *, mr_answer *))
 {
-    const plugin_list_u8_t *body = &given->body.val;
+    const plugin_list_u8_t *body = &raw->body.val;
     const mr_event event = {
-        .body = !given->body.is_some ? NULL : body->len == 0 ? "" : (const char *)body->ptr,
-        .body_length = given->body.is_some ? body->len : 0,
-        .accepted_at_ms = given->accepted_at_ms,
-        .attributes = &given->attributes,
+        .body = !raw->body.is_some ? NULL : body->len == 0 ? "" : (const char *)body->ptr,
+        .body_length = raw->body.is_some ? body->len : 0,
+        .accepted_at_ms = raw->accepted_at_ms,
+        .attributes = &raw->attributes,
     };
     mr_answer answer = {0};
     is_seeded = false;
-    decide(&event, &answer);
+    handler(&event, &answer);
     cJSON_Delete(answer.json);
-    free_borrowed(&answer);
+    free_allocations(&answer);
     if (answer.has_failed) {
         plugin_list_string_free(&answer.to);
         free_outputs(&answer, 0);
@@ -367,31 +373,31 @@ static mr_answer decided(const plugin_event_t *given, void (*decide)(const mr_ev
     return answer;
 }
 
-/* The function that the broker calls with a batch: it has one result for each event. */
-#define EXPORT(name, results, result_of, failure_of)                                 \
+/* Defines the export that the broker calls with a batch. It returns one result per event. */
+#define EXPORT(name, results, to_result, to_failure)                                 \
     void exports_plugin_##name(plugin_list_event_t *batch, results *ret)             \
     {                                                                                \
         ret->len = batch->len;                                                       \
         ret->ptr = cabi_realloc(NULL, 0, 8, batch->len * sizeof *ret->ptr);          \
-        for (size_t at = 0; at < batch->len; at++) {                                 \
-            mr_answer answer = decided(&batch->ptr[at], mr_##name);                  \
-            ret->ptr[at].is_err = answer.has_failed;                                 \
+        for (size_t i = 0; i < batch->len; i++) {                                    \
+            mr_answer answer = run_handler(&batch->ptr[i], mr_##name);               \
+            ret->ptr[i].is_err = answer.has_failed;                                  \
             if (answer.has_failed)                                                   \
-                ret->ptr[at].val.err = failure_of(&answer);                          \
+                ret->ptr[i].val.err = to_failure(&answer);                           \
             else                                                                     \
-                ret->ptr[at].val.ok = result_of(&answer);                            \
+                ret->ptr[i].val.ok = to_result(&answer);                             \
         }                                                                            \
         plugin_list_event_free(batch);                                               \
     }
 
 #if defined MR_admission
 
-static plugin_refusal_t refusal_of(const mr_answer *answer)
+static plugin_refusal_t to_refusal(const mr_answer *answer)
 {
     return answer->failure;
 }
 
-static plugin_option_change_t change_of(mr_answer *answer)
+static plugin_option_change_t to_change(mr_answer *answer)
 {
     plugin_option_change_t change = {.is_some = answer->outputs.len > 0};
     if (change.is_some) {
@@ -403,11 +409,11 @@ static plugin_option_change_t change_of(mr_answer *answer)
     return change;
 }
 
-EXPORT(admit, plugin_list_result_option_change_refusal_t, change_of, refusal_of)
+EXPORT(admit, plugin_list_result_option_change_refusal_t, to_change, to_refusal)
 
 #else
 
-static plugin_failure_t failure_of(mr_answer *answer)
+static plugin_failure_t to_failure(mr_answer *answer)
 {
     const millrace_plugin_types_refusal_t *failure = &answer->failure;
     plugin_string_free(&answer->failure.pointer);
@@ -420,40 +426,40 @@ static plugin_failure_t failure_of(mr_answer *answer)
 
 #if defined MR_filter
 
-static bool keeps(const mr_answer *answer)
+static bool to_match(const mr_answer *answer)
 {
-    return answer->keeps;
+    return answer->is_kept;
 }
 
-EXPORT(matches, plugin_list_result_bool_failure_t, keeps, failure_of)
+EXPORT(matches, plugin_list_result_bool_failure_t, to_match, to_failure)
 
 #elif defined MR_router
 
-static plugin_list_string_t names_of(const mr_answer *answer)
+static plugin_list_string_t to_destinations(const mr_answer *answer)
 {
     return answer->to;
 }
 
-EXPORT(route, plugin_list_result_list_string_failure_t, names_of, failure_of)
+EXPORT(route, plugin_list_result_list_string_failure_t, to_destinations, to_failure)
 
 #elif defined MR_transform || defined MR_stateful || defined MR_migrating
 
-static plugin_list_output_t outputs_of(const mr_answer *answer)
+static plugin_list_output_t to_outputs(const mr_answer *answer)
 {
     return (plugin_list_output_t){answer->outputs.ptr, answer->outputs.len};
 }
 
 #ifdef MR_transform
-EXPORT(transform, plugin_list_result_list_output_failure_t, outputs_of, failure_of)
+EXPORT(transform, plugin_list_result_list_output_failure_t, to_outputs, to_failure)
 #else
 bool exports_plugin_handle(plugin_event_t *event, plugin_list_output_t *ret, plugin_failure_t *err)
 {
-    mr_answer answer = decided(event, mr_handle);
+    mr_answer answer = run_handler(event, mr_handle);
     plugin_event_free(event);
     if (answer.has_failed)
-        *err = failure_of(&answer);
+        *err = to_failure(&answer);
     else
-        *ret = outputs_of(&answer);
+        *ret = to_outputs(&answer);
     return !answer.has_failed;
 }
 #endif
@@ -462,19 +468,19 @@ bool exports_plugin_handle(plugin_event_t *event, plugin_list_output_t *ret, plu
 bool exports_plugin_migrate(plugin_list_old_entry_t *old, plugin_failure_t *err)
 {
     mr_answer answer = {0};
-    for (size_t at = 0; at < old->len && !answer.has_failed; at++) {
-        const plugin_old_entry_t *given = &old->ptr[at];
+    for (size_t i = 0; i < old->len && !answer.has_failed; i++) {
+        const plugin_old_entry_t *raw = &old->ptr[i];
         const mr_old_entry entry = {
-            .key = text_of(&given->key),
-            .value = given->value.len == 0 ? "" : (const char *)given->value.ptr,
-            .ttl_ms = given->ttl_ms.is_some ? given->ttl_ms.val : 0,
+            .key = to_c_string(&raw->key),
+            .value = raw->value.len == 0 ? "" : (const char *)raw->value.ptr,
+            .ttl_ms = raw->ttl_ms.is_some ? raw->ttl_ms.val : 0,
         };
         mr_migrate(&entry, &answer);
     }
-    free_borrowed(&answer);
+    free_allocations(&answer);
     plugin_list_old_entry_free(old);
     if (answer.has_failed)
-        *err = failure_of(&answer);
+        *err = to_failure(&answer);
     return !answer.has_failed;
 }
 #endif

@@ -1,8 +1,9 @@
-/* Write Millrace plugins in C.
+/* The C SDK for Millrace plugins.
  *
- * A plugin defines `mr_plugin`, `mr_configure`, and the one function of its kind: `mr_matches`,
- * `mr_route`, `mr_transform`, `mr_handle` or `mr_admit`. All memory that these functions get is theirs to read
- * until they return, and none of it is theirs to free. */
+ * A plugin defines `mr_plugin`, `mr_configure`, and the handler of its kind: `mr_matches`,
+ * `mr_route`, `mr_transform`, `mr_handle` or `mr_admit`. The SDK owns all memory that it passes or
+ * returns to the plugin, so never free it. Unless stated otherwise, that memory is valid until the
+ * handler returns. */
 #ifndef MILLRACE_H
 #define MILLRACE_H
 
@@ -16,162 +17,175 @@
 extern "C" {
 #endif
 
-/* ---- What the plugin is ---- */
+/* ---- Description ---- */
 
-/* What the plugin says of itself. Users see it. */
+/* The plugin's metadata, which is shown to users. */
 typedef struct mr_description {
-    const char *name;          /* letters, digits, `.`, `_` and `-`, a letter first */
+    const char *name;          /* letters, digits, `.`, `_` and `-`; starts with a letter */
     const char *version;
-    const char *summary;       /* one sentence: what the plugin is for */
+    const char *summary;       /* one sentence about the plugin's purpose */
     const char *config_schema; /* JSON Schema 2020-12 of the configuration; NULL for any */
 } mr_description;
 
 extern const mr_description mr_plugin;
 
-/* ---- Its configuration ---- */
+/* ---- Configuration ---- */
 
 typedef struct mr_setup mr_setup;
 
-/* Called once, before all events. The configuration fits the schema, and stays where it is: the
- * plugin may keep pointers into it. */
+/* Defined by the plugin, and called once before the first event. `config` satisfies the schema and
+ * is never freed, so the plugin may keep pointers into it. */
 void mr_configure(const cJSON *config, mr_setup *setup);
 
-/* Asks for an attribute of each event, such as `type`, `subject` or an extension. Ask for little:
- * what is not asked for is not copied. */
+/* Requests an attribute of each event, such as `type`, `subject` or an extension. Request only what
+ * you need, since the attributes are copied for every event. */
 void mr_wish(mr_setup *setup, const char *attribute);
 
-/* Asks for the data of each event. */
+/* Requests the data of each event. */
 void mr_wish_body(mr_setup *setup);
 
-/* Refuses the configuration for what stands at this JSON Pointer; "" is all of it. */
+/* Rejects the configuration because of the value at the JSON Pointer `pointer`. An empty pointer
+ * refers to the whole configuration. */
 void mr_problem(mr_setup *setup, const char *pointer, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Refuses the configuration if it names a destination that the subscription does not declare. */
+/* Rejects the configuration if the subscription does not declare the destination `name`. */
 void mr_need_destination(mr_setup *setup, const char *pointer, const char *name);
 
-/* Whether the subscription declares this destination. */
+/* Returns whether the subscription declares this destination. */
 bool mr_has_destination(const char *name);
 
-/* Makes a JSON Pointer, which is good until the next one is made. */
+/* Formats a JSON Pointer into a static buffer, which the next call overwrites. */
 const char *mr_pointer(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
-/* ---- Its events ---- */
+/* ---- Events ---- */
 
-/* One event, reduced to what the plugin asked for. */
+/* The parts of an event that the plugin requested. */
 typedef struct mr_event {
-    const char *body; /* the data, with a NUL behind it; NULL when the event has none */
+    const char *body; /* the NUL-terminated data; NULL if absent or not requested */
     size_t body_length;
-    uint64_t accepted_at_ms; /* when the broker took the event in, since 1970 UTC */
-    const void *attributes;  /* for `mr_attribute` */
+    uint64_t accepted_at_ms; /* when the broker accepted the event, since the Unix epoch */
+    const void *attributes;  /* opaque; use `mr_attribute` */
 } mr_event;
 
-/* What the plugin decides. */
+/* Collects the plugin's result for one event. */
 typedef struct mr_answer mr_answer;
 
-/* An attribute that the plugin asked for; NULL when the event does not have it. */
+/* Returns an attribute, or NULL if the event lacks it. Aborts if the plugin did not request the
+ * attribute with `mr_wish`. */
 const char *mr_attribute(const mr_event *event, const char *name);
 
-/* The data, read as JSON. Other data rejects the event (`no_data`, `invalid_data`), and gives NULL,
- * which all functions of cJSON accept. */
+/* Parses the data as JSON. On failure, rejects the event with `no_data` or `invalid_data` and
+ * returns NULL, which cJSON's functions accept. */
 cJSON *mr_json(const mr_event *event, mr_answer *answer);
 
-/* The same for data that has to be an object. */
+/* Like `mr_json`, but also rejects the event if the data is not a JSON object. */
 cJSON *mr_object(const mr_event *event, mr_answer *answer);
 
-/* ---- Its answers ---- */
+/* ---- Handlers and results ---- */
 
-/* A filter: keeps the event, or does not, and then it is dropped. */
+/* The handler of a filter. The event is dropped unless the handler calls `mr_keep`. */
 void mr_matches(const mr_event *event, mr_answer *answer);
 void mr_keep(mr_answer *answer);
 
-/* A router: sends the event to destinations. Without any, the event is dropped. */
+/* The handler of a router. It calls `mr_send` for each destination. An event without destinations
+ * is dropped. */
 void mr_route(const mr_event *event, mr_answer *answer);
 void mr_send(mr_answer *answer, const char *destination);
 
-/* A transform: adds what is delivered in place of the event. Without any, the event is dropped. */
+/* The handler of a transform. It calls `mr_add_output` for each event to deliver. An event without
+ * outputs is dropped. */
 void mr_transform(const mr_event *event, mr_answer *answer);
 
-/* A stateful plugin: the same, and it remembers what the events before have said. */
+/* The handler of a stateful plugin. It works like `mr_transform`, and can also use state and
+ * timers. */
 void mr_handle(const mr_event *event, mr_answer *answer);
 
-/* An admission: adds the event that the topic takes in, unless that is the event as it is. */
+/* The handler of an admission plugin. It adds one output to change the event, or none to accept the
+ * event unchanged. */
 void mr_admit(const mr_event *event, mr_answer *answer);
 
-/* An event that is delivered or taken in. It begins as a copy, to all destinations. */
+/* An event to deliver or, in an admission plugin, to store. */
 typedef struct millrace_plugin_types_output_t mr_output;
 
-/* Adds an output. The pointer is good until the next one is added. */
+/* Adds an output, which starts as a copy of the event that goes to all destinations. The pointer is
+ * valid until the next output is added. */
 mr_output *mr_add_output(mr_answer *answer);
+
+/* These functions edit an output, and copy their arguments. */
 void mr_set_json(mr_output *output, const cJSON *data);
 void mr_set_body(mr_output *output, const void *data, size_t length);
 void mr_set_attribute(mr_output *output, const char *name, const char *value); /* NULL removes */
 void mr_send_to(mr_output *output, const char *destination);
 void mr_delay(mr_output *output, uint64_t milliseconds);
 
-/* Fails the event, which can never succeed. `code` is for programs: small letters, digits and `_`.
- * The first failure of an event counts. */
+/* Fails the event permanently. `code` is machine-readable, and matches `[a-z][a-z0-9_]*`. Only the
+ * first failure of an event is reported. */
 void mr_reject(mr_answer *answer, const char *code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Fails the event, which may succeed another time: the broker tries it once more, alone. */
+/* Fails the event temporarily. The broker immediately retries it once, alone. */
 void mr_retry(mr_answer *answer, const char *code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* An admission: refuses the event for what stands at this JSON Pointer, such as `/data/total`. */
+/* In an admission plugin, refuses the event because of the value at the JSON Pointer `pointer`,
+ * such as `/data/total`. */
 void mr_refuse(mr_answer *answer, const char *pointer, const char *code, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
-/* ---- What a stateful plugin remembers ---- */
+/* ---- State and timers ---- */
 
-/* Text by key, of one subscription. Changes are kept together with the outputs of the event, or not
- * at all if it fails. A change that the broker does not keep rejects the event. */
+/* The state is the subscription's key-value store, with strings as values. Writes are committed
+ * atomically with the event's outputs, and discarded if the event fails. If the broker refuses a
+ * write, the SDK rejects the event. */
 
-/* The value of a key; NULL when there is none. */
+/* Returns the value of a key, or NULL if the key is missing or has expired. */
 const char *mr_get(mr_answer *answer, const char *key);
 
-/* Keeps a value for so many milliseconds; 0 is for good. */
+/* Stores a value that expires after `ttl_ms` milliseconds, or never if `ttl_ms` is 0. */
 void mr_put(mr_answer *answer, const char *key, const char *value, uint64_t ttl_ms);
 void mr_delete(mr_answer *answer, const char *key);
 
-/* Adds to a number, and gives the sum. A key that is not there counts as 0. */
+/* Adds `number` to a value, and returns the sum. A missing key counts as 0. */
 int64_t mr_add(mr_answer *answer, const char *key, int64_t number);
 
 typedef struct mr_entry {
     const char *key, *value;
 } mr_entry;
 
-/* Finds keys with this beginning in their order, from behind `after` on (NULL: from the first).
- * There are no more when the answer is 0. */
+/* Points `*entries` at the next page of entries whose keys start with `prefix`, in byte order, and
+ * returns their number. The page starts after the key `after`, or at the first key if `after` is
+ * NULL. Only a result of 0 marks the end. */
 size_t mr_scan(mr_answer *answer, const char *prefix, const char *after, const mr_entry **entries);
 
-/* Timers by key, which are stored like changes of the state. A timer fires once, after all events
- * accepted before its time and before all others: `mr_handle` gets an event with its data and time.
- * `at_ms` must be later than the present event, and `data` may be NULL. Setting a key again
- * replaces its timer. */
+/* Sets a timer that is due at `at_ms`, which must be later than the current event. `data` may be
+ * NULL. The timer replaces a pending one with the same key, and is committed like a write to the
+ * state.
+ *
+ * A timer fires once, after all events accepted before its due time and before all others.
+ * `mr_handle` then gets an event with the timer's data and due time. */
 void mr_set_timer(mr_answer *answer, const char *key, uint64_t at_ms, const char *data);
 void mr_cancel_timer(mr_answer *answer, const char *key);
 
-/* The key of the timer, if this is the event of one; otherwise NULL. The plugin must have asked for
- * the attributes `type` and `subject`. */
+/* Returns the timer's key if this event is a timer that fired, and otherwise NULL. The plugin must
+ * have requested the attributes `type` and `subject`. */
 const char *mr_timer(const mr_event *event);
 
-/* What another version remembers under a key: for `ttl_ms` milliseconds, and for good if that is
- * 0. */
+/* An entry of the previous version's state. */
 typedef struct mr_old_entry {
     const char *key, *value;
-    uint64_t ttl_ms;
+    uint64_t ttl_ms; /* the remaining lifetime; 0 if the entry never expires */
 } mr_old_entry;
 
-/* A migrating plugin: a stateful one that can make its state of that of another version. Its state
- * begins empty, and has what `mr_put` and `mr_add` leave there. If an entry is rejected, the other
- * version goes on. */
+/* Defined by a migrating plugin, in addition to `mr_handle`. Converts one entry of the previous
+ * state by writing to the new state, which starts empty. Rejecting an entry aborts the migration,
+ * and the previous version continues. */
 void mr_migrate(const mr_old_entry *old, mr_answer *answer);
 
-/* Frees memory when the event is done, and gives it back until then. */
+/* Frees `memory` after the handler has returned. Returns `memory`. */
 void *mr_free_later(mr_answer *answer, void *memory);
 
-/* ---- Its log ---- */
+/* ---- Log ---- */
 
 typedef enum mr_level { MR_TRACE, MR_DEBUG, MR_INFO, MR_WARN, MR_ERROR } mr_level;
 

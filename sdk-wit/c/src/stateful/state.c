@@ -1,4 +1,5 @@
-/* What a stateful plugin remembers. The broker hands text over with a NUL behind it (`cabi_realloc`). */
+/* Implements the state and timer functions of `millrace.h`. Strings from the broker are already
+ * NUL-terminated: see `cabi_realloc` in `millrace.c`. */
 #include "../millrace.h"
 
 #include <stdlib.h>
@@ -6,10 +7,10 @@
 
 #include "plugin.h"
 
-/* Fails the event when the broker does not keep a change. */
-static void refuse(mr_answer *answer, millrace_plugin_state_refusal_t why)
+/* Rejects the event because the broker refused a write. */
+static void reject_write(mr_answer *answer, millrace_plugin_state_refusal_t refusal)
 {
-    switch (why) {
+    switch (refusal) {
     case MILLRACE_PLUGIN_STATE_REFUSAL_BAD_KEY:
         mr_reject(answer, "bad_key", "a key has 1 to 256 bytes");
         break;
@@ -24,70 +25,72 @@ static void refuse(mr_answer *answer, millrace_plugin_state_refusal_t why)
     }
 }
 
-static plugin_string_t named(const char *text)
+/* Wraps a C string for the bindings, without copying it. */
+static plugin_string_t borrow_string(const char *text)
 {
-    plugin_string_t name;
-    plugin_string_set(&name, text);
-    return name;
+    plugin_string_t string;
+    plugin_string_set(&string, text);
+    return string;
 }
 
 const char *mr_get(mr_answer *answer, const char *key)
 {
-    plugin_string_t name = named(key);
+    plugin_string_t wit_key = borrow_string(key);
     plugin_list_u8_t value;
-    if (!millrace_plugin_state_get(&name, &value))
+    if (!millrace_plugin_state_get(&wit_key, &value))
         return NULL;
     return value.len == 0 ? "" : mr_free_later(answer, value.ptr);
 }
 
 void mr_put(mr_answer *answer, const char *key, const char *value, uint64_t ttl_ms)
 {
-    plugin_string_t name = named(key), text = named(value);
+    plugin_string_t wit_key = borrow_string(key), text = borrow_string(value);
     plugin_list_u8_t bytes = {text.ptr, text.len};
-    millrace_plugin_state_refusal_t why;
-    if (!millrace_plugin_state_put(&name, &bytes, ttl_ms > 0 ? &ttl_ms : NULL, &why))
-        refuse(answer, why);
+    millrace_plugin_state_refusal_t refusal;
+    if (!millrace_plugin_state_put(&wit_key, &bytes, ttl_ms > 0 ? &ttl_ms : NULL, &refusal))
+        reject_write(answer, refusal);
 }
 
 void mr_delete(mr_answer *answer, const char *key)
 {
-    plugin_string_t name = named(key);
-    millrace_plugin_state_refusal_t why;
-    if (!millrace_plugin_state_delete(&name, &why))
-        refuse(answer, why);
+    plugin_string_t wit_key = borrow_string(key);
+    millrace_plugin_state_refusal_t refusal;
+    if (!millrace_plugin_state_delete(&wit_key, &refusal))
+        reject_write(answer, refusal);
 }
 
 int64_t mr_add(mr_answer *answer, const char *key, int64_t number)
 {
-    plugin_string_t name = named(key);
-    millrace_plugin_state_refusal_t why;
+    plugin_string_t wit_key = borrow_string(key);
+    millrace_plugin_state_refusal_t refusal;
     int64_t sum = 0;
-    if (!millrace_plugin_state_add(&name, number, &sum, &why))
-        refuse(answer, why);
+    if (!millrace_plugin_state_add(&wit_key, number, &sum, &refusal))
+        reject_write(answer, refusal);
     return sum;
 }
 
 size_t mr_scan(mr_answer *answer, const char *prefix, const char *after, const mr_entry **entries)
 {
-    plugin_string_t beginning = named(prefix), last = named(after ? after : "");
-    millrace_plugin_state_list_entry_t found;
-    millrace_plugin_state_scan(&beginning, after ? &last : NULL, 1000, &found);
-    if (found.len == 0)
+    plugin_string_t wit_prefix = borrow_string(prefix);
+    plugin_string_t wit_after = borrow_string(after ? after : "");
+    millrace_plugin_state_list_entry_t page;
+    millrace_plugin_state_scan(&wit_prefix, after ? &wit_after : NULL, 1000, &page);
+    if (page.len == 0)
         return 0;
-    mr_entry *list = mr_free_later(answer, calloc(found.len, sizeof *list));
-    for (size_t at = 0; at < found.len; at++) {
-        const plugin_list_u8_t *value = &found.ptr[at].value;
-        list[at].key = mr_free_later(answer, found.ptr[at].key.ptr);
-        list[at].value = value->len == 0 ? "" : mr_free_later(answer, value->ptr);
+    mr_entry *list = mr_free_later(answer, calloc(page.len, sizeof *list));
+    for (size_t i = 0; i < page.len; i++) {
+        const plugin_list_u8_t *value = &page.ptr[i].value;
+        list[i].key = mr_free_later(answer, page.ptr[i].key.ptr);
+        list[i].value = value->len == 0 ? "" : mr_free_later(answer, value->ptr);
     }
-    free(found.ptr);
+    free(page.ptr);
     *entries = list;
-    return found.len;
+    return page.len;
 }
 
-static void refuse_timer(mr_answer *answer, millrace_plugin_timers_refusal_t why)
+static void reject_timer(mr_answer *answer, millrace_plugin_timers_refusal_t refusal)
 {
-    switch (why) {
+    switch (refusal) {
     case MILLRACE_PLUGIN_TIMERS_REFUSAL_BAD_KEY:
         mr_reject(answer, "bad_key", "a timer's key has 1 to 256 bytes, and no control characters");
         break;
@@ -104,19 +107,19 @@ static void refuse_timer(mr_answer *answer, millrace_plugin_timers_refusal_t why
 
 void mr_set_timer(mr_answer *answer, const char *key, uint64_t at_ms, const char *data)
 {
-    plugin_string_t name = named(key), text = named(data ? data : "");
+    plugin_string_t wit_key = borrow_string(key), text = borrow_string(data ? data : "");
     plugin_list_u8_t bytes = {text.ptr, text.len};
-    millrace_plugin_timers_refusal_t why;
-    if (!millrace_plugin_timers_set(&name, at_ms, &bytes, &why))
-        refuse_timer(answer, why);
+    millrace_plugin_timers_refusal_t refusal;
+    if (!millrace_plugin_timers_set(&wit_key, at_ms, &bytes, &refusal))
+        reject_timer(answer, refusal);
 }
 
 void mr_cancel_timer(mr_answer *answer, const char *key)
 {
-    plugin_string_t name = named(key);
-    millrace_plugin_timers_refusal_t why;
-    if (!millrace_plugin_timers_cancel(&name, &why))
-        refuse_timer(answer, why);
+    plugin_string_t wit_key = borrow_string(key);
+    millrace_plugin_timers_refusal_t refusal;
+    if (!millrace_plugin_timers_cancel(&wit_key, &refusal))
+        reject_timer(answer, refusal);
 }
 
 const char *mr_timer(const mr_event *event)
