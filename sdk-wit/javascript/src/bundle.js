@@ -1,21 +1,21 @@
-// Joins a plugin and its packages into one ES module, which is all that the engine can load.
+// Bundles a plugin and its packages into a single ES module, since the engine can load only one.
 import { readFile } from 'node:fs/promises';
 import { isBuiltin } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-/** Web APIs that the engine lacks, by the globals that they define. */
+/** Polyfills for web APIs that the engine lacks, each with a pattern for the globals it defines. */
 const POLYFILLS = {
   'core-js/stable/url/index.js': /\bURL(SearchParams)?\b/,
   'core-js/stable/structured-clone.js': /\bstructuredClone\b/,
 };
 
 /**
- * The polyfills that this code may need. Others are left out to keep instances small.
+ * Returns the polyfills that this code may need. Others are left out to keep instances small.
  * @param {string} code
  */
 export function polyfillsFor(code) {
-  return Object.entries(POLYFILLS).flatMap(([name, used]) => (used.test(code) ? [name] : []));
+  return Object.entries(POLYFILLS).flatMap(([name, usage]) => (usage.test(code) ? [name] : []));
 }
 
 /**
@@ -32,7 +32,7 @@ export async function bundle(contents, root, outfile) {
       outfile,
       bundle: true,
       format: 'esm',
-      // The browser builds of packages need no modules of Node.js.
+      // The browser builds of packages do not import Node.js modules.
       platform: 'browser',
       // Compiles decorators and `using`, which the engine or Node.js may lack.
       target: 'es2023',
@@ -42,19 +42,22 @@ export async function bundle(contents, root, outfile) {
     });
   } catch (error) {
     const { errors } = /** @type {{errors?: Message[]}} */ (error);
-    throw errors ? new Error(errors.map(explained).join('\n')) : error;
+    throw errors ? new Error(errors.map(formatError).join('\n')) : error;
   }
   return readFile(outfile, 'utf8');
 }
 
 /** @typedef {{text: string, location: {file: string, line: number} | null}} Message */
 
-/** @param {Message} message */
-function explained({ text, location }) {
-  const isPlaced = location && location.file !== '<stdin>';
-  const place = isPlaced ? `${location.file}:${location.line}: ` : '';
+/**
+ * Formats an esbuild error, and suggests a remedy if the plugin imports a Node.js module.
+ * @param {Message} message
+ */
+function formatError({ text, location }) {
+  const hasLocation = location && location.file !== '<stdin>';
+  const prefix = hasLocation ? `${location.file}:${location.line}: ` : '';
   const [, name] = /^Could not resolve "(.+)"$/.exec(text) ?? [];
-  if (!name || !isBuiltin(name)) return place + text;
+  if (!name || !isBuiltin(name)) return prefix + text;
   const remedy = 'use a package that works in browsers';
-  return `${place}"${name}" is a module of Node.js, which plugins cannot use; ${remedy}`;
+  return `${prefix}"${name}" is a module of Node.js, which plugins cannot use; ${remedy}`;
 }

@@ -1,5 +1,5 @@
-// Random numbers for the engine. Each one comes from the broker, which derives it from the event:
-// a generator in the instance would make results depend on earlier events.
+// Implements `Math.random` and `crypto` with numbers that the broker derives from the event. A
+// generator inside the instance would make results depend on earlier events.
 import { getInsecureRandomBytes, getInsecureRandomU64 } from 'wasi:random/insecure@0.2.0';
 
 Math.random = () => Number(getInsecureRandomU64() >> 11n) / 2 ** 53;

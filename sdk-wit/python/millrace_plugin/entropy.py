@@ -7,7 +7,7 @@ from typing import Any
 
 
 class EventRandom(random.Random):
-    """Takes its seed at the first draw, so that an event without draws costs nothing."""
+    """Seeds itself on first use, so that events that need no random numbers cost nothing."""
 
     _is_seeded = False
 

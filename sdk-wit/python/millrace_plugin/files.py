@@ -1,4 +1,4 @@
-"""The files of packages, kept in the component: a plugin has no file system."""
+"""Embeds the files of packages in the component, since a plugin has no file system."""
 
 import builtins
 import io
@@ -12,81 +12,84 @@ from types import ModuleType
 from typing import Any
 
 BYTES_MAX = 8 << 20
-"""The most compressed bytes of all files. They count as memory of each instance."""
+"""The limit on the total compressed size. The files count towards each instance's memory."""
 
-IGNORED = (".pyc", ".pyi", ".so", ".pyd", ".pyx", ".c", ".h")
+SKIPPED_SUFFIXES = (".pyc", ".pyi", ".so", ".pyd", ".pyx", ".c", ".h")
 SKIPPED_FOLDERS = ("__pycache__", "tests", "node_modules")
 
-kept: dict[str, bytes] = {}
-"""Compressed files by their paths during the build, which `__file__` still refers to."""
+embedded: dict[str, bytes] = {}
+"""The compressed files by their build-time paths, which `__file__` still refers to."""
 
 
-def keep(folders: Sequence[str]) -> None:
-    """Keeps the files below these folders, except for the sources of loaded modules."""
-    loaded = {vars(one).get("__file__") for one in sys.modules.values() if type(one) is ModuleType}
-    left = BYTES_MAX
-    paths = {path for folder in folders for path in below(folder)} - loaded
+def embed(folders: Sequence[str]) -> None:
+    """Embeds the files in these folders, except for the sources of loaded modules."""
+    modules = [module for module in sys.modules.values() if type(module) is ModuleType]
+    loaded = {vars(module).get("__file__") for module in modules}
+    bytes_left = BYTES_MAX
+    paths = {path for folder in folders for path in walk(folder)} - loaded
     # Small files first, so that one large file does not displace all others.
     for size, path in sorted((os.path.getsize(path), path) for path in paths):
-        if size > left:
+        if size > bytes_left:
             break
         with open(path, "rb") as file:
-            kept[path] = zlib.compress(file.read())
-        left -= len(kept[path])
+            embedded[path] = zlib.compress(file.read())
+        bytes_left -= len(embedded[path])
 
 
-def below(folder: str) -> Iterator[str]:
+def walk(folder: str) -> Iterator[str]:
     for entry in os.scandir(folder):
         if entry.name.startswith(".") or entry.name in SKIPPED_FOLDERS:
             continue
         if entry.is_dir():
-            yield from below(entry.path)
-        elif entry.is_file() and not entry.name.endswith(IGNORED):
+            yield from walk(entry.path)
+        elif entry.is_file() and not entry.name.endswith(SKIPPED_SUFFIXES):
             yield os.path.normpath(entry.path)
 
 
 def read(path: Any) -> bytes | None:
-    """A kept file."""
-    found = None if isinstance(path, int) else kept.get(os.path.normpath(os.fsdecode(path)))
-    return None if found is None else zlib.decompress(found)
+    """Returns the contents of an embedded file, or `None` if there is no such file."""
+    if isinstance(path, int):  # a file descriptor
+        return None
+    compressed = embedded.get(os.path.normpath(os.fsdecode(path)))
+    return None if compressed is None else zlib.decompress(compressed)
 
 
 class Finder:
-    """Finds kept modules that were not imported during the build."""
+    """Finds embedded modules that were not imported during the build."""
 
     @staticmethod
     def find_spec(name: str, folders: Sequence[str] | None, _: Any = None) -> ModuleSpec | None:
         for folder in folders or ():
             stem = os.path.join(folder, name.rpartition(".")[2])
             for path in (f"{stem}/__init__.py", f"{stem}.py"):
-                if path in kept:
+                if path in embedded:
                     return spec_from_file_location(name, path)
         return None
 
 
 def install() -> None:
-    """Makes `import`, `open`, `pathlib`, `pkgutil` and `importlib.resources` read kept files."""
+    """Makes `import`, `open`, `pathlib`, `pkgutil` and `importlib.resources` see the files."""
     real_open: Callable[..., Any] = io.open
 
-    def open_kept(file: Any, mode: str = "r", *others: Any, **options: Any) -> Any:
+    def open_embedded(file: Any, mode: str = "r", *args: Any, **options: Any) -> Any:
         data = read(file) if mode in ("r", "rt", "rb") else None
         if data is None:
-            return real_open(file, mode, *others, **options)
+            return real_open(file, mode, *args, **options)
         if mode == "rb":
             return io.BytesIO(data)
-        options.update(zip(("buffering", "encoding", "errors", "newline"), others, strict=False))
+        options.update(zip(("buffering", "encoding", "errors", "newline"), args, strict=False))
         encoding, errors, newline = map(options.get, ("encoding", "errors", "newline"))
         encoding = "utf-8" if encoding in (None, "locale") else encoding
         return io.TextIOWrapper(io.BytesIO(data), encoding, errors, newline)
 
     def get_data(_: Any, path: str) -> bytes:
-        with open_kept(path, "rb") as file:
+        with open_embedded(path, "rb") as file:
             return bytes(file.read())
 
-    def or_kept(test: Callable[[Any], bool]) -> Callable[[Any], bool]:
+    def or_embedded(test: Callable[[Any], bool]) -> Callable[[Any], bool]:
         return lambda path: test(path) or read(path) is not None
 
-    vars(io)["open"] = vars(builtins)["open"] = open_kept
-    vars(os.path).update(exists=or_kept(os.path.exists), isfile=or_kept(os.path.isfile))
+    vars(io)["open"] = vars(builtins)["open"] = open_embedded
+    vars(os.path).update(exists=or_embedded(os.path.exists), isfile=or_embedded(os.path.isfile))
     SourceFileLoader.get_data = get_data  # type: ignore[assignment]
     sys.meta_path.append(Finder)

@@ -1,4 +1,4 @@
-"""Loads a plugin inside its component during the build. The memory is then saved as it is."""
+"""Loads a plugin during the build, before componentize-py snapshots the interpreter's memory."""
 
 import gc
 import os
@@ -11,29 +11,32 @@ from .component import component
 from .preload import preload
 
 COMPANIONS = {"zoneinfo": "tzdata.zoneinfo", "importlib.resources": "importlib.readers"}
-"""Large modules that are loaded only for the module that needs them."""
+"""Maps a module to a large dependency that is preloaded only if that module is in use."""
 
 
 def load(module: str, name: str) -> type:
-    """The exports of the plugin with this class name, with all that it needs in memory."""
+    """Loads the plugin class `name` with its dependencies, and returns the WIT exports."""
     entropy.install()
     source = import_module(module)
     exports = component(getattr(source, name))
-    # componentize-py mounts the project first.
+    # componentize-py mounts the project as the first folder, `/0`.
     preload(lambda path: path.startswith("/0/") and "/site-packages/" not in path)
     for loaded, needed in COMPANIONS.items():
         if loaded in sys.modules:
             import_module(needed)
-    files.keep(packages())
+    files.embed(package_folders())
     files.install()
     gc.collect()
     return exports
 
 
-def packages() -> list[str]:
-    """The folders of the loaded packages, except for the standard library and this SDK."""
+def package_folders() -> list[str]:
+    """Returns the folders of loaded packages, except for the standard library and this SDK."""
     skipped = {*sys.stdlib_module_names, __package__, "wit_world"}
-    modules = [one for name, one in sys.modules.items() if name.partition(".")[0] not in skipped]
-    paths = [vars(one).get("__path__", ()) for one in modules if isinstance(one, ModuleType)]
+    paths = [
+        vars(module).get("__path__", ())
+        for name, module in sys.modules.items()
+        if name.partition(".")[0] not in skipped and isinstance(module, ModuleType)
+    ]
     folders = {folder for path in paths for folder in path if os.path.isdir(folder)}
     return [folder for folder in folders if os.path.dirname(folder) not in folders]
